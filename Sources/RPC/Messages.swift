@@ -66,6 +66,12 @@ package struct RPCFailure: Error, Sendable, Hashable, CustomStringConvertible {
         code: "try again",
         message: "apiserver shutdown in progress, ask another controller"
     )
+
+    static let tooManyWaits = RPCFailure(
+        code: "try again",
+        message: "this connection has too many waits and watches; open another connection",
+        info: ["retry-after-ms": 5_000]
+    )
 }
 
 /// The result of a successful call. It is always a JSON object.

@@ -162,6 +162,36 @@ struct HTTPServerTests {
         }
     }
 
+    @Test("waits do not delay other requests, and only waits over their own limit are rejected")
+    func waits() async throws {
+        struct Handler: RPCHandler {
+            let waits = NIOLockedValueBox<[RPCReply]>([])
+
+            func isWait(_ request: RPCRequest) -> Bool { request.method == "Wait" }
+            func connectionClosed() {}
+            func handle(_ request: RPCRequest, reply: RPCReply) {
+                if self.isWait(request) { self.waits.withLockedValue { $0.append(reply) } } else { reply.succeed() }
+            }
+        }
+        let handler = Handler()
+        var limits = HTTPServerLimits()
+        (limits.concurrentRequests, limits.concurrentWaits) = (2, 5)
+        try await ServerFixture.with(limits: limits, router: ServerFixture.serving { _ in handler }) { fixture in
+            let client = try await fixture.client()
+            for round in 1...2 {
+                for _ in 0..<5 { client.begin(facade: "F", version: 1, method: "Wait") { _ in } }
+                await #expect(throws: RPCFailure.self) {
+                    try await client.call(facade: "F", version: 1, method: "Wait")
+                }
+                _ = try await client.call(facade: "F", version: 1, method: "Extend")
+                #expect(handler.waits.withLockedValue { $0.count } == 5 * round)
+                for reply in handler.waits.withLockedValue({ $0 }) { reply.succeed() }
+                // This response follows the responses to the waits.
+                _ = try await client.call(facade: "F", version: 1, method: "Extend")
+            }
+        }
+    }
+
     @Test("the server stops reading from a client that does not read its responses, and closes the connection later")
     func slowReader() async throws {
         let handled = NIOLockedValueBox(0)

@@ -27,9 +27,12 @@ package struct HTTPServerLimits: Sendable, Hashable {
     /// The maximum number of connections. When it is reached, only other controllers can still connect, and clients get
     /// status 503. At 64 connections more than this maximum, all new connections are closed without a response.
     package var connections = 16_000
-    /// The maximum number of unanswered requests of one connection. This includes requests that wait for an event, for
-    /// example until a lease is free. When this number is reached, the server stops reading from the connection.
+    /// The maximum number of unanswered requests of one connection, not counting waits. When this number is reached,
+    /// the server stops reading from the connection.
     package var concurrentRequests = 1_024
+    /// The maximum number of waits of one connection; see `RPCHandler.isWait`. The server rejects further waits, and
+    /// continues to handle other requests.
+    package var concurrentWaits = 16_384
     /// The time limit for the TLS handshake and the first request together.
     package var firstRequestTimeout = TimeAmount.seconds(10)
     /// The time limit from an HTTP response to the end of the next request on the same connection.

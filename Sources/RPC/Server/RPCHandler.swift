@@ -19,11 +19,17 @@ package protocol RPCHandler: Sendable {
     ///   reads the parameters as a `JSONValue` and calls `handle`.
     func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> ((RPCReply) -> Void)?
 
+    /// Returns whether the request is a *wait*: a request that is answered only after an event, for example when a lease
+    /// is free. Waits have their own limit, so that they never delay other requests.
+    func isWait(_ request: RPCRequest) -> Bool
+
     /// Called when the connection was closed, on the connection's event loop. No other method is called after this.
     func connectionClosed()
 }
 
 extension RPCHandler {
+    package func isWait(_ request: RPCRequest) -> Bool { false }
+
     package func readFrequentCall(
         _ call: RPCCallName,
         _ parameters: UnsafeBufferPointer<UInt8>

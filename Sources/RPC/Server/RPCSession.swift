@@ -17,6 +17,8 @@ final class RPCSession: ChannelDuplexHandler {
         var connection: UInt64
         /// The size of the request in bytes.
         var requestBytes: Int
+        /// Whether the request was counted as a wait.
+        var isWait = false
         /// Appends the response message. Called on the event loop.
         var write: @Sendable (inout ByteBuffer) -> Void
     }
@@ -164,10 +166,13 @@ final class RPCSession: ChannelDuplexHandler {
             guard message.isRequest else {
                 return self.close(.protocolError, "expected a request, but the message has neither type nor request")
             }
+            let needsWait = execute == nil && handler.isWait(message.request)
+            let isWait = needsWait && self.flow.beginWait(bytes: size, limit: self.server.limits.concurrentWaits)
             let reply = RPCReply { [id = message.request.id, spelling = message.spelling] result in
                 let write = Self.writer(of: result, id: id, spelling: spelling)
-                responses.append(Response(connection: connection, requestBytes: size, write: write))
+                responses.append(Response(connection: connection, requestBytes: size, isWait: isWait, write: write))
             }
+            if needsWait, !isWait { return reply.fail(.tooManyWaits) }
             if let execute { execute(reply) } else { handler.handle(message.request, reply: reply) }
         } catch {
             guard let id = error.id else { return self.close(.invalidMessage, error.description) }
@@ -253,7 +258,7 @@ extension RPCSession: ServerConnection {
         var buffer = context.channel.allocator.buffer(capacity: min(responses.count * 256, Self.writeBytes))
         for response in responses {
             buffer.writeWebSocketFrame(.text, mask: nil, response.write)
-            self.flow.answered(bytes: response.requestBytes)
+            self.flow.answered(bytes: response.requestBytes, isWait: response.isWait)
             if buffer.readableBytes >= Self.writeBytes { self.flush(&buffer, context) }
         }
         self.flush(&buffer, context)

@@ -32,6 +32,8 @@ struct RPCSessionFlow {
     private var state = State.open
     private var runningRequests = 0
     private var runningBytes = 0
+    private var waits = 0
+    private var waitBytes = 0
     private var queue = Deque<ByteBuffer>()
     /// Whether responses can be sent. This is false while the client does not read its responses.
     var isWritable = true
@@ -84,10 +86,25 @@ struct RPCSessionFlow {
         self.runningBytes += message.readableBytes
     }
 
+    /// Counts a request that is being handled as a wait, so that it no longer delays other requests. Returns false if
+    /// there are `limit` waits already, or if their total size has reached `maximumBytes`.
+    mutating func beginWait(bytes: Int, limit: Int) -> Bool {
+        guard self.waits < limit, self.waitBytes < self.maximumBytes else { return false }
+        self.answered(bytes: bytes)
+        self.waits += 1
+        self.waitBytes += bytes
+        return true
+    }
+
     /// Records that the response to a request was written. `bytes` is the size of the request.
-    mutating func answered(bytes: Int) {
-        self.runningRequests -= 1
-        self.runningBytes -= bytes
+    mutating func answered(bytes: Int, isWait: Bool = false) {
+        if isWait {
+            self.waits -= 1
+            self.waitBytes -= bytes
+        } else {
+            self.runningRequests -= 1
+            self.runningBytes -= bytes
+        }
     }
 
     /// Returns the next action. Call this after each response and after each change of `isWritable`. Then repeat the
@@ -100,7 +117,7 @@ struct RPCSessionFlow {
                 return .handle(next)
             }
         case .draining:
-            if self.runningRequests == 0 {
+            if self.runningRequests == 0, self.waits == 0 {
                 self.state = .closing
                 return .close
             }

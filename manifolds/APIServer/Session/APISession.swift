@@ -75,6 +75,14 @@ final class APISession: RPCHandler {
         }
     }
 
+    func isWait(_ request: RPCRequest) -> Bool {
+        guard let caller = self.state.withLockedValue({ $0.caller }) else { return false }
+        switch try? self.registry.method(request, for: caller) {
+        case .callback(let isWait, _), .task(let isWait, _): return isWait
+        case nil: return false
+        }
+    }
+
     func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> ((RPCReply) -> Void)? {
         guard call.facade == Facade.lease.name, call.version == Facade.lease.version,
             let method = BulkFastPath.Method(rawValue: call.method),
