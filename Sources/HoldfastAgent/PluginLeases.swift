@@ -137,7 +137,7 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
         let result = await self.result { cancellation, completion in
             self.service.whenFree(
                 key,
-                orHeldBy: holder,
+                or: holder.map { .held(by: $0) } ?? .free,
                 timeout: timeout,
                 cancellation: cancellation,
                 completion

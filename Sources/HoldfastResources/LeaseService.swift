@@ -64,6 +64,25 @@ package struct LeaseQuery: Sendable, Hashable {
     }
 }
 
+/// What ends the wait for a lease. A free lease ends every wait.
+package enum WaitCondition: Sendable, Hashable {
+    case free
+    /// This holder has the lease. Candidates wait for this.
+    case held(by: Holder)
+    /// The lease has a larger token than this number, or is a session with a larger version. Holders wait for this, to
+    /// notice a forced revoke immediately. Tokens and versions come from the same sequence of numbers.
+    case changed(since: UInt64)
+
+    /// Whether the condition is true for a held lease.
+    package func isMet(by grant: Grant, of key: LeaseKey) -> Bool {
+        switch self {
+        case .free: false
+        case .held(let holder): grant.holder == holder
+        case .changed(let number): grant.token.rawValue > number || key.isSession && grant.sessionVersion > number
+        }
+    }
+}
+
 /// The error of the methods `check`, `list`, `whenFree` and `watch` of `LeaseService`.
 package struct LeaseServiceError: Error, Sendable, Hashable, CustomStringConvertible {
     package var rejection: Rejection
@@ -88,17 +107,17 @@ package protocol LeaseService: Sendable {
     func list(_ query: LeaseQuery, timeout: Duration) async throws -> [LeaseRecord]
     /// Returns the latest tenures of a lease, oldest first. The result is linearizable, like that of `check`.
     func history(_ key: LeaseKey, timeout: Duration) async throws -> [Tenure]
-    /// Calls `completion` when a lease is free, or when `holder` has it. So a candidate learns that it has got the lease.
+    /// Calls `completion` when a lease is free, or when `condition` is met.
     ///
     /// - Parameters:
     ///   - timeout: how long to wait. `nil` waits as long as the client is connected.
     ///   - cancellation: this token is cancelled when the client disconnects.
     ///   - completion: called exactly once, from any thread, possibly before this method returns. The result is true
-    ///     when the lease is free or `holder` has it, false after the time-out, and an error if the wait ends for another
+    ///     when the lease is free or `condition` is met, false after the time-out, and an error if the wait ends for another
     ///     reason.
     func whenFree(
         _ key: LeaseKey,
-        orHeldBy holder: Holder?,
+        or condition: WaitCondition,
         timeout: Duration?,
         cancellation: CancellationToken?,
         _ completion: @escaping @Sendable (Result<Bool, LeaseServiceError>) -> Void

@@ -2,35 +2,60 @@
 /// *instance*. Programs with the same name choose different random instances, so that only one of them can hold the
 /// lease.
 ///
-/// Log entries and snapshots store both parts as one text. The instance follows after a separator, which names cannot
-/// contain.
+/// A holder can publish a *value* with its claim, for example its address. Comparisons of holders ignore the value.
+///
+/// Log entries and snapshots store all parts as one text. The instance and the value each follow after a separator,
+/// which the parts cannot contain.
 package struct Holder: Hashable, Sendable {
-    /// The control character "unit separator".
+    /// The control character "unit separator", which precedes the instance.
     package static let separator = UInt8(0x1F)
+    /// The control character "record separator", which precedes the value.
+    static let valueSeparator = UInt8(0x1E)
 
-    /// The name, and then the separator and the instance if there is one.
+    package static func isSeparator(_ byte: UInt8) -> Bool { byte == Self.separator || byte == Self.valueSeparator }
+
+    /// All parts, with their separators.
     package let text: String
 
     package init(text: String) { self.text = text }
 
-    package init(_ name: String, instance: String? = nil) {
-        self.text = instance.map { "\(name)\u{1F}\($0)" } ?? name
+    package init(_ name: String, instance: String? = nil, value: String? = nil) {
+        let identity = instance.map { "\(name)\u{1F}\($0)" } ?? name
+        self.text = value.map { "\(identity)\u{1E}\($0)" } ?? identity
     }
 
     package var name: String { self.parts.name }
     package var instance: String? { self.parts.instance }
+    var hasValue: Bool { self.text.withBytes { $0.contains(Self.valueSeparator) } }
 
-    /// The name, and the instance if there is one.
-    package var parts: (name: String, instance: String?) {
+    package var parts: (name: String, instance: String?, value: String?) {
         self.text.withBytes { bytes in
-            guard let end = bytes.firstIndex(of: Self.separator) else { return (self.text, nil) }
+            guard let end = bytes.firstIndex(where: Self.isSeparator) else { return (self.text, nil, nil) }
+            func part(after start: Int, until end: Int) -> String? {
+                start < end ? String(decoding: bytes[(start + 1)..<end], as: UTF8.self) : nil
+            }
+            let identityEnd = Self.identity(in: bytes).count
             return (
-                String(decoding: bytes[..<end], as: UTF8.self), String(decoding: bytes[(end + 1)...], as: UTF8.self)
+                String(decoding: bytes[..<end], as: UTF8.self), part(after: end, until: identityEnd),
+                part(after: identityEnd, until: bytes.count)
             )
         }
     }
 
-    package static func == (left: Holder, right: Holder) -> Bool { left.text.hasSameBytes(as: right.text) }
+    /// Returns the bytes of a holder's `text` without the value.
+    static func identity(in text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+        text.firstIndex(of: Self.valueSeparator).map { UnsafeRawBufferPointer(rebasing: text[..<$0]) } ?? text
+    }
+
+    package static func == (left: Holder, right: Holder) -> Bool {
+        left.text.withBytes { left in
+            right.text.withBytes { Self.identity(in: left).hasSameBytes(as: Self.identity(in: $0)) }
+        }
+    }
+
+    package func hash(into hasher: inout Hasher) {
+        self.text.withBytes { hasher.combine(bytes: Self.identity(in: $0)) }
+    }
 }
 
 extension Holder: ExpressibleByStringInterpolation {

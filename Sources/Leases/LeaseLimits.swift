@@ -60,8 +60,16 @@ package enum LeaseLimits {
         return text.hasControlCharacter ? "\(field) contains a control character" : nil
     }
 
-    /// Checks a holder. Its name and its instance are separate names, and have at most 512 bytes together.
-    static func violation(ofHolder text: UnsafeRawBufferPointer) -> String? {
+    /// Checks a holder. Its name, its instance and its value are separate names, and have at most 512 bytes together.
+    static func violation(ofHolder text: UnsafeRawBufferPointer, allowsValue: Bool = true) -> String? {
+        if allowsValue, let end = text.firstIndex(of: Holder.valueSeparator) {
+            guard text.count <= Self.nameBytes else {
+                return
+                    "holder, instance and value are longer than \(Self.nameBytes) bytes together; use a shorter value"
+            }
+            return self.violation(ofHolder: Holder.identity(in: text))
+                ?? self.violation(of: UnsafeRawBufferPointer(rebasing: text[(end + 1)...]), as: "value")
+        }
         guard text.count <= Self.nameBytes, let end = text.firstIndex(of: Holder.separator) else {
             return self.violation(of: text, as: "holder")
         }

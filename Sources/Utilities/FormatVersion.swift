@@ -16,8 +16,8 @@ package struct FormatVersion: Sendable {
     package let written: UInt8
     package let readable: ClosedRange<UInt8>
 
-    /// Lease operations in the payload of a Raft log entry.
-    package static let logEntry = FormatVersion(written: 4, readable: 3...4)
+    /// Lease operations in the payload of a Raft log entry. An entry has version 5 if a holder in it has a value.
+    package static let logEntry = FormatVersion(written: 4, readable: 3...5)
     /// A snapshot of the replicated lease state.
     package static let leaseSnapshot = FormatVersion(written: 4, readable: 3...4)
     /// A Raft message between two controllers.

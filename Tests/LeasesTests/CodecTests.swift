@@ -185,7 +185,7 @@ import Testing
     @Test("unknown versions, kinds and flags cause different errors")
     func unknown() {
         var bytes = LeaseBatch(clock: at(1), operations: [Self.operations[3]]).encoded()
-        for version: UInt8 in [0, 1, 2, 5] {
+        for version: UInt8 in [0, 1, 2, 6] {
             bytes[2] = version
             #expect(Self.code { () throws(LeaseCodecError) in try LeaseBatch(decoding: bytes) } == .unknownVersion)
         }
@@ -307,7 +307,10 @@ import Testing
         let batch = LeaseBatch(clock: at(123_456), operations: Self.operations + Self.alike).encoded()
         for _ in 0..<4_000 {
             let bytes = random.damaged(batch)
-            if let value = try? LeaseBatch(decoding: bytes) { #expect(value.encoded() == bytes, "seed \(seed)") }
+            // Skip the header, because versions 4 and 5 have the same encoding.
+            if let value = try? LeaseBatch(decoding: bytes) {
+                #expect(value.encoded()[3...] == bytes[3...], "seed \(seed)")
+            }
             let operation = random.damaged(random.pick(Self.operations).encoded())
             if let value = try? LeaseOperation(decoding: operation) {
                 #expect(value.encoded() == operation, "seed \(seed)")

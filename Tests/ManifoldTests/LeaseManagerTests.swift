@@ -76,7 +76,7 @@ import Testing
         func extend(_ name: String) -> LeaseCommand {
             .extend(key(name, namespace: LeaseNamespace.session), holder: "a", milliseconds: 20_000)
         }
-        let answers = [test.performing(extend("s1")), test.performing(extend("s2"))]
+        let answers = ["s1", "s2"].map { test.performing(extend($0), timeout: .seconds(8)) }
         try await test.advanceClock(by: .milliseconds(999))
         #expect(test.transport.count == 0)
         try await test.advanceClock(by: .milliseconds(1))
@@ -344,7 +344,7 @@ import Testing
         let sent = test.performing(claim("db"), id: 1)
         let waits = NIOLockedValueBox<[Result<Bool, LeaseServiceError>]>([])
         let wait = { @Sendable () -> Void in
-            test.manager.whenFree(key("db"), orHeldBy: nil, timeout: nil, cancellation: nil) { result in
+            test.manager.whenFree(key("db"), or: .free, timeout: nil, cancellation: nil) { result in
                 waits.withLockedValue { $0.append(result) }
             }
         }

@@ -37,7 +37,12 @@ import Utilities
         caller: CancellationToken? = nil,
         _ ends: Ends = Ends()
     ) -> Ends {
-        test.manager.whenFree(key("db"), orHeldBy: holder, timeout: timeout, cancellation: caller) {
+        test.manager.whenFree(
+            key("db"),
+            or: holder.map { .held(by: $0) } ?? .free,
+            timeout: timeout,
+            cancellation: caller
+        ) {
             ends.append(number, $0)
         }
         return ends
@@ -254,12 +259,14 @@ import Utilities
                 count += 1
                 let timeout = Duration.milliseconds(Int.random(in: 0..<2_000, using: &random))
                 let deadline = Int.random(in: 0..<3, using: &random) == 0 ? now + timeout : nil
-                _ = queue.add(name, holder: nil, deadline: deadline, cancellation: nil) { result in
+                _ = queue.add(name, condition: .free, deadline: deadline, cancellation: nil) { result in
                     let isWoken = (try? result.get()) == true
                     results.withLockedValue { $0[isWoken ? lease : -1, default: []].append(number) }
                 }
             case 3: queue.leaseIsFree(name, confirmedUpTo: queue.lastNumber).deliver()
-            case 4: queue.leaseIsHeld(name, by: "a").deliver()
+            case 4:
+                queue.leaseIsHeld(name, by: Grant(holder: "a", token: FencingToken(1), remainingMilliseconds: 1))
+                    .deliver()
             default:
                 now += .milliseconds(60)
                 queue.expire(now: now).deliver()
@@ -278,7 +285,7 @@ import Utilities
         let disconnected = CancellationToken()
         for number in 0..<100 {
             let token = number.isMultiple(of: 10) ? disconnected : CancellationToken()
-            _ = queue.add(key("lease-\(number)"), holder: nil, deadline: nil, cancellation: token) { _ in }
+            _ = queue.add(key("lease-\(number)"), condition: .free, deadline: nil, cancellation: token) { _ in }
         }
         disconnected.cancel()
         let removed = (0..<10).map { _ in queue.removeAbandoned(limit: 10).count }

@@ -29,6 +29,11 @@ struct APIServices: Sendable {
 
     /// The global time according to this controller's replica. `nil` while Raft is not running.
     var globalTime: GlobalTime? { self.raft.current?.globalTime }
+
+    /// The position after the last change that this controller has applied. `nil` while Raft is not running.
+    ///
+    /// Get it before reading leases. A watch that begins at this position then misses no change after the read.
+    var cursor: WatchCursor? { self.raft.current.map { WatchCursor(index: $0.status.appliedIndex + 1, offset: 0) } }
 }
 
 // MARK: Using the lease manager
@@ -50,14 +55,14 @@ extension APIServices {
         }
     }
 
-    /// Calls `completion` with true when a lease is free, or when `holder` has it. If the lease manager is not running, waits until it has
-    /// started.
+    /// Calls `completion` with true when a lease is free, or when `condition` is met. If the lease manager is not
+    /// running, waits until it has started.
     ///
     /// - Parameter deadline: when to stop waiting. `completion` then receives false, or an error if the lease manager
     ///   was not available. If `deadline` is `nil`, there is no time limit.
     func whenFree(
         _ key: LeaseKey,
-        orHeldBy holder: Holder? = nil,
+        or condition: WaitCondition = .free,
         deadline: ContinuousClock.Instant?,
         cancellation: CancellationToken,
         backoff: ExponentialBackoff = ExponentialBackoff(first: .milliseconds(100), longest: .seconds(1)),
@@ -73,7 +78,7 @@ extension APIServices {
                 if let deadline, deadline <= .now { return completion(.failure(.tryAgain(rejection))) }
                 self.whenFree(
                     key,
-                    orHeldBy: holder,
+                    or: condition,
                     deadline: deadline,
                     cancellation: cancellation,
                     backoff: backoff,
@@ -83,7 +88,7 @@ extension APIServices {
         }
         guard let leases = self.leases.current else { return retry(Rejection(.tryAgain)) }
         let timeout = deadline.map { $0 - .now }
-        leases.whenFree(key, orHeldBy: holder, timeout: timeout, cancellation: cancellation) { result in
+        leases.whenFree(key, or: condition, timeout: timeout, cancellation: cancellation) { result in
             switch result {
             case .success(let isFree): completion(.success(isFree))
             case .failure(let error) where [.stopping, .tryAgain].contains(error.rejection.reason):

@@ -12,7 +12,7 @@ extension LeaseManagerWorker {
 
     func whenFree(
         _ key: LeaseKey,
-        orHeldBy holder: Holder?,
+        or condition: WaitCondition,
         timeout: Duration?,
         cancellation: CancellationToken?,
         _ completion: @escaping @Sendable (Result<Bool, LeaseServiceError>) -> Void
@@ -21,16 +21,16 @@ extension LeaseManagerWorker {
         guard
             let number = self.waiters.add(
                 key,
-                holder: holder,
+                condition: condition,
                 timeout: timeout,
                 cancellation: cancellation,
                 completion
             )
         else { return }
-        // If another holder has the lease according to this replica, wait for the event that reports a change. Otherwise, ask
-        // the leader, because the replica may be behind.
-        let current = self.routing.raft.current?.read { $0.lease(key)?.holder }
-        if current == nil || current == holder { self.askLeaderWhetherFree(key, for: number) }
+        // If the wait is over according to this replica, ask the leader, because the replica may be behind. Otherwise,
+        // wait for the event that reports a change.
+        let current = self.routing.raft.current?.read { $0.lease(key)?.grant }
+        if current.map({ condition.isMet(by: $0, of: key) }) ?? true { self.askLeaderWhetherFree(key, for: number) }
     }
 
     /// Asks the leader who holds a lease, and wakes the clients that waited for this; see `WaitQueue`.
@@ -41,7 +41,7 @@ extension LeaseManagerWorker {
         let number = number ?? self.waiters.lastNumber
         self.whenCurrent(deadline: self.now + Self.longestTimeout) { result in
             guard case .success(let raft) = result else { return self.waiters.addUnconfirmed(key) }
-            self.waiters.update([(key, raft.read { $0.lease(key)?.holder })], upTo: number)
+            self.waiters.update([(key, raft.read { $0.lease(key)?.grant })], upTo: number)
         }
     }
 
@@ -53,16 +53,27 @@ extension LeaseManagerWorker {
         self.wakeWaiters(of: self.waiters.keys, from: raft)
         for await entry in events {
             self.watchers.receive(entry)
-            let keys = entry.gap ? self.waiters.keys : self.waiters.awaited(of: Set(entry.events.map(\.key)))
+            let keys = entry.gap ? self.waiters.keys : self.waiters.awaited(of: Self.keys(changedBy: entry.events))
             self.wakeWaiters(of: keys, from: raft)
         }
+    }
+
+    /// Returns the leases of the events. For a revoked lease, also returns the session of its holder, because the version
+    /// of this session may have changed.
+    private static func keys(changedBy events: [LeaseEvent]) -> Set<LeaseKey> {
+        var keys = Set(events.map(\.key))
+        for case .revoked(let key, let holder, _) in events {
+            guard let instance = holder.instance else { continue }
+            keys.insert(LeaseKey(namespace: LeaseNamespace.session, model: key.model, name: instance))
+        }
+        return keys
     }
 
     /// Looks up leases in the local replica, and wakes the clients that waited for their current state.
     func wakeWaiters(of keys: [LeaseKey], from raft: any RaftService) {
         for start in stride(from: 0, to: keys.count, by: Self.lookupLimit) {
             let some = keys[start..<min(start + Self.lookupLimit, keys.count)]
-            self.waiters.update(raft.read { state in some.map { ($0, state.lease($0)?.holder) } })
+            self.waiters.update(raft.read { state in some.map { ($0, state.lease($0)?.grant) } })
         }
     }
 
@@ -74,7 +85,7 @@ extension LeaseManagerWorker {
         let watch = NIOLockedValueBox<(id: UInt64, timer: Timers.ID)?>(nil)
         defer { if let watch = watch.withLockedValue({ $0 }) { self.timers.cancel(watch.timer) } }
         do {
-            return try await withTaskCancellationHandler {
+            let answer: WatchAnswer = try await withTaskCancellationHandler {
                 try await withCheckedThrowingContinuation { continuation in
                     guard let id = self.watchers.add(query, { continuation.resume(with: $0) }) else { return }
                     let timer = self.timers.schedule(at: deadline) {
@@ -89,6 +100,11 @@ extension LeaseManagerWorker {
                 guard let id = watch.withLockedValue({ $0?.id }) else { return }
                 self.watchers.end(id, model: query.model, isTimeout: false)
             }
+            // A controller without a leader receives no changes. The error makes the client use another controller.
+            if answer.changes.isEmpty, !answer.gap, self.routing.state().state.route == nil {
+                throw LeaseServiceError(Rejection(.tryAgain))
+            }
+            return answer
         } catch {
             try Task.checkCancellation()
             throw error

@@ -168,7 +168,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
         guard call.operations.allSatisfy(\.extendsSession) else { return pendingCall.start() }
         // Thousands of clients extend one session each. Without this delay, almost every extension would cause a message to
         // the leader and a log entry.
-        let delay = min(Self.sessionDelay, timeout / 4)
+        let delay = min(Self.sessionDelay, timeout / 8)
         let isFirst = self.sessionCalls.withLockedValue { calls in
             calls.append(pendingCall)
             return calls.count == 1

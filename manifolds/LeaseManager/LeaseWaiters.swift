@@ -42,7 +42,7 @@ final class LeaseWaiters: Sendable {
     /// `completion` and returns `nil`.
     func add(
         _ key: LeaseKey,
-        holder: Holder?,
+        condition: WaitCondition,
         timeout: Duration?,
         cancellation: CancellationToken?,
         _ completion: @escaping WaitQueue.Completion
@@ -54,20 +54,26 @@ final class LeaseWaiters: Sendable {
                 rejection = Rejection(.stopping)
                 return nil
             }
-            return state.queue.add(key, holder: holder, deadline: deadline, cancellation: cancellation, completion)
+            return state.queue.add(
+                key,
+                condition: condition,
+                deadline: deadline,
+                cancellation: cancellation,
+                completion
+            )
         }
         if number == nil { completion(.failure(LeaseServiceError(rejection))) } else { self.armTimer() }
         return number
     }
 
-    /// Wakes clients after a lookup of their leases. A lease without a holder is free.
+    /// Wakes clients after a lookup of their leases. A lease without a grant is free.
     ///
     /// - Parameter number: the number of the last client that may be woken because a lease is free. For clients that began
     ///   to wait later, the lookup may be too old. `nil` allows all clients.
-    func update(_ holders: [(key: LeaseKey, holder: Holder?)], upTo number: UInt64? = nil) {
+    func update(_ grants: [(key: LeaseKey, grant: Grant?)], upTo number: UInt64? = nil) {
         self.change { state in
-            holders.flatMap { key, holder in
-                holder.map { state.queue.leaseIsHeld(key, by: $0) }
+            grants.flatMap { key, grant in
+                grant.map { state.queue.leaseIsHeld(key, by: $0) }
                     ?? state.queue.leaseIsFree(key, confirmedUpTo: number ?? state.queue.lastNumber)
             }
         }

@@ -4,7 +4,7 @@ import HoldfastResources
 import Leases
 import Utilities
 
-/// Clients that wait for leases (*waiters*). Each of them waits until the lease is free, or until a certain holder has it.
+/// Clients that wait for leases (*waiters*). Each of them waits until the lease is free, or until its condition is met.
 struct WaitQueue: Sendable {
     typealias Completion = @Sendable (Result<Bool, LeaseServiceError>) -> Void
 
@@ -19,8 +19,7 @@ struct WaitQueue: Sendable {
     private struct Waiter: Sendable {
         /// Identifies this waiter. Clients that begin to wait later have larger numbers.
         var number: UInt64
-        /// The client is also woken when this holder has the lease.
-        var holder: Holder?
+        var condition: WaitCondition
         var cancellation: CancellationToken?
         /// Receives the result. `nil` if the client already has its result. `takeCompletion` later removes this waiter
         /// from `waiters`.
@@ -78,7 +77,7 @@ struct WaitQueue: Sendable {
     /// Adds a client that waits for a lease, and returns its number. Returns `nil` if too many clients are waiting.
     mutating func add(
         _ key: LeaseKey,
-        holder: Holder?,
+        condition: WaitCondition,
         deadline: Uptime?,
         cancellation: CancellationToken?,
         _ completion: @escaping Completion
@@ -88,7 +87,7 @@ struct WaitQueue: Sendable {
         self.count += 1
         let waiter = Waiter(
             number: self.lastNumber,
-            holder: holder,
+            condition: condition,
             cancellation: cancellation,
             completion: completion
         )
@@ -115,9 +114,9 @@ struct WaitQueue: Sendable {
         self.wake(key) { $0.number <= number }
     }
 
-    /// Records that a lease is held. Wakes the clients that wait for this holder.
-    mutating func leaseIsHeld(_ key: LeaseKey, by holder: Holder) -> [Delivery] {
-        self.wake(key) { $0.holder == holder }
+    /// Records that a lease is held. Wakes the clients whose condition is met.
+    mutating func leaseIsHeld(_ key: LeaseKey, by grant: Grant) -> [Delivery] {
+        self.wake(key) { $0.condition.isMet(by: grant, of: key) }
     }
 
     private mutating func wake(_ key: LeaseKey, where shouldWake: (Waiter) -> Bool) -> [Delivery] {

@@ -51,12 +51,25 @@ package struct LeaseBatchWriter {
         self.bytes.append(varint: UInt64(count))
     }
 
-    package mutating func write(_ operation: LeaseOperation) { self.writer.write(operation, to: &self.bytes) }
+    package mutating func write(_ operation: LeaseOperation) {
+        self.writer.write(operation, to: &self.bytes)
+        switch operation.command {
+        case .claim(_, let holder, _), .candidate(_, let holder, _, _, _):
+            // Only entries with a value get the newer version. So controllers of the previous release can read all
+            // entries until a client uses values.
+            if holder.hasValue { self.bytes[2] = EncodedBatch.versionWithValues }
+        default: break
+        }
+    }
 }
 
 /// A batch that was read from the payload of a log entry. The properties have the same meaning as in `LeaseBatch`, but
 /// the names and holders of the leases have not been copied.
 package struct EncodedBatch {
+    static let versionWithValues: UInt8 = 5
+
+    /// Whether holders can have a value. In entries of earlier versions, such holders are invalid.
+    let allowsValues: Bool
     let clock: GlobalTime
     /// Nil if the entry has an earlier version without a date.
     let date: UInt64?
@@ -81,6 +94,7 @@ package struct EncodedBatch {
     private init(from reader: inout ByteReader) throws(LeaseCodecError) {
         let version = try reader.header("LB", .logEntry, "batch")
         self.clock = GlobalTime(milliseconds: try reader.varint("clock"))
+        self.allowsValues = version >= Self.versionWithValues
         self.date = version >= 4 ? try reader.varint("date") : nil
         let percent = Int(
             try reader.varint("duration percent", atMost: UInt64(LeaseLimits.durationPercent.upperBound))

@@ -95,6 +95,8 @@ struct OperationGroup {
     let isSession: Bool
     /// See `EncodedBatch.isOld`.
     let isOld: Bool
+    /// See `EncodedBatch.allowsValues`.
+    let allowsValues: Bool
     /// The duration to grant for extensions, in percent of the requested duration.
     let durationPercent: UInt64
     /// A message about the rule that the namespace or the model violates, or nil.
@@ -106,6 +108,7 @@ struct OperationGroup {
         self.key = key
         self.hashPrefix = KeyedHash.process.prefix(key)
         self.isOld = batch.isOld
+        self.allowsValues = batch.allowsValues
         self.isSession = key.isSession && !batch.isOld
         self.isSingularController = key.isSingularController
         self.durationPercent = self.isSession || self.isSingularController ? 100 : UInt64(batch.durationPercent)

@@ -113,7 +113,8 @@ extension LeaseState {
         let hasDuration = isClaim || kind == .extend
         // If the client already holds the lease, the names were checked when it claimed the lease. Do not check them
         // again.
-        let isKnown = hasDuration && operation.slot.map { self.table.isHeld($0, by: operation.holderOrEntity) } == true
+        let isKnown =
+            hasDuration && operation.slot.map { self.table.hasHolderText($0, operation.holderOrEntity) } == true
         if !isKnown {
             let names =
                 group.violation ?? LeaseLimits.violation(of: operation.name, as: "lease")
@@ -121,7 +122,7 @@ extension LeaseState {
                     let isEntity = kind == .pin || kind == .unpin
                     return isEntity || group.isOld
                         ? LeaseLimits.violation(of: operation.holderOrEntity, as: isEntity ? "entity" : "holder")
-                        : LeaseLimits.violation(ofHolder: operation.holderOrEntity)
+                        : LeaseLimits.violation(ofHolder: operation.holderOrEntity, allowsValue: group.allowsValues)
                 }
             if let names { return names }
         }

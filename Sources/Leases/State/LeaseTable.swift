@@ -151,7 +151,11 @@ struct LeaseTable: Sendable {
 
     @inline(__always)
     func isHeld(_ slot: Int, by holder: UnsafeRawBufferPointer) -> Bool {
-        self.names.withTexts(at: self.leases[slot].names) { $1.hasSameBytes(as: holder) }
+        self.names.withTexts(at: self.leases[slot].names) { _, current in
+            // The texts are usually the same. Then the search for a value is not necessary.
+            current.hasSameBytes(as: holder)
+                || Holder.identity(in: current).hasSameBytes(as: Holder.identity(in: holder))
+        }
     }
 
     /// The last millisecond of the granted time of the lease in `slot`, as global time.
@@ -161,6 +165,12 @@ struct LeaseTable: Sendable {
     }
 
     // MARK: Changing leases
+
+    /// Whether the `Holder.text` of the lease in `slot` is exactly `text`, including the value.
+    @inline(__always)
+    func hasHolderText(_ slot: Int, _ text: UnsafeRawBufferPointer) -> Bool {
+        self.names.withTexts(at: self.leases[slot].names) { $1.hasSameBytes(as: text) }
+    }
 
     /// The data of a new lease, except for its name and its holder.
     struct NewLease {
@@ -261,6 +271,7 @@ struct LeaseTable: Sendable {
     /// Returns the slot of the session to which a holder's instance belongs. Nil if the session has ended, if an operator
     /// has revoked it, or if the holder has no instance.
     func session(of holder: UnsafeRawBufferPointer, model: String) -> Int? {
+        let holder = Holder.identity(in: holder)
         guard let separator = holder.firstIndex(of: Holder.separator) else { return nil }
         let instance = UnsafeRawBufferPointer(rebasing: holder[(separator + 1)...])
         let group = LeaseKey(namespace: LeaseNamespace.session, model: model, name: "")

@@ -86,7 +86,7 @@ final class FakeLeases: LeaseService {
 
     func whenFree(
         _ key: LeaseKey,
-        orHeldBy holder: Holder?,
+        or condition: WaitCondition,
         timeout: Duration?,
         cancellation: CancellationToken?,
         _ reply: @escaping @Sendable (Result<Bool, LeaseServiceError>) -> Void

@@ -124,7 +124,7 @@ private enum Singular {
         let (keys, invalid) = InvalidItems.decode(items) { item throws(RPCFailure) in
             try Self.key(try Fields(item, knowing: nil, of: "an item of \"entities\""), "tag", call)
         }
-        call.whenFree(keys.map { ($0, nil) }, timeout: nil) { result in
+        call.whenFree(keys.map { ($0, .free) }, timeout: nil) { result in
             switch result {
             case .success(let free):
                 reply.succeed { $0.writeResults(free, invalid) { text, _ in text.writeStaticString("{}") } }

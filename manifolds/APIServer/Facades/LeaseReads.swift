@@ -36,6 +36,7 @@ enum LeaseReads {
                 }
             )
         }
+        let cursor = call.services.cursor
         var records: [LeaseRecord?] = []
         if !queries.isEmpty {
             records = try await call.services.read(timeout: bulk.timeout) { leases, timeout in
@@ -44,7 +45,7 @@ enum LeaseReads {
         }
         let (found, globalTime) = (records, call.services.globalTime)
         return .writing {
-            $0.writeResults(zip(queries, found), invalid, globalTime: globalTime) { text, item in
+            $0.writeResults(zip(queries, found), invalid, globalTime: globalTime, cursor: cursor) { text, item in
                 let (query, record) = item
                 text.writeMember("{\"lease\":", query.key.name)
                 if let record {
@@ -78,6 +79,7 @@ enum LeaseReads {
             // Request one more lease than needed, to find out whether there is another page.
             limit: parameters.limit + 1
         )
+        let cursor = call.services.cursor
         let records = try await call.services.read(timeout: parameters.timeout) { leases, timeout in
             try await leases.list(query, timeout: timeout)
         }
@@ -93,7 +95,7 @@ enum LeaseReads {
                 text.writeInteger(UInt8(ascii: "}"))
             }
             text.writeMember("],\"more\":", records.count > parameters.limit)
-            text.writeEnd(globalTime)
+            text.writeEnd(globalTime, cursor: cursor)
         }
     }
 
@@ -187,12 +189,12 @@ enum LeaseReads {
 
     // MARK: Wait
 
-    /// Waits until each of the leases is free. If an item names a holder, the wait also ends when this holder has the lease.
+    /// Waits until each of the leases is free. See `LeaseItem.waitCondition` for other events that end a wait.
     static func wait(_ call: FacadeCall, _ reply: RPCReply) throws(RPCFailure) {
         let bulk = try BulkParameters(call.parameters, timeouts: LeaseCallLimits.waitMilliseconds)
         let (waits, invalid) = InvalidItems.decode(bulk.items) { value throws(RPCFailure) in
-            let item = try LeaseItem(value, knowing: ["holder", "instance"], model: call.model)
-            return (key: item.key, holder: item.fields.raw("holder") == nil ? nil : try item.holder())
+            let item = try LeaseItem(value, knowing: ["holder", "instance", "token"], model: call.model)
+            return (key: item.key, condition: try item.waitCondition())
         }
         call.whenFree(waits, timeout: bulk.timeout) { result in
             switch result {
@@ -212,12 +214,12 @@ enum LeaseReads {
 }
 
 extension FacadeCall {
-    /// Waits until each of the leases has been free at least once, or held by the given holder, or until the time-out.
+    /// Waits until each of the leases has been free at least once, or has met its condition, or until the time-out.
     ///
     /// - Parameter completion: called exactly once, from any thread. The result contains false for each lease whose
     ///   wait ended with the time-out, and true for the others.
     func whenFree(
-        _ waits: [(key: LeaseKey, holder: Holder?)],
+        _ waits: [(key: LeaseKey, condition: WaitCondition)],
         timeout: Duration?,
         _ completion: @escaping @Sendable (Result<[Bool], RPCFailure>) -> Void
     ) {
@@ -232,7 +234,7 @@ extension FacadeCall {
         for (index, wait) in waits.enumerated() {
             self.services.whenFree(
                 wait.key,
-                orHeldBy: wait.holder,
+                or: wait.condition,
                 deadline: deadline,
                 cancellation: self.waitCancellation
             ) { result in

@@ -37,11 +37,13 @@ extension ByteBuffer {
     ///   - items: the valid items.
     ///   - invalid: the invalid items. The result of each is its error.
     ///   - globalTime: the current global time. Clients use it to choose the `notAfter` of their next operations.
+    ///   - cursor: the position at which the client can begin a watch.
     ///   - write: appends the result of one valid item.
     mutating func writeResults<Item>(
         _ items: some Sequence<Item>,
         _ invalid: InvalidItems = InvalidItems(),
         globalTime: GlobalTime? = nil,
+        cursor: WatchCursor? = nil,
         _ write: (inout ByteBuffer, Item) -> Void
     ) {
         self.writeStaticString("{\"results\":[")
@@ -63,11 +65,12 @@ extension ByteBuffer {
         }
         writeErrors(to: &self)
         self.writeInteger(UInt8(ascii: "]"))
-        self.writeEnd(globalTime)
+        self.writeEnd(globalTime, cursor: cursor)
     }
 
-    /// Appends the global time, if it is not `nil`, and the closing brace of the response.
-    mutating func writeEnd(_ globalTime: GlobalTime?) {
+    /// Appends the cursor and the global time, if they are not `nil`, and the closing brace of the response.
+    mutating func writeEnd(_ globalTime: GlobalTime?, cursor: WatchCursor? = nil) {
+        if let cursor { self.writeMember(",\"cursor\":", cursor.text) }
         if let globalTime { self.writeMember(",\"global-time-ms\":", globalTime.milliseconds) }
         self.writeInteger(UInt8(ascii: "}"))
     }
@@ -89,9 +92,10 @@ extension ByteBuffer {
     }
 
     mutating func writeHolder(_ holder: Holder) {
-        let (name, instance) = holder.parts
+        let (name, instance, value) = holder.parts
         self.writeMember(",\"holder\":", name)
         if let instance { self.writeMember(",\"instance\":", instance) }
+        if let value { self.writeMember(",\"value\":", value) }
     }
 
     mutating func writeGrant(_ grant: Grant) {

@@ -94,12 +94,24 @@ struct LeaseItem: Sendable {
     }
 
     func holder() throws(RPCFailure) -> Holder {
-        let instance = try self.fields.text("instance", bytes: LeaseCallLimits.nameBytes)
-        return Holder(try self.fields.holderName(), instance: instance)
+        Holder(
+            try self.fields.holderName(),
+            instance: try self.fields.holderPart("instance"),
+            value: try self.fields.holderPart("value")
+        )
+    }
+
+    /// With `holder`, a wait also ends when this holder has the lease. With `token`, it also ends when the lease has a
+    /// larger token, or is a session with a larger version.
+    func waitCondition() throws(RPCFailure) -> WaitCondition {
+        let hasHolder = self.fields.raw("holder") != nil
+        guard let token = try self.fields.token() else { return hasHolder ? .held(by: try self.holder()) : .free }
+        guard !hasHolder else { throw .notValid("use either \"holder\" or \"token\"") }
+        return .changed(since: token.rawValue)
     }
 
     static let claimFields: Set<String> = [
-        "holder", "instance", "duration-ms", "session", "priority", "hand-over",
+        "holder", "instance", "value", "duration-ms", "session", "priority", "hand-over",
     ]
 
     /// A claim. With `session`, the lease lasts as long as the session of the instance. With `priority`, the client becomes a
@@ -190,11 +202,18 @@ extension Fields {
     }
 
     func holderName() throws(RPCFailure) -> String {
-        let name = try self.requiredText("holder", bytes: LeaseCallLimits.nameBytes)
-        // Otherwise, a part of the name could be mistaken for an instance. The replicas reject all other control
-        // characters.
-        guard !name.utf8.contains(Holder.separator) else { throw .notValid("\"holder\" contains a control character") }
+        guard let name = try self.holderPart("holder") else { throw .notValid("\"holder\" is required") }
         return name
+    }
+
+    /// Returns the name, the instance or the value of a holder.
+    func holderPart(_ key: String) throws(RPCFailure) -> String? {
+        let text = try self.text(key, bytes: LeaseCallLimits.nameBytes)
+        // A separator in the text would begin another part. The replicas reject all other control characters.
+        if let text, text.utf8.contains(where: Holder.isSeparator) {
+            throw .notValid("\"\(key)\" contains a control character")
+        }
+        return text
     }
 
     func token() throws(RPCFailure) -> FencingToken? {
