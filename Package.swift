@@ -142,6 +142,7 @@ let package = Package(
         library("Utilities"),
         library("Checksum", ["CChecksum"]),
         library("Leases", ["Utilities", deque, heap]),
+        library("Holding", ["Utilities"]),
         library("LeaseQueue", ["Leases", "Utilities", deque]),
         library("Consensus", ["Utilities", deque, raft]),
         library("Simulator", ["Consensus", "LeaseQueue", "Leases", "Utilities", deque, heap]),
@@ -161,7 +162,10 @@ let package = Package(
             ["Checksum", "ClusterIdentity", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioSSL]
         ),
         library("Systemd", [logging, systemd]),
-        library("HoldfastClient", ["RPC", "Utilities", logging, nioConcurrency, nioCore, nioPosix, nioSSL]),
+        library(
+            "HoldfastClient",
+            ["Holding", "RPC", "Utilities", logging, metrics, nioConcurrency, nioCore, nioPosix, nioSSL]
+        ),
         library(
             "HoldfastResources",
             [
@@ -199,7 +203,8 @@ let package = Package(
             [
                 "AgentServices", "APIServerManifold", "ClusterIdentity", "DataDirectoryManifold", "DependencyEngine",
                 "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold", "HoldfastClient",
-                "HoldfastResources", "IdentityManifold", "LeaderFlagManifold", "LeaseManagerManifold", "Leases",
+                "HoldfastResources", "Holding", "IdentityManifold", "LeaderFlagManifold", "LeaseManagerManifold",
+                "Leases",
                 "LeaseTransportManifold", "MetricsManifold", "OperationHubManifold", "PeerLink", "PeerLinksManifold",
                 "Prometheus", "RaftManifold", "RPC", "ServiceNotifierManifold", "Systemd", "Utilities", lifecycle,
                 logging, metrics, nioConcurrency, nioCore, nioPosix, unixSignals,
@@ -322,7 +327,10 @@ let package = Package(
         tests("ServiceNotifierManifoldTests", ["ServiceNotifierManifold", "HoldfastResources"]),
         tests(
             "HoldfastClientTests",
-            ["HoldfastClient", "RPC", logging, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL]
+            [
+                "HoldfastClient", "Holding", "RPC", logging, metrics, metricsTestKit, nioConcurrency, nioCore, nioHTTP1,
+                nioPosix, nioSSL,
+            ]
         ),
         tests(
             "ManifoldTests",

@@ -5,13 +5,12 @@ public protocol LeaseAccess: Sendable {
     /// Claims a lease, runs `body`, and then releases the lease. The lease is extended while `body` is running.
     ///
     /// If the lease cannot be extended, `body` is cancelled before another holder can get the lease. If an operator
-    /// revokes it by force, `body` is cancelled only at the next extension, up to half of `duration` later. In both cases,
+    /// revokes it by force, `body` is cancelled immediately, but the lease is already free. In both cases,
     /// only the fencing token protects the resources if `body` continues.
     ///
     /// - Parameters:
     ///   - name: the lease. The name has from 1 to 512 bytes.
-    ///   - holder: the name under which the lease is held. Use a different name for each controller and each call.
-    ///     Two calls with the same name can both get the lease, because a holder can claim its own lease again.
+    ///   - holder: the name under which the lease is held. Calls with the same name still exclude each other.
     ///   - duration: how long the lease lasts after each extension, from 2 s to 24 h. If this controller fails, others
     ///     can get the lease after this time.
     ///   - waiting: how long to wait while another holder has the lease. `nil` means no limit, and zero means to try

@@ -2,6 +2,7 @@ import APIServerManifold
 import AgentServices
 import HoldfastClient
 import HoldfastResources
+import Holding
 import Leases
 import NIOCore
 import RPC
@@ -28,18 +29,9 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
         _ body: @escaping @Sendable (UInt64) async throws -> Value
     ) async throws -> Value {
         do {
-            return try await self.withLease(
-                ClaimRequest(
-                    HoldfastClient.Lease(name, namespace: Self.namespace),
-                    holder: holder,
-                    for: duration,
-                    priority: 0
-                ),
-                terms: HoldingTerms(duration: duration),
-                waiting: waiting
-            ) { lease in
-                try await body(lease.token)
-            }
+            let lease = HoldfastClient.Lease(name, namespace: Self.namespace)
+            let held = try await self.hold(lease, as: Contender(holder: holder, for: duration), waiting: waiting)
+            return try await held.run { try await body($0.token) }
         } catch let error as LeaseClientError {
             let code: AgentServiceError.Code =
                 switch error.code {
@@ -96,7 +88,7 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
     func claim(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult {
         let (holder, duration) = (Holder(request.holder, instance: request.instance), request.duration)
         let milliseconds = UInt64(duration.clampedMilliseconds)
-        return try await self.perform(request.operation, on: request.lease, for: duration, timeout: timeout) { key in
+        return try await self.perform(request.operation, on: request.lease, timeout: timeout) { key in
             guard let priority = request.priority else {
                 return .claim(key, holder: holder, milliseconds: milliseconds)
             }
@@ -113,7 +105,7 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
     func extend(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult {
         let (holder, duration) = (Holder(request.holder, instance: request.instance), request.duration)
         let (id, lease) = (request.operation, request.lease)
-        return try await self.perform(id, on: lease, token: request.token, for: duration, timeout: timeout) {
+        return try await self.perform(id, on: lease, token: request.token, timeout: timeout) {
             .extend($0, holder: holder, milliseconds: UInt64(duration.clampedMilliseconds))
         }
     }
@@ -126,22 +118,18 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
         }
     }
 
-    func wait(
-        _ lease: HoldfastClient.Lease,
-        holder: String?,
-        instance: String?,
-        timeout: Duration?
-    ) async throws -> Bool {
-        let key = self.key(of: lease)
-        let holder = holder.map { Holder($0, instance: instance) }
+    /// Does nothing, because plugins use only their own controller.
+    func useAnotherController() {}
+
+    func wait(for event: LeaseHolding.Wait, of claim: ClaimRequest, timeout: Duration) async throws -> Bool {
+        let key = self.key(of: claim.lease)
+        let condition: WaitCondition =
+            switch event {
+            case .granted: .held(by: Holder(claim.holder, instance: claim.instance))
+            case .changed(let number): .changed(since: number)
+            }
         let result = await self.result { cancellation, completion in
-            self.service.whenFree(
-                key,
-                or: holder.map { .held(by: $0) } ?? .free,
-                timeout: timeout,
-                cancellation: cancellation,
-                completion
-            )
+            self.service.whenFree(key, or: condition, timeout: timeout, cancellation: cancellation, completion)
         }
         switch result {
         case .success(let isFree): return isFree
@@ -153,7 +141,6 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
         _ id: HoldfastClient.OperationID,
         on lease: HoldfastClient.Lease,
         token: UInt64? = nil,
-        for duration: Duration? = nil,
         timeout: Duration,
         _ command: (LeaseKey) -> LeaseCommand
     ) async throws -> LeaseResult {
@@ -172,10 +159,7 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
         // clients.
         var json = ByteBuffer()
         json.writeOutcome(outcome, of: operation)
-        var result = try LeaseResult(JSONValue.parse(json), of: lease, id)
-        if let error = result.error, result.outcome == .never { throw LeaseClientError(.notValid, error) }
-        if let duration { result.setSafeUntil(requested: duration) }
-        return result
+        return try LeaseResult(JSONValue.parse(json), of: lease, id).validated()
     }
 
     private func key(of lease: HoldfastClient.Lease) -> LeaseKey {

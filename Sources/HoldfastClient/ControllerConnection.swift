@@ -1,4 +1,6 @@
+import NIOConcurrencyHelpers
 import NIOCore
+import NIOPosix
 import NIOSSL
 package import RPC
 import Utilities
@@ -12,6 +14,9 @@ public final class ControllerConnection: Sendable {
     private let rpc: RPCClient
     private let globalTime: GlobalTimeEstimate
     private let pings: Task<Void, Never>
+    /// The waits and watches in progress.
+    private let polls = NIOLockedValueBox<Set<Task<JSONValue, any Error>>>([])
+    private let hasTimedOut = NIOLockedValueBox(false)
 
     private init(address: String, serverVersion: String?, rpc: RPCClient, globalTime: GlobalTimeEstimate) {
         self.address = address
@@ -33,14 +38,15 @@ public final class ControllerConnection: Sendable {
         guard let endpoint = try? HostAndPort(address) else {
             throw LeaseClientError(.configuration, "\"\(address)\" is not host:port")
         }
+        let settings = connector.settings.withLockedValue { $0 }
         let rpc: RPCClient
         do {
             rpc = try await RPCClient.connect(
                 host: endpoint.host,
                 port: endpoint.port,
-                path: connector.configuration.apiPath,
-                tls: connector.tls,
-                group: connector.group,
+                path: settings.configuration.apiPath,
+                tls: settings.tls,
+                group: MultiThreadedEventLoopGroup.singleton,
                 timeout: .seconds(5)
             )
         } catch {
@@ -48,7 +54,7 @@ public final class ControllerConnection: Sendable {
             throw LeaseClientError(error)
         }
         do {
-            let login = try await Self.logIn(rpc, connector.configuration)
+            let login = try await Self.logIn(rpc, settings.configuration)
             if let time = login["global-time-ms"]?.int { connector.globalTime.update(time) }
             let version = login["server-version"]?.string
             return ControllerConnection(
@@ -100,6 +106,8 @@ public final class ControllerConnection: Sendable {
         params: JSONValue = [:],
         timeout: Duration = .seconds(30)
     ) async throws -> JSONValue {
+        // Releasing the connection would close it.
+        defer { withExtendedLifetime(self) {} }
         do {
             let response = try await self.rpc.call(
                 facade: facade,
@@ -111,25 +119,19 @@ public final class ControllerConnection: Sendable {
             if facade == "Lease", let time = response["global-time-ms"]?.int { self.globalTime.update(time) }
             return response
         } catch {
+            if (error as? RPCCallError)?.code == .timedOut { self.hasTimedOut.withLockedValue { $0 = true } }
             throw Self.clientError(error, at: "\(self.address): ")
         }
     }
 
     /// The client waits for a response this much longer than the time limit of the call. So it still receives the
     /// response if the controller reports a time-out.
-    static let responseSlack = Duration.seconds(2)
+    static let responseSlack = Duration.seconds(1)
 
     /// Calls a method of the `Lease` facade.
     ///
-    /// - Parameters:
-    ///   - wait: the time limit that is sent to the controller, for processing the call or for waiting for an event.
-    ///   - timeout: how long the client waits for the response. By default, two seconds longer than `wait`.
-    func callLeases(
-        _ method: String,
-        _ params: JSONObject,
-        wait: Duration,
-        timeout: Duration? = nil
-    ) async throws -> JSONValue {
+    /// - Parameter wait: the time limit that is sent to the controller, for processing the call or for waiting for an event.
+    func callLeases(_ method: String, _ params: JSONObject, wait: Duration) async throws -> JSONValue {
         var params = params
         // Send only time limits that every method accepts: 1 ms to 60 s.
         params.append("timeout-ms", .int(min(max(wait.clampedMilliseconds, 1), 60_000)))
@@ -138,9 +140,31 @@ public final class ControllerConnection: Sendable {
             version: 1,
             method: method,
             params: .object(params),
-            timeout: timeout ?? wait + Self.responseSlack
+            timeout: wait + Self.responseSlack
         )
     }
+
+    /// Calls a method that waits for an event. If the client changes to another controller in the meantime, the call fails
+    /// with a temporary error.
+    func poll(_ method: String, _ params: JSONObject, wait: Duration) async throws -> JSONValue {
+        let poll = Task { try await self.callLeases(method, params, wait: wait) }
+        self.polls.withLockedValue { _ = $0.insert(poll) }
+        defer { self.polls.withLockedValue { _ = $0.remove(poll) } }
+        do {
+            return try await withTaskCancellationHandler {
+                try await poll.value
+            } onCancel: {
+                poll.cancel()
+            }
+        } catch is CancellationError where !Task.isCancelled {
+            throw LeaseClientError(.unreachable, "\(self.address) is no longer used")
+        }
+    }
+
+    fileprivate func cancelPolls() { for poll in self.polls.withLockedValue({ $0 }) { poll.cancel() } }
+
+    /// Whether the connection is open and has answered all calls. A broken connection can stay open for minutes.
+    fileprivate var isUsable: Bool { self.isOpen && !self.hasTimedOut.withLockedValue { $0 } }
 
     private static func clientError(_ error: any Error, at address: String = "") -> any Error {
         switch error {
@@ -176,58 +200,94 @@ public final class ControllerConnection: Sendable {
     }
 }
 
+/// A valid configuration with its TLS settings.
+struct ConnectionSettings: Sendable {
+    let configuration: ClientConfiguration
+    let tls: NIOSSLContext
+
+    init(_ configuration: ClientConfiguration) throws(LeaseClientError) {
+        try configuration.validate()
+        self.configuration = configuration
+        self.tls = try configuration.makeTLSContext()
+    }
+}
+
 /// Provides a connection to one of the controllers, and opens a new one after the connection was lost.
 actor ControllerConnector {
-    nonisolated let configuration: ClientConfiguration
-    nonisolated let tls: NIOSSLContext
-    nonisolated let group: any EventLoopGroup
+    fileprivate nonisolated let settings: NIOLockedValueBox<ConnectionSettings>
     /// The estimate of the cluster's global time. It is updated by responses on all connections.
     nonisolated let globalTime = GlobalTimeEstimate()
-    /// The controllers' addresses, in the order in which the client tries them.
+    private let monitor: ClientMonitor
+    /// The controllers' addresses, in the order in which the client tries them. The first one is in use.
     private var addresses: [String]
-    private var current: ControllerConnection?
+    /// The connections by address. They stay open when the client changes the controller, so that an overload does not
+    /// cause many TLS handshakes.
+    private var connections: [String: ControllerConnection] = [:]
     /// The attempt to find a controller, if one is in progress. Concurrent callers share it.
-    private var search: Task<ControllerConnection, any Error>?
+    private var search: Task<Void, any Error>?
     private var isClosed = false
 
-    init(_ configuration: ClientConfiguration, tls: NIOSSLContext, group: any EventLoopGroup) {
-        self.configuration = configuration
-        self.tls = tls
-        self.group = group
-        self.addresses = configuration.controllers.shuffled()
+    init(_ settings: ConnectionSettings, monitor: ClientMonitor) {
+        self.settings = NIOLockedValueBox(settings)
+        self.monitor = monitor
+        self.addresses = settings.configuration.controllers.shuffled()
     }
 
-    /// Returns the current connection if it is open. Otherwise connects to the first controller that answers.
+    nonisolated var configuration: ClientConfiguration { self.settings.withLockedValue { $0.configuration } }
+
+    private var current: ControllerConnection? { self.connections[self.addresses[0]] }
+
+    /// Returns the current connection if it is usable. Otherwise connects to the first controller that answers.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`.
     func connection() async throws -> ControllerConnection {
-        if let current {
-            if current.isOpen { return current }
-            self.stopUsing(current)
-        }
-        let isFirst = self.search == nil
-        let search = self.search ?? Task { [addresses] in try await self.findController(addresses) }
-        self.search = search
-        let result = await search.result
-        if isFirst { self.search = nil }
         guard !self.isClosed else { throw LeaseClientError(.closed, "the client is closed") }
-        let connection = try result.get()
-        if isFirst { self.current = connection }
-        return connection
+        if let current = self.current {
+            if current.isUsable { return current }
+            self.stopUsing(current)
+            self.connections[current.address] = nil
+            current.cancelPolls()
+            return try await self.connection()
+        }
+        let search = self.search ?? Task { try await self.connectToAny() }
+        self.search = search
+        // `update` and `close` cancel the search.
+        do { try await search.value } catch { if !search.isCancelled { throw error } }
+        if let current = self.current { return current }
+        return try await self.connection()
     }
 
-    /// Stops using a connection for new calls, and moves its controller to the end of `addresses`. Calls in progress
-    /// continue.
+    private func connectToAny() async throws {
+        defer { if !Task.isCancelled { self.search = nil } }
+        let connection = try await self.findController(self.addresses, known: self.connections)
+        try Task.checkCancellation()
+        self.connections[connection.address] = connection
+        while self.addresses[0] != connection.address { self.addresses.append(self.addresses.removeFirst()) }
+    }
+
+    /// Uses the next controller for new calls, if `connection` is in use and there is another controller. Calls in progress
+    /// continue, except for waits and watches.
     func stopUsing(_ connection: ControllerConnection) {
-        guard self.current === connection else { return }
-        self.current = nil
-        self.addresses = self.addresses.filter { $0 != connection.address } + [connection.address]
+        guard self.current === connection, self.addresses.count > 1 else { return }
+        self.addresses.append(self.addresses.removeFirst())
+        if self.current?.isUsable == false { self.connections[self.addresses[0]] = nil }
+        connection.cancelPolls()
+        self.monitor.stoppedUsing(connection.address)
+    }
+
+    func update(_ settings: ConnectionSettings) {
+        self.settings.withLockedValue { $0 = settings }
+        self.search.take()?.cancel()
+        self.current?.cancelPolls()
+        self.addresses = settings.configuration.controllers.shuffled()
+        // Each connection closes when its last call has ended.
+        self.connections = [:]
     }
 
     func close() async {
         self.isClosed = true
-        self.search?.cancel()
-        await self.current?.close()
+        self.search.take()?.cancel()
+        for connection in exchange(&self.connections, with: [:]).values { await connection.close() }
     }
 
     /// Opens a separate connection to one controller.
@@ -238,7 +298,9 @@ actor ControllerConnector {
     /// Tries to connect to the controllers in the given order, and returns the first connection that succeeds. The next
     /// attempt starts when one has failed, and also 500 ms after the start of the previous one. So several attempts can
     /// be in progress at the same time.
-    private nonisolated func findController(_ addresses: [String]) async throws -> ControllerConnection {
+    private nonisolated func findController(_ addresses: [String], known: [String: ControllerConnection]) async throws
+        -> ControllerConnection
+    {
         typealias Attempt = Result<ControllerConnection, any Error>
         return try await withTaskGroup(of: Attempt?.self) { attempts -> Attempt in
             // When there is a connection, cancel the other attempts. If one of them still succeeds, its connection is
@@ -249,6 +311,7 @@ actor ControllerConnector {
             func startNext() {
                 guard let address = remaining.popFirst() else { return }
                 attempts.addTask {
+                    if let connection = known[address], connection.isUsable { return .success(connection) }
                     do { return .success(try await self.connect(to: address)) } catch { return .failure(error) }
                 }
                 attempts.addTask {
@@ -276,7 +339,7 @@ actor ControllerConnector {
         if let error = errors.first(where: { !$0.isTransient && $0.code != .notTrusted }) { return error }
         guard let error = errors.first(where: \.isTransient) ?? errors.first else { return CancellationError() }
         guard error.isTransient, errors.count > 1 else { return error }
-        let problems = errors.map(\.message).joined(separator: "; ")
+        let problems = errors.map(\.message).sorted().joined(separator: "; ")
         return LeaseClientError(.unreachable, "no controller answers: \(problems)", cause: error)
     }
 }

@@ -1,4 +1,5 @@
 public import FoundationEssentials
+import Holding
 package import RPC
 
 /// Identifies a lease by its name, its namespace and its model. A string literal such as `"db"` also creates a `Lease`,
@@ -113,6 +114,37 @@ public struct LeaseResult: Sendable, Hashable {
         self.sessionVersion = json["session-version"]?.int ?? 0
         self.error = json["message"]?.string
     }
+
+    /// Explains to users why the operation was not applied.
+    package var explanation: String {
+        switch self.reason {
+        case "not-held": "this holder does not have the lease, or has it with another instance or token"
+        case "revoking": "an operator or a candidate has requested the lease; finish your work and revoke it"
+        case "try-again", "not-leader", "stopping": "no leader can be reached"
+        case "expired", "deadline-exceeded": "the cluster did not answer in time"
+        case "overloaded": "the cluster is overloaded"
+        default: self.error ?? self.reason ?? "no reason given"
+        }
+    }
+
+    /// Returns this result, or throws an error if the request was not valid.
+    package func validated() throws(LeaseClientError) -> LeaseResult {
+        // `error` is also set if the cluster has reached a limit, but the outcome is then `refused`.
+        if let error = self.error, self.outcome == .never { throw LeaseClientError(.notValid, error) }
+        return self
+    }
+
+    /// Sets `safeUntil` if the lease was granted and has not expired. Does nothing if the operation's id was created
+    /// from text, because the time of the first attempt is then unknown.
+    mutating func setSafeUntil(requested: Duration) {
+        guard self.outcome == .applied, self.token != nil, let created = self.operation.created,
+            let remaining = self.expiresIn, remaining > .zero
+        else { return }
+        // Rely at most on the requested time, unless an overloaded cluster has granted more. In that case, `renewAfter`
+        // is more than half of the requested time.
+        let isLonger = self.renewAfter.map { $0 > requested / 2 } ?? false
+        self.safeUntil = created + safeTime(ofGranted: isLonger ? remaining : min(requested, remaining))
+    }
 }
 
 /// The holder of a lease, and the remaining time.
@@ -123,6 +155,10 @@ public struct LeaseStatus: Sendable, Hashable {
     public var holder: String?
     /// The instance of the holder, if it has one. See `ClaimRequest.instance`.
     public var instance: String?
+    /// The text that the holder has published, if any. See `ClaimRequest.value`.
+    public var value: String?
+    /// A watch that begins at this position misses no later change of the lease. See `WatchQuery.after`.
+    public var cursor: String?
     /// The fencing token of the current holder.
     public var token: UInt64?
     /// The time until the lease expires, measured when the controller answered.
@@ -140,13 +176,15 @@ public struct LeaseStatus: Sendable, Hashable {
     /// Creates the status of a free lease.
     public init(_ lease: Lease) { self.lease = lease }
 
-    init(_ json: JSONValue, of lease: Lease) throws(LeaseClientError) {
+    init(_ json: JSONValue, of lease: Lease, cursor: String?) throws(LeaseClientError) {
         if let error = json["error"] { throw LeaseClientError(item: error) }
         self.lease = lease
         self.holder = json["holder"]?.string
         self.instance = json["instance"]?.string
         self.token = json["token"]?.int.flatMap { UInt64(exactly: $0) }
         self.expiresIn = json["expires-in-ms"]?.int.map { .milliseconds($0) }
+        self.value = json["value"]?.string
+        self.cursor = cursor
         self.isPinned = json["pinned"]?.bool ?? false
         self.sessionVersion = json["session-version"]?.int ?? 0
         self.candidates = json["candidates"]?.int.flatMap { Int(exactly: $0) } ?? 0

@@ -88,11 +88,7 @@ extension LeaseClient {
             for: duration,
             operation: operation
         )
-        return try await self.extend(request, timeout: timeout)
-    }
-
-    package func extend(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult {
-        try await self.performOne("Extend", request, timeout)
+        return try await self.performOne("Extend", request, timeout)
     }
 
     /// Revokes one lease, so that others can claim it. `RevokeRequest` explains when a revoked lease becomes free.
@@ -115,11 +111,7 @@ extension LeaseClient {
             force: force,
             operation: operation
         )
-        return try await self.revoke(request, timeout: timeout)
-    }
-
-    package func revoke(_ request: RevokeRequest, timeout: Duration) async throws -> LeaseResult {
-        try await self.performOne("Revoke", request, timeout)
+        return try await self.performOne("Revoke", request, timeout)
     }
 
     /// Pins one lease, so that it does not expire. See `PinRequest`.
@@ -179,8 +171,7 @@ extension LeaseClient {
         }
         var results: [LeaseResult] = []
         do {
-            try await self.retrying(until: deadline) { connection in
-                let wait = deadline - .now
+            try await self.retrying(until: deadline) { connection, wait in
                 let response = try await connection.callLeases("Resolve", ["leases": .array(items)], wait: wait)
                 results = try zip(operations, response.results(count: items.count)).map { operation, json in
                     try LeaseResult(json, of: operation.lease, operation.operation)
@@ -257,11 +248,20 @@ extension LeaseClient {
     private func performOne(_ method: String, _ request: some LeaseRequest, _ timeout: Duration) async throws
         -> LeaseResult
     {
-        let result = try await self.perform(method, [request], timeout)[0]
-        // Throw only if the request is not valid. `error` is also set if the cluster has reached a limit, but the
-        // outcome is then `refused`.
-        if let error = result.error, result.outcome == .never { throw LeaseClientError(.notValid, error) }
-        return result
+        try await self.perform(method, [request], timeout)[0].validated()
+    }
+
+    /// Sends one operation to one controller, without repeating it.
+    func attempt(_ method: String, _ request: some LeaseRequest, on connection: ControllerConnection, timeout: Duration)
+        async throws -> LeaseResult
+    {
+        var operations = [PendingOperation(request)]
+        do {
+            try await self.send(method, &operations, on: connection, timeout: timeout, wait: timeout)
+        } catch let error as LeaseClientError {
+            if operations[0].result == nil { throw error }
+        }
+        return try operations.compactMap(\.result)[0].validated()
     }
 
     private func perform(_ method: String, _ requests: [some LeaseRequest], _ timeout: Duration) async throws
@@ -272,10 +272,9 @@ extension LeaseClient {
         let deadline = ContinuousClock.now + timeout
         var operations = requests.map { PendingOperation($0) }
         do {
-            // Reserve the last quarter of the time for `resolveUnknown`.
-            try await self.retrying(until: deadline - timeout / 4) { connection in
-                try await self.updateGlobalTime(for: requests, on: connection)
-                try await self.send(method, &operations, on: connection, timeout: timeout, until: deadline)
+            // Begin no attempt in the last quarter of the time, which is for `resolveUnknown`.
+            try await self.retrying(until: deadline, reserving: timeout / 4) { connection, wait in
+                try await self.send(method, &operations, on: connection, timeout: timeout, wait: wait)
                 guard operations.contains(where: \.needsAnotherAttempt) else { return }
                 var error = LeaseClientError(.refused, "some operations were not applied", protocolCode: "try again")
                 error.retryAfter = operations.compactMap { $0.needsAnotherAttempt ? $0.result?.retryAfter : nil }.max()
@@ -297,8 +296,13 @@ extension LeaseClient {
         _ operations: inout [PendingOperation],
         on connection: ControllerConnection,
         timeout: Duration,
-        until deadline: ContinuousClock.Instant
+        wait: Duration
     ) async throws {
+        // A new operation needs the global time to choose its `notAfter`. The response to `Check` contains this time, even
+        // if the call names no leases.
+        if self.connector.globalTime.isOutdated(), operations.contains(where: { !$0.request.operation.isLimitChosen }) {
+            _ = try await connection.callLeases("Check", ["leases": []], wait: wait)
+        }
         let open = operations.indices.filter { operations[$0].needsAnotherAttempt }
         let items = open.map { index -> JSONValue in
             let request = operations[index].request
@@ -310,7 +314,7 @@ extension LeaseClient {
             return .object(item)
         }
         do {
-            let response = try await connection.callLeases(method, ["leases": .array(items)], wait: deadline - .now)
+            let response = try await connection.callLeases(method, ["leases": .array(items)], wait: wait)
             for (index, json) in zip(open, try response.results(count: open.count)) {
                 let request = operations[index].request
                 operations[index].record(try LeaseResult(json, of: request.lease, request.operation))
@@ -325,15 +329,6 @@ extension LeaseClient {
             }
             throw error
         }
-    }
-
-    /// Updates the estimate of the global time if it is outdated and a new operation needs it to choose its `notAfter`.
-    /// The response to `Check` contains the global time, even if the call names no leases.
-    private func updateGlobalTime(for requests: [some LeaseRequest], on connection: ControllerConnection) async throws {
-        guard self.connector.globalTime.isOutdated(), requests.contains(where: { !$0.operation.isLimitChosen }) else {
-            return
-        }
-        _ = try await connection.callLeases("Check", ["leases": []], wait: LeaseClient.defaultTimeout)
     }
 
     /// Requests the results of operations whose outcome is unknown. If that fails, the outcomes stay unknown.

@@ -18,6 +18,15 @@ public struct CheckRequest: Sendable, Hashable {
         self.instance = instance
         self.token = token
     }
+
+    var json: JSONValue {
+        .object(
+            self.lease.json([
+                "holder": self.holder.map { .string($0) }, "instance": self.instance.map { .string($0) },
+                "token": .token(self.token),
+            ])
+        )
+    }
 }
 
 /// Selects the held leases that `LeaseClient.list` returns.
@@ -59,16 +68,10 @@ extension LeaseClient {
         timeout: Duration = LeaseClient.defaultTimeout
     ) async throws -> [LeaseStatus] {
         guard !requests.isEmpty else { return [] }
-        let items = requests.map { request -> JSONValue in
-            .object(
-                request.lease.json([
-                    "holder": request.holder.map { .string($0) }, "instance": request.instance.map { .string($0) },
-                    "token": .token(request.token),
-                ])
-            )
+        let response = try await self.read("Check", ["leases": .array(requests.map(\.json))], timeout: timeout)
+        return try zip(requests, response.results(count: requests.count)).map {
+            try LeaseStatus($1, of: $0.lease, cursor: response["cursor"]?.string)
         }
-        let response = try await self.read("Check", ["leases": .array(items)], timeout: timeout)
-        return try zip(requests, response.results(count: requests.count)).map { try LeaseStatus($1, of: $0.lease) }
     }
 
     /// Returns the status of one lease. The status includes every operation that was applied before the call.
@@ -88,11 +91,13 @@ extension LeaseClient {
 
     /// Returns one page of the held leases, ordered by namespace and name, and whether there are more pages.
     ///
+    /// A watch that begins at `cursor` misses no later change.
+    ///
     /// - Throws: `LeaseClientError`, or `CancellationError`.
     public func list(
         _ query: ListQuery = .init(),
         timeout: Duration = LeaseClient.defaultTimeout
-    ) async throws -> (leases: [LeaseStatus], more: Bool) {
+    ) async throws -> (leases: [LeaseStatus], more: Bool, cursor: String?) {
         var params: JSONObject = ["prefix": .string(query.prefix), "limit": .int(Int64(query.limit))]
         if let namespace = query.namespace { params.append("namespace", .string(namespace)) }
         if let model = query.model { params.append("model", .string(model)) }
@@ -106,11 +111,11 @@ extension LeaseClient {
                 throw LeaseClientError.unknownReply("a lease has no name")
             }
             let lease = Lease(name, namespace: namespace, model: entry["model"]?.string)
-            var status = try LeaseStatus(entry, of: lease)
+            var status = try LeaseStatus(entry, of: lease, cursor: response["cursor"]?.string)
             status.matches = true
             return status
         }
-        return (leases, response["more"]?.bool ?? false)
+        return (leases, response["more"]?.bool ?? false, response["cursor"]?.string)
     }
 
     /// Returns the latest tenures of a lease, oldest first. The cluster stores the last 2,000 changes of all leases together.
@@ -138,28 +143,37 @@ extension LeaseClient {
         instance: String? = nil,
         timeout: Duration? = nil
     ) async throws -> Bool {
-        let item = lease.json(["holder": holder.map { .string($0) }, "instance": instance.map { .string($0) }])
+        let expected = CheckRequest(lease, holder: holder, instance: instance)
         let deadline = timeout.map { ContinuousClock.now + $0 }
         while true {
-            // Wait at most 30 s with each call, so that the client notices a controller that has stopped without
-            // closing the connection.
-            let wait = min(deadline.map { $0 - .now } ?? .seconds(30), .seconds(30))
+            let wait = min(deadline.map { $0 - .now } ?? Self.pollInterval, Self.pollInterval)
             guard wait > .zero else { return false }
             do {
-                let response = try await self.read("Wait", ["leases": [.object(item)]], timeout: wait)
-                let result = try response.results(count: 1)[0]
-                if let error = result["error"] { throw LeaseClientError(item: error) }
-                if result["outcome"]?.string == "free" { return true }
+                if try await self.connector.connection().wait(for: expected, timeout: wait) { return true }
             } catch let error as LeaseClientError where error.isTransient {
-                try await Task.sleep(for: .milliseconds(250), clock: .continuous)
+                try await Task.sleep(for: min(error.retryAfter ?? .milliseconds(250), wait), clock: .continuous)
             }
+            // A controller without a leader reports no changes. A check fails there, and the client then uses another one.
+            if wait == Self.pollInterval { _ = try? await self.check(lease) }
         }
     }
 
+    /// The time limit of each call of `wait` and `watch` to a controller. After it, the client notices a failed controller.
+    static let pollInterval = Duration.seconds(5)
+
     private func read(_ method: String, _ params: JSONObject, timeout: Duration) async throws -> JSONValue {
-        let deadline = ContinuousClock.now + timeout
-        return try await self.retrying(until: deadline) { connection in
-            try await connection.callLeases(method, params, wait: max(deadline - .now, .zero))
+        try await self.retrying(until: .now + timeout) { connection, wait in
+            try await connection.callLeases(method, params, wait: wait)
         }
+    }
+}
+
+extension ControllerConnection {
+    /// Waits until a lease is free, has the holder of `request`, or has a larger token than `request`. Returns false if
+    /// `timeout` has passed before that.
+    func wait(for request: CheckRequest, timeout: Duration) async throws -> Bool {
+        let result = try await self.poll("Wait", ["leases": [request.json]], wait: timeout).results(count: 1)[0]
+        if let error = result["error"] { throw LeaseClientError(item: error) }
+        return result["outcome"]?.string == "free"
     }
 }

@@ -21,6 +21,10 @@ public struct LeaseChange: Sendable, Hashable {
     public var holder: String
     /// The holder's fencing token.
     public var token: UInt64
+    /// The text that the holder has published, if any. See `ClaimRequest.value`.
+    public var value: String?
+    /// Marks the position after this change. See `WatchQuery.after`.
+    public var cursor: String
 }
 
 /// Changes of leases in the order in which they happened, and a cursor for requesting the next changes.
@@ -37,6 +41,9 @@ public struct LeaseChanges: Sendable, Hashable {
 
 /// Selects the changes that `LeaseClient.changes` and `LeaseClient.watch` return.
 public struct WatchQuery: Sendable, Hashable {
+    /// A position before all changes. The first response to it reports a gap.
+    package static let beginning = "0.0"
+
     /// The namespace, or `nil` for all.
     public var namespace: String?
     /// Selects leases whose names start with this text.
@@ -71,8 +78,8 @@ extension LeaseClient {
         var params: JSONObject = ["prefix": .string(query.prefix), "limit": .int(Int64(query.limit))]
         if let namespace = query.namespace { params.append("namespace", .string(namespace)) }
         if let after = query.after { params.append("after", .string(after)) }
-        let response = try await self.retrying(until: .now + timeout) { connection in
-            try await connection.callLeases("Watch", params, wait: wait, timeout: timeout + .seconds(2))
+        let response = try await self.retrying(until: .now + timeout) { connection, _ in
+            try await connection.poll("Watch", params, wait: wait)
         }
         guard let entries = response["changes"]?.array, let cursor = response["cursor"]?.string else {
             throw LeaseClientError.unknownReply("changes have no cursor")
@@ -82,7 +89,14 @@ extension LeaseClient {
                 let namespace = entry["namespace"]?.string, let holder = entry["holder"]?.string,
                 let token = entry["token"]?.int.flatMap({ UInt64(exactly: $0) })
             else { throw LeaseClientError.unknownReply("a change is incomplete") }
-            return LeaseChange(kind: kind, lease: Lease(name, namespace: namespace), holder: holder, token: token)
+            return LeaseChange(
+                kind: kind,
+                lease: Lease(name, namespace: namespace),
+                holder: holder,
+                token: token,
+                value: entry["value"]?.string,
+                cursor: entry["cursor"]?.string ?? cursor
+            )
         }
         return LeaseChanges(changes: changes, cursor: cursor, hasGap: response["gap"]?.bool ?? false)
     }
@@ -94,21 +108,48 @@ extension LeaseClient {
     ///   `CancellationError`.
     public func watch(_ query: WatchQuery = .init(), _ body: (LeaseChanges) async throws -> Void) async throws {
         var query = query
-        var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(2))
         while true {
-            let answer: LeaseChanges
-            do {
-                // Without a cursor, wait for changes for only 1 ms. The response contains a cursor, from which the next
-                // call continues. So no changes between two calls are lost.
-                let wait = query.after == nil ? Duration.milliseconds(1) : .seconds(30)
-                answer = try await self.changes(query, wait: wait, timeout: .seconds(30))
-            } catch let error as LeaseClientError where error.isTransient {
-                try await Task.sleep(for: backoff.next(), clock: .continuous)
-                continue
+            // Without a cursor, wait for changes for only 1 ms. The response contains a cursor, from which the next
+            // call continues. So no changes between two calls are lost.
+            let wait = query.after == nil ? .milliseconds(1) : Self.pollInterval
+            let answer = try await self.untilAvailable {
+                try await self.changes(query, wait: wait, timeout: .seconds(30))
             }
-            backoff.reset()
             query.after = answer.cursor
             if !answer.changes.isEmpty || answer.hasGap { try await body(answer) }
+        }
+    }
+
+    /// Calls `body` with the current status of a lease, and again whenever a tenure has begun or ended.
+    ///
+    /// `body` always receives the latest status, so it can miss a short tenure. Use `watch` to see every change. The method
+    /// runs until `body` throws an error or the task is cancelled, and continues after an outage of the cluster.
+    ///
+    /// - Throws: the error of `body`, `LeaseClientError` for errors that another attempt cannot fix, or
+    ///   `CancellationError`.
+    public func follow(_ lease: Lease, _ body: (LeaseStatus) async throws -> Void) async throws {
+        var status = try await self.untilAvailable { try await self.check(lease) }
+        try await body(status)
+        let query = WatchQuery(
+            namespace: lease.namespace,
+            prefix: lease.name,
+            after: status.cursor ?? WatchQuery.beginning
+        )
+        try await self.watch(query) { answer in
+            guard answer.hasGap || answer.changes.contains(where: { $0.lease.name == lease.name }) else { return }
+            let previous = status.token
+            status = try await self.untilAvailable { try await self.check(lease) }
+            if status.token != previous { try await body(status) }
+        }
+    }
+
+    /// Repeats `call` until it succeeds, or fails with an error that is not temporary.
+    package func untilAvailable<Value>(_ call: () async throws -> Value) async throws -> Value {
+        var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(2))
+        while true {
+            do { return try await call() } catch let error as LeaseClientError where error.isTransient {
+                try await Task.sleep(for: backoff.next(), clock: .continuous)
+            }
         }
     }
 }

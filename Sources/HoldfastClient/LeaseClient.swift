@@ -1,6 +1,6 @@
+public import CoreMetrics
+public import Logging
 import NIOConcurrencyHelpers
-package import NIOCore
-import NIOPosix
 package import RPC
 import Utilities
 
@@ -21,33 +21,49 @@ public final class LeaseClient: Sendable {
     /// The default time limit of most calls: 5 s.
     public static let defaultTimeout = Duration.seconds(5)
 
-    /// The configuration that was passed to `init`.
-    public let configuration: ClientConfiguration
+    /// The current configuration.
+    public var configuration: ClientConfiguration { self.connector.configuration }
     let connector: ControllerConnector
+    let monitor: ClientMonitor
     let retries = RetryBudget()
 
     /// Creates a client without connecting.
     ///
+    /// - Parameters:
+    ///   - logger: receives lost leases as warnings, and changes of the controller as information. `nil` logs nothing.
+    ///   - metrics: receives the metrics whose names begin with `holdfast_client_`.
     /// - Throws: `LeaseClientError` with the code `configuration`.
-    public convenience init(_ configuration: ClientConfiguration) throws(LeaseClientError) {
-        try self.init(configuration, group: MultiThreadedEventLoopGroup.singleton)
+    public init(
+        _ configuration: ClientConfiguration,
+        logger: Logger? = nil,
+        metrics: any MetricsFactory = MetricsSystem.factory
+    ) throws(LeaseClientError) {
+        self.monitor = ClientMonitor(logger: logger, metrics: metrics)
+        self.connector = ControllerConnector(try ConnectionSettings(configuration), monitor: self.monitor)
     }
 
-    /// Creates a client whose connections use the event loops of `group`.
-    package init(_ configuration: ClientConfiguration, group: any EventLoopGroup) throws(LeaseClientError) {
-        try configuration.validate()
-        self.configuration = configuration
-        self.connector = ControllerConnector(configuration, tls: try configuration.makeTLSContext(), group: group)
+    /// Replaces the addresses, the certificate or the account's token while the client is in use.
+    ///
+    /// Calls in progress and held leases continue. Later calls use a new connection, unless nothing has changed.
+    ///
+    /// - Throws: `LeaseClientError` with the code `configuration` if the configuration is not valid or has another model. The
+    ///   client then keeps its previous configuration.
+    public func update(_ configuration: ClientConfiguration) async throws(LeaseClientError) {
+        guard configuration != self.configuration else { return }
+        guard configuration.model == self.configuration.model else {
+            throw LeaseClientError(.configuration, "the model of a client cannot change: create another client")
+        }
+        await self.connector.update(try ConnectionSettings(configuration))
     }
 
-    /// Closes the connection. All current and later calls for leases fail.
+    /// Closes the connections. All current and later calls for leases fail. Leases that you have not released expire.
     public func close() async { await self.connector.close() }
 
     /// Returns the current connection, or opens one.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`.
     public func connection(timeout: Duration = LeaseClient.defaultTimeout) async throws -> ControllerConnection {
-        try await self.retrying(until: .now + timeout) { $0 }
+        try await self.retrying(until: .now + timeout) { connection, _ in connection }
     }
 
     /// Calls a method of the controllers' API. A facade is a group of methods, such as `Lease`. If an attempt fails,
@@ -61,7 +77,7 @@ public final class LeaseClient: Sendable {
         timeout: Duration = LeaseClient.defaultTimeout
     ) async throws -> JSONValue {
         let deadline = ContinuousClock.now + timeout
-        return try await self.retrying(until: deadline) { connection in
+        return try await self.retrying(until: deadline) { connection, _ in
             try await connection.call(
                 facade: facade,
                 version: version,
@@ -75,11 +91,16 @@ public final class LeaseClient: Sendable {
     /// Calls `attempt` with a connection to a controller, and repeats this after temporary errors. A repetition uses
     /// another controller if possible.
     ///
+    /// `attempt` also receives its time limit. If there are several controllers, the first attempt gets only a third of
+    /// the time, so that the call can succeed although one controller does not answer. No attempt begins within the time
+    /// `reserve` before `deadline`.
+    ///
     /// - Throws: the error of the last attempt. This happens if the error is not temporary, if `deadline` would pass
     ///   before the next attempt, or if `RetryBudget` allows no more retries. Also throws `CancellationError`.
     func retrying<Value>(
         until deadline: ContinuousClock.Instant,
-        _ attempt: (ControllerConnection) async throws -> Value
+        reserving reserve: Duration = .zero,
+        _ attempt: (ControllerConnection, Duration) async throws -> Value
     ) async throws -> Value {
         var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
         while true {
@@ -88,17 +109,16 @@ public final class LeaseClient: Sendable {
             do {
                 let connection = try await self.connector.connection()
                 used = connection
-                return try await attempt(connection)
+                let isShortened = backoff.failures == 0 && self.configuration.controllers.count > 1
+                return try await attempt(connection, max(deadline - .now, .zero) / (isShortened ? 3 : 1))
             } catch let error as LeaseClientError where error.isTransient {
-                // Use another controller for the next attempt. Keep the connection only if there is no other controller
-                // and this one has answered, although with an error.
-                if let used, error.code != .refused || self.configuration.controllers.count > 1 {
-                    await self.connector.stopUsing(used)
-                }
+                if let used { await self.connector.stopUsing(used) }
                 let pause = max(backoff.next(), error.retryAfter ?? .zero)
                 // Attempts to connect are repeated without using the `RetryBudget`, because they cost the controllers
                 // little.
-                guard ContinuousClock.now + pause < deadline, used == nil || self.retries.spend() else { throw error }
+                guard ContinuousClock.now + pause < deadline - reserve, used == nil || self.retries.spend() else {
+                    throw error
+                }
                 try await Task.sleep(for: pause, clock: .continuous)
             }
         }

@@ -24,6 +24,9 @@ public struct ClaimRequest: Sendable, Hashable {
     /// Asks the current holder to give up the lease if its priority is lower. The holder can then no longer extend the lease,
     /// and keeps it until the granted time has passed. Requires a priority of at least 1. Extensions ignore this value.
     public var requestsHandover = false
+    /// A text that other clients can read during the tenure, for example the holder's address. Only the claim that begins
+    /// the tenure sets it. Holder, instance and value can have 510 bytes together, and no control characters.
+    public var value: String?
     /// Whether the lease lasts as long as the session of `instance`. `duration` is then the duration of the session.
     var isInSession = false
     /// The id of the operation. All attempts of the same operation must use the same id.
@@ -132,6 +135,7 @@ extension ClaimRequest: LeaseRequest {
             "token": isClaim ? nil : .token(self.token), "session": self.isInSession ? true : nil,
             "priority": isClaim ? self.priority.map { .int(Int64($0)) } : nil,
             "hand-over": isClaim && self.requestsHandover ? true : nil,
+            "value": isClaim ? self.value.map { .string($0) } : nil,
         ])
     }
 }

@@ -1,3 +1,4 @@
+import Holding
 import NIOConcurrencyHelpers
 import Utilities
 
@@ -13,28 +14,27 @@ import Utilities
 public final class LeaseSession: Sendable {
     private struct State {
         var leases = SessionLeases()
-        /// The latest extension of the session.
-        var latest: (safeUntil: ContinuousClock.Instant, version: Int64)?
-        /// Why the session has ended.
-        var lossReason: String?
+        /// Whether a task repeats the revocations that have not succeeded yet.
+        var isRepeatingRevocations = false
     }
 
     /// The maximum number of leases in one call to a controller.
     private static let leasesPerCall = 1_000
 
     /// The name of the holder of all leases in this session.
-    public let holder: String
+    public var holder: String { self.own.holder }
     /// A random text that identifies the session. It distinguishes this holder from others with the same name.
-    public let instance: String
-    private let client: LeaseClient
-    private let terms: HoldingTerms
+    public var instance: String { self.own.instance }
+    let client: LeaseClient
+    /// The lease in the namespace `session` that represents this session.
+    let own: HeldLease
+    private let duration: Duration
     private let state = NIOLockedValueBox(State())
 
-    init(_ client: LeaseClient, holder: String, instance: String, terms: HoldingTerms) {
+    fileprivate init(_ client: LeaseClient, _ own: HeldLease, duration: Duration) {
         self.client = client
-        self.holder = holder
-        self.instance = instance
-        self.terms = terms
+        self.own = own
+        self.duration = duration
     }
 
     /// The leases that this session holds.
@@ -51,30 +51,97 @@ public final class LeaseSession: Sendable {
         waiting: Duration? = nil,
         priority: Int = 0,
         requestsHandover: Bool = false,
+        value: String? = nil,
         _ body: @escaping @Sendable (HeldLease) async throws -> Value
     ) async throws -> Value {
-        guard self.state.withLockedValue({ $0.leases.beginClaim(of: lease) }) else {
-            throw LeaseClientError(.notValid, "the session already uses the lease \(lease), or still has to revoke it")
-        }
+        try await self.hold(
+            lease,
+            waiting: waiting,
+            priority: priority,
+            requestsHandover: requestsHandover,
+            value: value
+        ).run(body)
+    }
+
+    /// Claims a lease in this session, and holds it until you call `HeldLease.release()` or the session ends.
+    ///
+    /// `Contender` and `LeaseClient.hold` explain the parameters and errors. The error is `notValid` if the session already
+    /// uses the lease, and `leaseLost` if the session has ended.
+    public func hold(
+        _ lease: Lease,
+        waiting: Duration? = nil,
+        priority: Int = 0,
+        requestsHandover: Bool = false,
+        value: String? = nil,
+        onWait: @Sendable (WaitReason) -> Void = { _ in }
+    ) async throws -> HeldLease {
         var request = self.request(for: lease)
-        request.priority = priority
-        request.requestsHandover = requestsHandover
-        let claim = request
-        return try await self.client.hold(request, terms: self.terms, waiting: waiting) { held in
-            self.add(held)
-            return try await body(held)
-        } untilLost: { held in
-            for await reason in held.losses { return reason }
-            return nil
-        } release: { held in
-            self.state.withLockedValue { state in
-                if let held {
-                    state.leases.release(held, now: .now)
-                } else {
-                    state.leases.abandonClaim(claim, now: .now)
+        request.value = value
+        // A client that does not wait must not become a candidate. Otherwise, the holder could lose the lease for nothing.
+        if waiting != .zero { (request.priority, request.requestsHandover) = (priority, requestsHandover) }
+        let deadline = waiting.map { ContinuousClock.now + $0 }
+        try await self.beginClaim(of: lease, until: deadline)
+        // Whether the latest claim may still be applied.
+        var isUnknown = false
+        var previous: WaitReason?
+        var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(2))
+        do {
+            while true {
+                try self.checkIsOpen()
+                // Keep the id while the outcome is unknown. Otherwise, that claim could be applied after the release.
+                if !isUnknown { request.operation = OperationID() }
+                var (reason, pause) = (WaitReason.unavailable(""), backoff.next())
+                do {
+                    // Wait for the result even if the current task is cancelled, so that the revoke follows the claim.
+                    let result = try await Task { [request] in try await self.client.claim([request])[0].validated() }
+                        .value
+                    isUnknown = result.outcome == .unknown && result.reason != "forgotten"
+                    try Task.checkCancellation()
+                    if let held = self.add(request, result) { return held }
+                    reason =
+                        result.outcome == .held
+                        ? .held(by: result.holder ?? "", token: result.token ?? 0) : .unavailable(result.explanation)
+                    pause = max(pause, result.retryAfter ?? .zero)
+                } catch let error as LeaseClientError where error.isTransient {
+                    reason = .unavailable(error.message)
                 }
+                let remaining = deadline.map { $0 - .now } ?? self.duration
+                guard remaining > .zero else { throw reason.error(for: lease) }
+                if exchange(&previous, with: reason) != reason { onWait(reason) }
+                if case .held = reason {
+                    let operations = ControllerOperations(client: self.client)
+                    let timeout = min(remaining, self.duration)
+                    if (try? await operations.wait(for: .granted, of: request, timeout: timeout)) != nil { continue }
+                }
+                try await Task.sleep(for: min(pause, remaining), clock: .continuous)
             }
+        } catch {
+            self.state.withLockedValue { $0.leases.abandonClaim(request, isUnknown: isUnknown, now: .now) }
             await self.sendRevocations()
+            throw error
+        }
+    }
+
+    /// Reserves a lease for a claim. If the session still has to revoke the lease, waits for that.
+    private func beginClaim(of lease: Lease, until deadline: ContinuousClock.Instant?) async throws {
+        while true {
+            let (hasBegun, isRevoking) = self.state.withLockedValue {
+                ($0.leases.beginClaim(of: lease), $0.leases.isRevoking(lease))
+            }
+            if hasBegun { return }
+            guard isRevoking else { throw LeaseClientError(.notValid, "the session already uses the lease \(lease)") }
+            if let deadline, deadline <= .now {
+                throw WaitReason.unavailable("the previous claim is not revoked yet").error(for: lease)
+            }
+            try self.checkIsOpen()
+            try await Task.sleep(for: .milliseconds(100), clock: .continuous)
+        }
+    }
+
+    private func checkIsOpen() throws {
+        try Task.checkCancellation()
+        if let reason = self.own.status.endReason {
+            throw LeaseClientError(.leaseLost, "the session has ended: \(reason)")
         }
     }
 
@@ -84,12 +151,27 @@ public final class LeaseSession: Sendable {
     /// before `timeout` had passed. Check `HeldLease.isSafe` while you use a lease. It becomes false if the lease or the
     /// session is lost.
     ///
-    /// - Throws: `LeaseClientError`, or `CancellationError`. Leases that were granted before the error are in `held`.
+    /// - Throws: `LeaseClientError`, or `CancellationError`. The leases that this call has claimed are then revoked.
     public func claim(_ leases: [Lease], timeout: Duration = LeaseClient.defaultTimeout) async throws -> [HeldLease] {
-        let deadline = ContinuousClock.now + timeout
-        var (held, open) = self.state.withLockedValue { state in
+        let (known, open) = self.state.withLockedValue { state in
             (leases.compactMap { state.leases[$0] }, leases.filter { state.leases.beginClaim(of: $0) })
         }
+        var granted: [HeldLease] = []
+        do {
+            try await self.claim(open, until: .now + timeout, into: &granted)
+            try Task.checkCancellation()
+        } catch {
+            await self.revoke(granted)
+            throw error
+        }
+        self.repeatRevocations()
+        return known + granted
+    }
+
+    private func claim(_ leases: [Lease], until deadline: ContinuousClock.Instant, into held: inout [HeldLease])
+        async throws
+    {
+        var open = leases
         defer { self.state.withLockedValue { state in for lease in open { state.leases.denied(lease) } } }
         var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
         while !open.isEmpty {
@@ -102,8 +184,7 @@ public final class LeaseSession: Sendable {
             open.removeFirst(requests.count)
             var pause = Duration.zero
             for (request, result) in zip(requests, results) {
-                if let lease = HeldLease(request, result) {
-                    self.add(lease)
+                if let lease = self.add(request, result) {
                     held.append(lease)
                 } else if result.outcome == .refused, result.error == nil {
                     // An overloaded cluster accepts only some claims at a time.
@@ -112,7 +193,7 @@ public final class LeaseSession: Sendable {
                 } else {
                     self.state.withLockedValue { state in
                         if result.outcome == .applied || result.outcome == .unknown {
-                            state.leases.abandonClaim(request, now: .now)
+                            state.leases.abandonClaim(request, isUnknown: result.outcome == .unknown, now: .now)
                         } else {
                             state.leases.denied(request.lease)
                         }
@@ -124,37 +205,41 @@ public final class LeaseSession: Sendable {
             if ContinuousClock.now + pause >= deadline { break }
             try await Task.sleep(for: pause, clock: .continuous)
         }
-        return held
     }
 
     private func request(for lease: Lease) -> ClaimRequest {
-        var request = ClaimRequest(lease, holder: self.holder, instance: self.instance, for: self.terms.duration)
+        var request = ClaimRequest(lease, holder: self.holder, instance: self.instance, for: self.duration)
         request.isInSession = true
         return request
     }
 
-    private func add(_ held: HeldLease) {
-        let lossReason = self.state.withLockedValue { state in
-            state.leases.granted(held)
-            // The session may have been extended since the claim was sent.
-            if let latest = state.latest, latest.version == held.sessionVersion { held.extend(until: latest.safeUntil) }
-            return state.lossReason
+    /// Adds the lease of a successful claim. Returns `nil` if it was not granted, or if its granted time has passed.
+    private func add(_ request: ClaimRequest, _ result: LeaseResult) -> HeldLease? {
+        guard let token = result.token, let safeUntil = result.safeUntil else { return nil }
+        let status = HeldLease.Status(safeUntil: safeUntil, sessionVersion: result.sessionVersion)
+        let held = HeldLease(request, token: token, status, grace: self.own.grace, monitor: self.client.monitor) {
+            [weak self] in await self?.revoke([$0]) ?? true
         }
-        if let lossReason { held.lose(because: lossReason) }
+        self.state.withLockedValue { $0.leases.granted(held) }
+        // The session may have been extended or lost since the claim was sent.
+        self.update([held])
+        return held
     }
 
     // MARK: Revoking
 
-    /// Revokes leases in this session, so that others can claim them. If no controller can be reached, the session tries
-    /// again after each extension.
-    public func revoke(_ held: [HeldLease]) async {
-        for lease in held { lease.lose(because: "it was revoked") }
+    /// Revokes leases in this session, so that others can claim them.
+    ///
+    /// - Returns: false if no controller has answered in time. The session then keeps trying in the background.
+    @discardableResult
+    public func revoke(_ held: [HeldLease]) async -> Bool {
+        for lease in held { lease.end(because: "it was released", isLoss: false) }
         self.state.withLockedValue { state in for lease in held { state.leases.release(lease, now: .now) } }
         await self.sendRevocations()
+        return self.state.withLockedValue { state in !held.contains { state.leases.isRevoking($0.lease) } }
     }
 
-    /// Revokes the leases that are no longer used. If no controller answers, the next extension of the session calls this
-    /// again.
+    /// Revokes the leases that are no longer used.
     private func sendRevocations() async {
         // This task is not cancelled with the current one, so that the leases become free.
         await Task {
@@ -167,30 +252,54 @@ public final class LeaseSession: Sendable {
                 }
             }
         }.value
+        self.repeatRevocations()
+    }
+
+    /// Calls `sendRevocations` after a second, if there are leases to revoke.
+    private func repeatRevocations() {
+        let isNeeded = self.state.withLockedValue {
+            !$0.leases.revocations.isEmpty && !exchange(&$0.isRepeatingRevocations, with: true)
+        }
+        guard isNeeded, self.own.status.endReason == nil else { return }
+        Task {
+            try? await Task.sleep(for: .seconds(1), clock: .continuous)
+            self.state.withLockedValue { $0.isRepeatingRevocations = false }
+            await self.sendRevocations()
+        }
     }
 
     // MARK: Extending
 
-    /// Call this after each extension of the session. All leases in it are then safe for longer, unless the version of the
-    /// session has changed. In that case, the cluster must confirm each lease.
-    func extended(_ result: LeaseResult) {
-        guard let safeUntil = result.safeUntil else { return }
-        let (unconfirmed, mustRevoke) = self.state.withLockedValue { state -> ([HeldLease], Bool) in
-            state.latest = (safeUntil, result.sessionVersion)
-            var unconfirmed: [HeldLease] = []
-            for held in state.leases.held {
-                if held.sessionVersion == result.sessionVersion {
-                    held.extend(until: safeUntil)
-                } else {
-                    unconfirmed.append(held)
-                }
+    /// Runs `body`, and passes each change of the session on to the leases in it. Ends these leases when `body` returns.
+    fileprivate func run<Value>(_ body: (LeaseSession) async throws -> Value) async rethrows -> Value {
+        // This task is not cancelled with the current one, because `body` can still use the leases after that.
+        let updates = Task { for await _ in self.own.changes() { self.update(self.held) } }
+        defer {
+            updates.cancel()
+            let isLoss = self.own.status.endReason != nil
+            for held in self.held { held.end(because: "the session has ended", isLoss: isLoss) }
+        }
+        return try await body(self)
+    }
+
+    /// Makes leases safe for as long as the session. If the version of the session has changed, the cluster must first
+    /// confirm each lease.
+    private func update(_ leases: [HeldLease]) {
+        let session = self.own.status
+        var unconfirmed: [HeldLease] = []
+        for held in leases {
+            if let reason = session.endReason {
+                held.end(because: "the session was lost: \(reason)")
+            } else if held.status.sessionVersion >= session.sessionVersion {
+                held.extend(until: session.safeUntil, version: session.sessionVersion)
+            } else {
+                unconfirmed.append(held)
             }
-            return (unconfirmed, !state.leases.revocations.isEmpty)
         }
-        if !unconfirmed.isEmpty {
-            Task { await self.confirm(unconfirmed, until: safeUntil, version: result.sessionVersion) }
+        guard !unconfirmed.isEmpty else { return }
+        Task { [unconfirmed] in
+            await self.confirm(unconfirmed, until: session.safeUntil, version: session.sessionVersion)
         }
-        if mustRevoke { Task { await self.sendRevocations() } }
     }
 
     /// Finds out which leases this session still holds. If it holds a lease now, it also held the lease when the session was
@@ -215,23 +324,14 @@ public final class LeaseSession: Sendable {
             for (held, status) in zip(some, statuses) {
                 if !status.matches {
                     self.state.withLockedValue { $0.leases.lost(held) }
-                    held.lose(because: status.holder.map { "\($0) holds it now" } ?? "it was revoked")
+                    held.end(because: status.holder.map { "\($0) holds it now" } ?? "it was revoked")
                 } else if status.sessionVersion > 0 {
-                    held.confirm(until: safeUntil, version: version)
+                    held.extend(until: safeUntil, version: version)
                 } else {
                     held.markRevoked()
                 }
             }
         }
-    }
-
-    /// Call this when the session has ended.
-    func lose(because reason: String) {
-        let leases = self.state.withLockedValue { state in
-            state.lossReason = state.lossReason ?? reason
-            return state.leases.held
-        }
-        for held in leases { held.lose(because: reason) }
     }
 }
 
@@ -247,24 +347,22 @@ extension LeaseClient {
     /// - Throws: the error of `body`, `LeaseClientError` or `CancellationError`. The code is `leaseLost` if the session was
     ///   lost.
     public func withSession<Value: Sendable>(
-        holder: String,
+        holder: String = Contender.defaultHolder,
         for duration: Duration = .seconds(30),
         _ body: @escaping @Sendable (LeaseSession) async throws -> Value
     ) async throws -> Value {
-        let terms = HoldingTerms(duration: duration)
+        var terms = HoldingTerms(duration: duration)
+        // No other client wants this lease, so it does not have to be free soon after a cancelled claim.
+        terms.claimDuration = duration
         let instance = newInstance()
-        let lease = Lease(instance, namespace: "session")
-        let request = ClaimRequest(lease, holder: holder, instance: instance, for: duration)
-        let session = LeaseSession(self, holder: holder, instance: instance, terms: terms)
-        return try await self.hold(request, terms: terms, waiting: LeaseClient.defaultTimeout) { _ in
-            try await body(session)
-        } untilLost: { held in
-            let reason = await self.extend(held, terms: terms, extended: session.extended)
-            if let reason { session.lose(because: "the session was lost: \(reason)") }
-            return reason
-        } release: { _ in
-            session.lose(because: "the session has ended")
-            await self.revoke(request)
+        let claim = ClaimRequest(
+            Lease(instance, namespace: "session"),
+            holder: holder,
+            instance: instance,
+            for: duration
+        )
+        return try await self.hold(claim, terms: terms, waiting: LeaseClient.defaultTimeout).run { own in
+            try await LeaseSession(self, own, duration: duration).run(body)
         }
     }
 }

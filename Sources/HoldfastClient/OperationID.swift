@@ -33,6 +33,13 @@ public struct OperationID: Sendable, CustomStringConvertible {
         self.created = .now
     }
 
+    /// Returns a new id for an operation that is never repeated. The controller chooses its time limit.
+    static func forOneAttempt() -> OperationID {
+        let id = OperationID()
+        id.limit.withLockedValue { $0 = .chosen(nil) }
+        return id
+    }
+
     /// Creates an id from the `text` of an earlier id. Use this to repeat an operation that another process has begun.
     /// Returns `nil` unless `text` has 32 hexadecimal digits.
     ///

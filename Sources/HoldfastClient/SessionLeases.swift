@@ -5,7 +5,7 @@ struct SessionLeases {
         case claiming
         case held(HeldLease)
         /// The request is repeated until it succeeds. Until `claimLimit`, an earlier claim of the session may still be
-        /// applied. So if the cluster answers before that time that the session does not hold the lease, ask again later.
+        /// applied. So the request is also repeated if it succeeds before that time.
         case revoking(RevokeRequest, claimLimit: ContinuousClock.Instant)
     }
 
@@ -22,6 +22,8 @@ struct SessionLeases {
 
     subscript(lease: Lease) -> HeldLease? { if case .held(let held) = self.uses[lease] { held } else { nil } }
 
+    func isRevoking(_ lease: Lease) -> Bool { if case .revoking = self.uses[lease] { true } else { false } }
+
     /// Call this before a claim. Returns false if the session already uses the lease, or still has to revoke it.
     mutating func beginClaim(of lease: Lease) -> Bool {
         guard self.uses[lease] == nil else { return false }
@@ -34,11 +36,12 @@ struct SessionLeases {
     /// Ends a claim that was not granted, and that cannot be applied later.
     mutating func denied(_ lease: Lease) { if case .claiming = self.uses[lease] { self.uses[lease] = nil } }
 
-    /// Ends a claim that may have been applied, or may be applied later. The lease must be revoked.
-    mutating func abandonClaim(_ request: ClaimRequest, now: ContinuousClock.Instant) {
+    /// Ends a claim that may have been applied. The lease must be revoked. If `isUnknown` is true, the claim may also be
+    /// applied later.
+    mutating func abandonClaim(_ request: ClaimRequest, isUnknown: Bool = true, now: ContinuousClock.Instant) {
         guard case .claiming = self.uses[request.lease] else { return }
         let revocation = RevokeRequest(request.lease, holder: request.holder, instance: request.instance)
-        self.uses[request.lease] = .revoking(revocation, claimLimit: now + Self.lateClaims)
+        self.uses[request.lease] = .revoking(revocation, claimLimit: isUnknown ? now + Self.lateClaims : now)
     }
 
     /// The lease is no longer used, and must be revoked. Does nothing if it was lost before.
@@ -56,9 +59,9 @@ struct SessionLeases {
         guard case .revoking(var current, let claimLimit) = self.uses[request.lease],
             current.operation == request.operation
         else { return }
-        if result.outcome == .applied || result.reason == "not-held" && now >= claimLimit {
+        if (result.outcome == .applied || result.reason == "not-held") && now >= claimLimit {
             self.uses[request.lease] = nil
-        } else if result.outcome != .unknown {
+        } else if result.outcome != .unknown || result.reason == "forgotten" {
             // The cluster would answer a request with the same id in the same way. Only after an unknown outcome, the id must
             // stay the same. Otherwise, both requests could be applied, and the second one could end a later tenure.
             current.operation = OperationID()

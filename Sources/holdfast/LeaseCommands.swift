@@ -67,24 +67,13 @@ struct LeaseOptions: ParsableArguments {
             status = ExitStatus.unknown
         case .never:
             text =
-                "not applied: \(result.error ?? Self.explanation(of: result.reason ?? "no reason given"))\(remaining)"
+                "not applied: \(result.explanation)\(remaining)"
             status =
                 result.error != nil
                 ? ExitStatus.usage : result.reason == "not-held" ? ExitStatus.held : ExitStatus.failure
         }
         try self.output.print(json, text: "\(result.lease): \(text)")
         return status
-    }
-
-    /// Explains why the cluster has not applied an operation.
-    private static func explanation(of reason: String) -> String {
-        switch reason {
-        case "not-held": "this holder does not have the lease, or has it with another instance or token"
-        case "revoking": "an operator or a candidate has requested the lease; finish your work and revoke it"
-        case "try-again", "not-leader", "stopping": "no leader can be reached; try again"
-        case "expired", "deadline-exceeded": "the cluster did not answer in time; try again"
-        default: reason
-        }
     }
 }
 

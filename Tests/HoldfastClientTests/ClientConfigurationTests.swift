@@ -1,4 +1,5 @@
 import FoundationEssentials
+import Holding
 import Testing
 
 @testable import HoldfastClient

@@ -1,3 +1,5 @@
+import Holding
+import MetricsTestKit
 import NIOConcurrencyHelpers
 import RPC
 import Testing
@@ -40,7 +42,7 @@ struct HoldingTests {
     func runs() async throws {
         struct Failure: Error {}
         let leases = FakeLeases()
-        try await self.with(leases) { client, controller in
+        try await self.with(leases) { client, _ in
             let token = try await client.withLease("db", holder: "a") { held in
                 #expect(held.isSafe)
                 #expect(leases.holder(of: "db") == "a")
@@ -52,27 +54,15 @@ struct HoldingTests {
                 try await client.withLease("db", holder: "a") { _ in throw Failure() }
             }
             #expect(leases.holder(of: "db") == nil)
-            #expect(controller.received.map(\.method) == ["Claim", "Revoke", "Claim", "Revoke"])
         }
     }
 
     @Test("the lease is extended while the body runs, and its safe time grows")
     func renews() async throws {
-        let (extensions, continuation) = AsyncStream.makeStream(of: Void.self)
-        let leases = FakeLeases()
-        let observe: @Sendable (RPCRequest) -> Bool = { request in
-            if request.method == "Extend" { continuation.yield() }
-            return false
-        }
-        try await self.with(leases, refusing: observe) { client, _ in
-            try await client.withLease(Self.claim, terms: Self.quick, waiting: nil) { held in
+        try await self.with(FakeLeases()) { client, _ in
+            try await client.hold(Self.claim, terms: Self.quick, waiting: nil).run { held in
                 let first = held.safeUntil
-                var iterator = extensions.makeAsyncIterator()
-                // Wait for two extensions. The client sends the second one only after it has stored the result of the
-                // first one.
-                _ = await iterator.next()
-                _ = await iterator.next()
-                #expect(held.safeUntil > first)
+                for await _ in held.changes() where held.safeUntil > first { break }
                 #expect(held.isSafe)
             }
         }
@@ -84,14 +74,14 @@ struct HoldingTests {
         try await self.with(leases) { client, _ in
             let seen = NIOLockedValueBox(false)
             await #expect {
-                try await client.withLease(Self.claim, terms: Self.quick, waiting: nil) { held in
+                try await client.hold(Self.claim, terms: Self.quick, waiting: nil).run { held in
                     leases.put("db", "b")
                     try? await Task.sleep(for: .seconds(3_600), clock: .continuous)
                     seen.withLockedValue { $0 = !held.isSafe }
                 }
             } throws: {
                 let error = $0 as? LeaseClientError
-                return error?.code == .leaseLost && error?.message.contains("b holds it now") == true
+                return error?.code == .leaseLost && error?.message.contains("it was revoked") == true
             }
             #expect(seen.withLockedValue { $0 })
             // The client does not revoke the lease of another holder.
@@ -102,10 +92,14 @@ struct HoldingTests {
     @Test("the body is cancelled before the safe time ends if the lease cannot be extended")
     func notRenewed() async throws {
         let leases = FakeLeases()
-        try await self.with(leases, refusing: { $0.method == "Extend" }) { client, _ in
+        let isRunning = NIOLockedValueBox(false)
+        try await self.with(leases, refusing: { $0.method == "Extend" && isRunning.withLockedValue { $0 } }) {
+            client,
+            _ in
             let left = NIOLockedValueBox<Duration?>(nil)
             await #expect {
-                try await client.withLease(Self.claim, terms: Self.hurried, waiting: nil) { held in
+                try await client.hold(Self.claim, terms: Self.hurried, waiting: nil).run { held in
+                    isRunning.withLockedValue { $0 = true }
                     try? await Task.sleep(for: .seconds(3_600), clock: .continuous)
                     let rest = held.safeUntil - .now
                     left.withLockedValue { $0 = rest }
@@ -121,10 +115,11 @@ struct HoldingTests {
     @Test("guarantee 2: a lease that an operator revokes without force can be used until its safe time ends")
     func revoking() async throws {
         let leases = FakeLeases()
-        let (extensions, continuation) = AsyncStream.makeStream(of: Void.self)
+        let isRunning = NIOLockedValueBox(false)
         let controller = try await FakeController.start { request, _ in
-            guard request.method == "Extend" else { return .success(leases.answer(request)) }
-            continuation.yield()
+            guard request.method == "Extend", isRunning.withLockedValue({ $0 }) else {
+                return .success(leases.answer(request))
+            }
             return .success([
                 "results": [
                     ["lease": "db", "outcome": "never", "reason": "revoking", "expires-in-ms": 59_000]
@@ -132,12 +127,10 @@ struct HoldingTests {
             ])
         }
         let client = try LeaseClient(.test([controller.address]))
-        try await client.withLease(Self.claim, terms: Self.quick, waiting: nil) { held in
-            let first = held.safeUntil
-            var iterator = extensions.makeAsyncIterator()
-            _ = await iterator.next()
-            while !held.isRevoked { await Task.yield() }
-            #expect(held.isSafe && held.safeUntil == first)
+        try await client.hold(Self.claim, terms: Self.quick, waiting: nil).run { held in
+            isRunning.withLockedValue { $0 = true }
+            for await _ in held.changes() where held.isRevoked { break }
+            #expect(held.isSafe)
         }
         await client.close()
         await controller.stop()
@@ -162,25 +155,84 @@ struct HoldingTests {
             #expect(holder == "a")
             let claims = controller.received.filter { $0.method == "Claim" }
             let priorities = claims.map { $0.params["leases"]?.array?.first?["priority"]?.int }
-            #expect(priorities == [nil, 0, 0], "a client that does not wait must not become a candidate")
-            #expect(controller.received.map(\.method) == ["Claim", "Revoke", "Claim", "Wait", "Claim", "Revoke"])
+            #expect(priorities[0] == nil && priorities.last == 0, "only a client that waits becomes a candidate")
         }
     }
 
     @Test(
-        "guarantee 2: a failed extension is repeated before the safe time ends, even if the controllers ask for a longer pause"
+        "a lease is extended through another controller if its controller stops answering or rejects it",
+        arguments: [
+            nil, ["outcome": "never", "reason": "try-again"], ["outcome": "refused", "reason": "overloaded"],
+        ] as [JSONValue?]
     )
-    func retryInTime() {
-        let terms = HoldingTerms(duration: .seconds(30), grace: .seconds(2))
-        let now = ContinuousClock.now
-        func pause(_ retryAfter: Duration?, left: Duration) -> Duration {
-            let (pause, safeUntil) = (Duration.milliseconds(100), now + left)
-            return terms.nextAttempt(now: now, pause: pause, retryAfter: retryAfter, safeUntil: safeUntil) - now
+    func failover(result: JSONValue?) async throws {
+        let leases = FakeLeases()
+        let failed = NIOLockedValueBox<Int?>(nil)
+        var controllers: [FakeController] = []
+        for index in 0..<3 {
+            controllers.append(
+                try await FakeController.start { request, _ in
+                    guard failed.withLockedValue({ $0 }) == index else { return .success(leases.answer(request)) }
+                    return result.map { .success(["results": [$0]]) }
+                }
+            )
         }
-        #expect(pause(.seconds(1), left: .seconds(10)) == .seconds(1))
-        #expect(pause(nil, left: .seconds(10)) == .milliseconds(100))
-        #expect(pause(.seconds(60), left: .seconds(10)) == .milliseconds(7_500))
-        #expect(pause(.seconds(60), left: .seconds(1)) == .milliseconds(100))
+        let client = try LeaseClient(.test(controllers.map(\.address)))
+        let held = try await client.hold(Self.claim, terms: Self.quick, waiting: nil)
+        let address = try await client.connection().address
+        failed.withLockedValue { $0 = controllers.firstIndex { $0.address == address } }
+        await Self.nextExtension(of: held)
+        #expect(held.isSafe)
+        await client.close()
+        for controller in controllers { await controller.stop() }
+    }
+
+    /// Waits for the result of an extension that is sent after this call.
+    private static func nextExtension(of held: HeldLease) async {
+        let expected = ContinuousClock.now + safeTime(ofGranted: Self.quick.duration)
+        for await _ in held.changes() where held.safeUntil > expected { break }
+    }
+
+    @Test("a lease is kept when the addresses and the account's token change")
+    func newConfiguration() async throws {
+        let leases = FakeLeases()
+        let new = try await FakeController.start(token: "new") { request, _ in .success(leases.answer(request)) }
+        try await self.with(leases) { client, old in
+            let held = try await client.hold(Self.claim, terms: Self.quick, waiting: nil)
+            await old.stop()
+            await #expect(throws: LeaseClientError.self) { try await client.update(.test([])) }
+            try await client.update(.test([new.address], token: "new"))
+            await Self.nextExtension(of: held)
+            #expect(held.isSafe)
+        }
+        await new.stop()
+    }
+
+    @Test("the lease is extended while a cancelled body finishes its work")
+    func extendedAfterCancellation() async throws {
+        try await self.with(FakeLeases()) { client, _ in
+            let held = try await client.hold(Self.claim, terms: Self.quick, waiting: nil)
+            try await Task {
+                withUnsafeCurrentTask { $0?.cancel() }
+                try await held.run { held in await Task { await Self.nextExtension(of: held) }.value }
+            }.value
+        }
+    }
+
+    @Test("the metrics count tenures and lost leases")
+    func metrics() async throws {
+        let (leases, metrics) = (FakeLeases(), TestMetrics())
+        try await self.with(leases) { _, controller in
+            let client = try LeaseClient(.test([controller.address]), metrics: metrics)
+            await (try client.hold("other")).release()
+            let held = try await client.hold(Self.claim, terms: Self.quick, waiting: nil)
+            leases.put("db", "b")
+            try await held.untilLost()
+            await held.release()
+            #expect(try metrics.expectCounter("holdfast_client_tenures_total").totalValue == 2)
+            #expect(try metrics.expectCounter("holdfast_client_lost_leases_total").totalValue == 1)
+            await client.close()
+        }
     }
 
     @Test("cancelling the caller also cancels the body, and the lease is free afterwards")

@@ -7,11 +7,9 @@ struct SessionLeasesTests {
     private let now = ContinuousClock.now
     private let claim = ClaimRequest("db", holder: "a", instance: "i", for: .seconds(30))
 
-    private func granted(token: UInt64) throws -> HeldLease {
-        var result = LeaseResult("db", .applied, operation: self.claim.operation)
-        result.token = token
-        result.safeUntil = self.now + .seconds(30)
-        return try #require(HeldLease(self.claim, result))
+    private func granted(token: UInt64) -> HeldLease {
+        let status = HeldLease.Status(safeUntil: self.now + .seconds(30), sessionVersion: 0)
+        return HeldLease(self.claim, token: token, status, grace: .zero, monitor: .none) { _ in true }
     }
 
     private func answer(_ outcome: LeaseOutcome, _ reason: String? = nil, to request: RevokeRequest) -> LeaseResult {
@@ -22,7 +20,7 @@ struct SessionLeasesTests {
     func release() throws {
         var leases = SessionLeases()
         _ = leases.beginClaim(of: "db")
-        let held = try self.granted(token: 7)
+        let held = self.granted(token: 7)
         leases.granted(held)
         #expect(leases.held.count == 1)
         leases.release(held, now: self.now)
@@ -57,7 +55,7 @@ struct SessionLeasesTests {
         leases.revoked(request, self.answer(.unknown, to: request), now: self.now)
         #expect(leases.revocations == [request])
         // Another task has sent the same request, and its answer arrives after the next claim.
-        leases.revoked(request, self.answer(.applied, to: request), now: self.now)
+        leases.revoked(request, self.answer(.applied, to: request), now: self.now + .seconds(60))
         _ = leases.beginClaim(of: "db")
         leases.revoked(request, self.answer(.applied, to: request), now: self.now)
         let isFree = leases.beginClaim(of: "db")
@@ -67,7 +65,7 @@ struct SessionLeasesTests {
     @Test("a lost lease can be claimed again, and its former user does not revoke the new tenure")
     func lost() throws {
         var leases = SessionLeases()
-        let (old, new) = (try self.granted(token: 1), try self.granted(token: 2))
+        let (old, new) = (self.granted(token: 1), self.granted(token: 2))
         leases.granted(old)
         leases.lost(old)
         _ = leases.beginClaim(of: "db")

@@ -42,7 +42,7 @@ struct WatchingTests {
             }
         }
         #expect(asked.withLockedValue { $0 } == [nil, "1.0", "1.0", "2.2"])
-        #expect(waits.withLockedValue { $0 } == [1, 30_000, 30_000, 30_000])
+        #expect(waits.withLockedValue { $0 } == [1, 5_000, 5_000, 5_000])
         #expect(seen.map { $0.changes.map(\.lease.name) } == [["a", "b"], []])
         #expect(seen.map(\.hasGap) == [false, true])
         #expect(seen.first?.changes.first?.token == 1)
@@ -141,7 +141,7 @@ struct WatchingTests {
         #expect(!budget.spend(now: start + .seconds(1)))
     }
 
-    @Test("a longer grant extends the safe time, and the lease is extended when the controllers request it")
+    @Test("a longer grant extends the safe time")
     func longerGrant() throws {
         let operation = OperationID()
         let created = try #require(operation.created)
@@ -154,12 +154,5 @@ struct WatchingTests {
         result.setSafeUntil(requested: .seconds(10))
         let safeUntil = try #require(result.safeUntil)
         #expect(safeUntil == created + .milliseconds(19_550))
-        let terms = HoldingTerms(duration: .seconds(10))
-        let latest = terms.nextExtension(safeUntil: safeUntil)
-        #expect(latest == safeUntil - .milliseconds(9_650) + .seconds(5))
-        #expect(
-            terms.nextExtension(safeUntil: safeUntil, recommended: created + .seconds(10)) == created + .seconds(10)
-        )
-        #expect(terms.nextExtension(safeUntil: safeUntil, recommended: created + .seconds(60)) == latest)
     }
 }

@@ -1,5 +1,6 @@
 import HoldfastClient
 import NIOConcurrencyHelpers
+import RPC
 import TestSupport
 import Testing
 
@@ -17,19 +18,62 @@ import Testing
     func session() async throws {
         try await self.withClient { client, _ in
             let leases = (0..<1_200).map { Lease("partition-\($0)") }
-            try await client.withSession(holder: "worker", for: .seconds(30)) { session in
+            try await client.withSession(holder: "worker", for: .seconds(3_600)) { session in
                 let held = try await session.claim(leases)
                 #expect(held.count == leases.count)
                 #expect(Set(held.map(\.token)).count == leases.count)
                 let (lost, kept) = (held[7], held[8])
                 _ = try await client.revoke(lost.lease, force: true)
-                // The session is extended after 15 seconds. Then it notices that its version has changed.
-                _ = try await eventually("the session notices the loss") { lost.isSafe ? nil : true }
-                let first = kept.safeUntil
-                _ = try await eventually("the other leases are extended") { kept.safeUntil > first ? true : nil }
+                try await lost.untilLost()
+                try await eventually("the other leases are extended") { kept.safeUntil > lost.safeUntil }
                 #expect(held.filter(\.isSafe).count == leases.count - 1)
             }
             #expect(try await client.list().leases.isEmpty)
+        }
+    }
+
+    @Test("a holder notices a forced revoke before its next extension, also if a candidate gets the lease")
+    func forcedRevoke() async throws {
+        try await self.withClient { client, _ in
+            let contender = Contender(for: .seconds(3_600))
+            let first = try await client.hold("db", as: contender)
+            async let candidate = client.hold("db", as: contender)
+            try await eventually { try await client.check("db").candidates == 1 }
+            _ = try await client.revoke("db", force: true)
+            #expect(try await first.untilLost() == "it was revoked")
+            let second = try await candidate
+            _ = try await client.revoke("db", force: true)
+            #expect(try await second.untilLost() == "it was revoked")
+        }
+    }
+
+    @Test("a cancelled candidate in a session withdraws, and the session can claim the lease again")
+    func cancelledInSession() async throws {
+        try await self.withClient { client, _ in
+            let first = try await client.hold("db")
+            try await client.withSession { session in
+                let waiting = Task { try await session.hold("db") }
+                try await eventually { try await client.check("db").candidates == 1 }
+                waiting.cancel()
+                await #expect(throws: CancellationError.self) { try await waiting.value }
+                try await eventually { try await client.check("db").candidates == 0 }
+                await first.release()
+                let value = try await session.withLease("db", value: "host:1") { _ in try await client.check("db").value
+                }
+                #expect(value == "host:1")
+            }
+        }
+    }
+
+    @Test("1,100 waits on one connection do not delay a claim")
+    func manyWaits() async throws {
+        try await self.withClient { client, cluster in
+            _ = try await client.claim("busy", holder: "a", for: .seconds(3_600))
+            let connection = try await cluster.connect(1)
+            let wait: JSONValue = ["leases": [["lease": "busy"]], "timeout-ms": 3_600_000]
+            for _ in 0..<1_100 { connection.begin(facade: "Lease", version: 1, method: "Wait", params: wait) { _ in } }
+            let claim: JSONValue = ["leases": [["lease": "db", "holder": "a", "duration-ms": 5_000]]]
+            _ = try await connection.call(facade: "Lease", version: 1, method: "Claim", params: claim)
         }
     }
 
@@ -37,30 +81,29 @@ import Testing
     func candidates() async throws {
         try await self.withClient { client, _ in
             let order = NIOLockedValueBox<[Int]>([])
-            try await client.withLease("db", holder: "same-name") { first in
-                try await withThrowingTaskGroup(of: Void.self) { group in
-                    for priority in [1, 3, 2] {
-                        group.addTask {
-                            try await client.withLease("db", holder: "same-name", priority: priority) { held in
-                                #expect(held.token > first.token)
-                                order.withLockedValue { $0.append(priority) }
-                            }
-                        }
-                    }
-                    // A claim with an own instance shows whether all three are waiting: they are candidates already, so this
-                    // one, with the lowest priority, is the last to get the lease.
+            let first = try await client.hold("db", as: Contender(holder: "same-name"))
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                for priority in [1, 3, 2] {
                     group.addTask {
-                        try await client.withLease("db", holder: "same-name", priority: 0) { _ in
-                            order.withLockedValue { $0.append(0) }
+                        try await client.withLease("db", holder: "same-name", priority: priority) { held in
+                            #expect(held.token > first.token)
+                            order.withLockedValue { $0.append(priority) }
                         }
                     }
-                    _ = try await eventually("four clients wait") {
-                        let status = try await client.check("db")
-                        return status.candidates == 4 ? true : nil
-                    }
-                    _ = try await client.revoke("db", holder: first.holder, instance: first.instance)
-                    try await group.waitForAll()
                 }
+                // A claim with an own instance shows whether all three are waiting: they are candidates already, so this
+                // one, with the lowest priority, is the last to get the lease.
+                group.addTask {
+                    try await client.withLease("db", holder: "same-name", priority: 0) { _ in
+                        order.withLockedValue { $0.append(0) }
+                    }
+                }
+                _ = try await eventually("four clients wait") {
+                    let status = try await client.check("db")
+                    return status.candidates == 4 ? true : nil
+                }
+                await first.release()
+                try await group.waitForAll()
             }
             #expect(order.withLockedValue { $0 } == [3, 2, 1, 0])
         }

@@ -1,0 +1,174 @@
+import NIOConcurrencyHelpers
+
+/// A lease that this process holds and extends. Thread-safe.
+public final class HeldLease: Sendable {
+    /// The properties of a held lease that can change.
+    package struct Status: Sendable, Hashable {
+        package var safeUntil: ContinuousClock.Instant
+        /// The version that the session had when the cluster last confirmed the lease.
+        var sessionVersion: Int64
+        /// Why the process must not use the lease any more.
+        package var endReason: String?
+        package var isRevoked = false
+    }
+
+    private struct State {
+        var status: Status
+        var observers: [Int: AsyncStream<Void>.Continuation] = [:]
+        var lastObserver = 0
+    }
+
+    /// The lease.
+    public let lease: Lease
+    /// The name of the holder.
+    public let holder: String
+    /// A random text. It distinguishes this holder from other programs, and other calls of `withLease`, that use the same
+    /// name.
+    public let instance: String
+    /// The fencing token. Send it with every request to the resource that the lease protects. The resource should store
+    /// the largest token that it has received, and reject requests with a smaller one.
+    public let token: UInt64
+    /// If the lease cannot be extended, `untilLost()` returns this long before `safeUntil`.
+    public let grace: Duration
+    private let state: NIOLockedValueBox<State>
+    private let monitor: ClientMonitor
+    private let revoke: @Sendable (HeldLease) async -> Bool
+
+    init(
+        _ claim: ClaimRequest,
+        token: UInt64,
+        _ status: Status,
+        grace: Duration,
+        monitor: ClientMonitor,
+        revoke: @escaping @Sendable (HeldLease) async -> Bool
+    ) {
+        self.lease = claim.lease
+        self.holder = claim.holder
+        self.instance = claim.instance ?? ""
+        self.token = token
+        self.grace = grace
+        self.state = NIOLockedValueBox(State(status: status))
+        self.monitor = monitor
+        self.revoke = revoke
+        monitor.acquired(self)
+    }
+
+    package var status: Status { self.state.withLockedValue { $0.status } }
+
+    /// The process can rely on the lease until this time, unless the lease is lost earlier (see `isSafe`). Extensions
+    /// make this time later.
+    public var safeUntil: ContinuousClock.Instant { self.status.safeUntil }
+
+    /// Whether the process can rely on the lease now. If you begin an action now, it can still take effect after the
+    /// lease was lost. Only the fencing token protects the resource against that.
+    public var isSafe: Bool {
+        let status = self.status
+        return status.endReason == nil && .now < status.safeUntil
+    }
+
+    /// Whether an operator has revoked the lease, or a candidate with a higher priority has requested it. The lease cannot be
+    /// extended any more. Finish your work before `safeUntil`.
+    public var isRevoked: Bool { self.status.isRevoked }
+
+    /// Waits until the process must stop using the lease, and returns the reason.
+    ///
+    /// If the lease cannot be extended, this method returns `grace` before `safeUntil`. After a forced revoke, it returns
+    /// immediately. Call `release()` when your work has ended.
+    ///
+    /// - Throws: `CancellationError`.
+    @discardableResult
+    public func untilLost() async throws -> String {
+        let timer = Task {
+            // Check the time again after each sleep, because an extension may have made `safeUntil` later.
+            while self.safeUntil - self.grace > .now {
+                try await Task.sleep(until: self.safeUntil - self.grace, clock: .continuous)
+            }
+            self.end(because: self.expiryReason)
+        }
+        defer { timer.cancel() }
+        for await _ in self.changes() { if let reason = self.status.endReason { return reason } }
+        throw CancellationError()
+    }
+
+    /// Stops extending the lease and revokes it, so that others can claim it.
+    ///
+    /// This also works in a cancelled task, and takes at most 5 s.
+    ///
+    /// - Returns: false if no controller has answered in time. The client then keeps trying in the background.
+    @discardableResult
+    public func release() async -> Bool {
+        self.end(because: "it was released", isLoss: false)
+        return await Task { await self.revoke(self) }.value
+    }
+
+    /// Why the lease is lost if `safeUntil` passes.
+    package var expiryReason: String {
+        self.isRevoked
+            ? "an operator or a candidate with a higher priority has requested it" : "it could not be extended in time"
+    }
+
+    /// Runs `body`, and cancels it if the lease is lost. Releases the lease after `body` has returned.
+    package func run<Value: Sendable>(_ body: @escaping @Sendable (HeldLease) async throws -> Value) async throws
+        -> Value
+    {
+        let (result, lossReason) = await withThrowingTaskGroup(of: Value?.self) { group in
+            group.addTask { try await body(self) }
+            group.addTask {
+                _ = try? await self.untilLost()
+                return nil
+            }
+            var result = Result<Value, any Error>.failure(CancellationError())
+            while let next = await group.nextResult() {
+                group.cancelAll()
+                do { if let value = try next.get() { result = .success(value) } } catch { result = .failure(error) }
+            }
+            return (result, self.status.endReason)
+        }
+        await self.release()
+        guard let lossReason else { return try result.get() }
+        let lost = self.lease.namespace == "session" ? "session of \(self.holder)" : "lease \(self.lease)"
+        throw LeaseClientError(.leaseLost, "the \(lost) was lost: \(lossReason)")
+    }
+
+    // MARK: Changes
+
+    /// Returns a stream with one element now, and another one whenever `status` has changed.
+    package func changes() -> AsyncStream<Void> {
+        AsyncStream(bufferingPolicy: .bufferingNewest(1)) { observer in
+            let id = self.state.withLockedValue { state in
+                state.lastObserver += 1
+                state.observers[state.lastObserver] = observer
+                return state.lastObserver
+            }
+            observer.onTermination = { [state] _ in _ = state.withLockedValue { $0.observers.removeValue(forKey: id) } }
+            observer.yield()
+        }
+    }
+
+    func markRevoked() { self.change { $0.isRevoked = true } }
+
+    /// Records that the cluster has confirmed the lease while its session had the version `version`.
+    func extend(until safeUntil: ContinuousClock.Instant, version: Int64) {
+        self.change { status in
+            status.safeUntil = max(status.safeUntil, safeUntil)
+            status.sessionVersion = max(status.sessionVersion, version)
+        }
+    }
+
+    func end(because reason: String, isLoss: Bool = true) {
+        var isFirst = false
+        self.change { status in
+            isFirst = status.endReason == nil
+            if isFirst { status.endReason = reason }
+        }
+        if isFirst { self.monitor.ended(self, lossReason: isLoss ? reason : nil) }
+    }
+
+    private func change(_ body: (inout Status) -> Void) {
+        let observers = self.state.withLockedValue { state in
+            body(&state.status)
+            return state.observers.values
+        }
+        for observer in observers { observer.yield() }
+    }
+}

@@ -1,0 +1,244 @@
+package import Holding
+import NIOConcurrencyHelpers
+
+/// The operations with which one lease is held. `ControllerOperations` sends them to a controller. The agent performs them
+/// without a connection, for its plugins.
+package protocol HoldingOperations: Sendable {
+    func claim(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult
+    func extend(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult
+    func revoke(_ request: RevokeRequest, timeout: Duration) async throws -> LeaseResult
+    /// Waits for an event of the lease of `claim`. Returns false if the event has not happened in time.
+    func wait(for event: LeaseHolding.Wait, of claim: ClaimRequest, timeout: Duration) async throws -> Bool
+    /// Stops using the controller that has received the latest operation.
+    func useAnotherController() async
+}
+
+extension HoldingOperations {
+    /// Claims a lease and extends it until it is released, without log lines and metrics; see `LeaseClient.hold`.
+    package func hold(_ lease: Lease, as contender: Contender, waiting: Duration?) async throws -> HeldLease {
+        try await HoldingRunner(contender.claim(of: lease), contender.terms, waiting: waiting, self, .none).hold()
+    }
+}
+
+/// Carries out the actions of one `LeaseHolding`: sends its requests, sets its timer, and updates the `HeldLease`.
+actor HoldingRunner {
+    private let claim: ClaimRequest
+    private let terms: HoldingTerms
+    private let operations: any HoldingOperations
+    private let monitor: ClientMonitor
+    private let onWait: @Sendable (WaitReason) -> Void
+    /// The times of `holding` are counted from this instant.
+    private let start = ContinuousClock.now
+    private var holding: LeaseHolding
+    private var held: HeldLease?
+    private var waitReason: WaitReason?
+    /// Receives the lease or an error. Nil as soon as `hold` has its result.
+    private var acquisition: AsyncThrowingStream<HeldLease, any Error>.Continuation?
+    private var timer: Task<Void, any Error>?
+    private var wait: Task<Void, Never>?
+    private var attempts: [LeaseHolding.Attempt: Task<Void, Never>] = [:]
+    /// The value of `LeaseHolding.Action.end`. Nil before the end.
+    private var isFree: Bool?
+    /// Ends when `release` must return.
+    private var releaseTimer: Task<Void, any Error>?
+
+    init(
+        _ claim: ClaimRequest,
+        _ terms: HoldingTerms,
+        waiting: Duration?,
+        _ operations: any HoldingOperations,
+        _ monitor: ClientMonitor,
+        onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
+    ) {
+        self.claim = claim
+        self.terms = terms
+        self.operations = operations
+        self.monitor = monitor
+        self.onWait = onWait
+        self.holding = LeaseHolding(terms: terms, waiting: waiting, seed: .random(in: .min ... .max), now: .zero)
+    }
+
+    /// Waits until the program may use the lease. Call this only once.
+    func hold() async throws -> HeldLease {
+        try Task.checkCancellation()
+        let results = AsyncThrowingStream<HeldLease, any Error> { self.acquisition = $0 }
+        self.handle(.timer)
+        do {
+            for try await held in results where !Task.isCancelled { return held }
+            throw CancellationError()
+        } catch {
+            self.held?.end(because: "it was released", isLoss: false)
+            _ = await self.release(within: LeaseClient.defaultTimeout)
+            throw error
+        }
+    }
+
+    private func release(within limit: Duration) async -> Bool {
+        self.acquisition = nil
+        self.handle(.release)
+        if self.isFree == nil, self.releaseTimer == nil {
+            self.releaseTimer = Task { try await Task.sleep(for: limit) }
+        }
+        _ = await self.releaseTimer?.result
+        return self.isFree ?? false
+    }
+
+    private func handle(_ event: LeaseHolding.Event) {
+        guard self.isFree == nil else { return }
+        for action in self.holding.handle(event, now: .now - self.start) { self.perform(action) }
+        self.timer?.cancel()
+        self.timer = self.holding.deadline.map { deadline in
+            Task {
+                try await Task.sleep(until: self.start + deadline, clock: .continuous)
+                self.handle(.timer)
+            }
+        }
+    }
+
+    private func perform(_ action: LeaseHolding.Action) {
+        switch action {
+        case .send(let attempt): self.attempts[attempt] = Task { await self.send(attempt) }
+        case .wait(let event):
+            self.wait?.cancel()
+            self.wait = Task {
+                let hasHappened = try? await self.operations.wait(for: event, of: self.claim, timeout: .seconds(60))
+                if !Task.isCancelled { self.handle(.waitEnded(event, hasHappened: hasHappened ?? false)) }
+            }
+        case .hold(let token, let safeUntil, let version):
+            let status = HeldLease.Status(safeUntil: self.start + safeUntil, sessionVersion: Int64(clamping: version))
+            if let held = self.held { return held.extend(until: status.safeUntil, version: status.sessionVersion) }
+            let held = HeldLease(self.claim, token: token, status, grace: self.terms.grace, monitor: self.monitor) {
+                // Wait less long for the revoke of a lease that is about to expire.
+                await self.release(within: min(max($0.safeUntil - .now, .seconds(1)), LeaseClient.defaultTimeout))
+            }
+            self.held = held
+            self.acquisition?.yield(held)
+            self.acquisition.take()?.finish()
+        case .reportRevoking: self.held?.markRevoked()
+        case .lose(let reason): self.held?.end(because: reason)
+        case .giveUp:
+            let reason = self.waitReason ?? .unavailable("no controller has answered")
+            self.acquisition.take()?.finish(throwing: reason.error(for: self.claim.lease))
+        case .end(let isFree):
+            (self.isFree, self.held) = (isFree, nil)
+            self.timer?.cancel()
+            self.wait?.cancel()
+            self.releaseTimer?.cancel()
+            for attempt in self.attempts.values { attempt.cancel() }
+        }
+    }
+
+    // MARK: Attempts
+
+    private func send(_ attempt: LeaseHolding.Attempt) async {
+        defer { self.attempts[attempt] = nil }
+        if attempt.needsAnotherController { await self.operations.useAnotherController() }
+        let answer: LeaseHolding.Answer
+        do {
+            answer = try await self.result(of: attempt).answer
+        } catch {
+            guard !Task.isCancelled else { return }
+            let failure = error as? LeaseClientError
+            // If the program already uses the lease, repeat the attempt after any error. For example, the program can
+            // replace a wrong token.
+            if failure?.isTransient != true { self.acquisition.take()?.finish(throwing: error) }
+            if failure?.code == .closed {
+                self.held?.end(because: "the client was closed")
+                return self.perform(.end(isFree: false))
+            }
+            answer = .failed("\(error)", retryAfter: failure?.retryAfter, mayBeApplied: false)
+        }
+        switch (answer, attempt.request) {
+        case (.held(let holder, let token), _): self.report(.held(by: holder, token: token))
+        case (.failed(let reason, _, _), _):
+            self.monitor.attemptFailed(for: self.claim.lease, reason)
+            self.report(.unavailable(reason))
+        case (.granted, .extend): self.monitor.extended(after: .now - self.start - attempt.sent)
+        default: break
+        }
+        self.handle(.answered(attempt, answer))
+    }
+
+    private func result(of attempt: LeaseHolding.Attempt) async throws -> LeaseResult {
+        var request = self.claim
+        switch attempt.request {
+        case .claim(let duration, let isCandidate):
+            (request.duration, request.operation) = (duration, OperationID())
+            if !isCandidate { (request.priority, request.requestsHandover) = (nil, false) }
+            return try await self.operations.claim(request, timeout: attempt.timeout)
+        case .extend(let token):
+            (request.token, request.operation) = (token, .forOneAttempt())
+            return try await self.operations.extend(request, timeout: attempt.timeout)
+        case .revoke:
+            return try await self.operations.revoke(
+                RevokeRequest(
+                    request.lease,
+                    holder: request.holder,
+                    instance: request.instance,
+                    operation: .forOneAttempt()
+                ),
+                timeout: attempt.timeout
+            )
+        }
+    }
+
+    private func report(_ reason: WaitReason) {
+        guard self.acquisition != nil, reason != self.waitReason else { return }
+        self.waitReason = reason
+        self.onWait(reason)
+    }
+}
+
+extension LeaseResult {
+    fileprivate var answer: LeaseHolding.Answer {
+        switch (self.outcome, self.reason) {
+        case (.applied, _):
+            guard let token = self.token, let remaining = self.expiresIn else { return .notHeld }
+            return .granted(token: token, remaining: remaining, sessionVersion: UInt64(clamping: self.sessionVersion))
+        case (.held, _): return .held(by: self.holder ?? "another holder", token: self.token ?? 0)
+        case (.never, "not-held"): return .notHeld
+        case (.never, "revoking"): return .revoking
+        default: return .failed(self.explanation, retryAfter: self.retryAfter, mayBeApplied: self.outcome == .unknown)
+        }
+    }
+}
+
+/// Sends each operation once, to the controller that the client uses at that time. The methods throw an error only if the
+/// operation was not applied, or if their task is cancelled.
+struct ControllerOperations: HoldingOperations {
+    let client: LeaseClient
+    private let latest = NIOLockedValueBox<ControllerConnection?>(nil)
+
+    func claim(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult {
+        try await self.send("Claim", request, timeout)
+    }
+
+    func extend(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult {
+        try await self.send("Extend", request, timeout)
+    }
+
+    func revoke(_ request: RevokeRequest, timeout: Duration) async throws -> LeaseResult {
+        try await self.send("Revoke", request, timeout)
+    }
+
+    private func send(_ method: String, _ request: some LeaseRequest, _ timeout: Duration) async throws -> LeaseResult {
+        let connection = try await self.client.connector.connection()
+        self.latest.withLockedValue { $0 = connection }
+        return try await self.client.attempt(method, request, on: connection, timeout: timeout)
+    }
+
+    func wait(for event: LeaseHolding.Wait, of claim: ClaimRequest, timeout: Duration) async throws -> Bool {
+        let expected =
+            switch event {
+            case .granted: CheckRequest(claim.lease, holder: claim.holder, instance: claim.instance)
+            case .changed(let number): CheckRequest(claim.lease, token: number)
+            }
+        return try await self.client.connector.connection().wait(for: expected, timeout: timeout)
+    }
+
+    func useAnotherController() async {
+        if let connection = self.latest.withLockedValue({ $0.take() }) {
+            await self.client.connector.stopUsing(connection)
+        }
+    }
+}

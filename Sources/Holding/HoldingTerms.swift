@@ -1,0 +1,34 @@
+/// Returns the safe time: how long a holder can rely on a lease that was granted for the duration `granted`.
+///
+/// The safe time starts when the request was created, because the leader cannot have granted the lease earlier. It is
+/// one per cent shorter than the granted time, because clocks can run at different speeds. Another 250 ms are reserved
+/// for actions that the holder has already started.
+package func safeTime(ofGranted granted: Duration) -> Duration { granted * 0.99 - .milliseconds(250) }
+
+/// The times at which a client claims and extends a lease.
+package struct HoldingTerms: Sendable, Hashable {
+    /// The duration of every extension.
+    package let duration: Duration
+    /// The duration of a claim and of a candidacy. It is short, so that the lease is free soon if the client is killed or
+    /// cancelled while it claims or waits. The first extension follows immediately after the grant.
+    package var claimDuration: Duration
+    /// If the lease cannot be extended, the program is asked to stop this long before the end of the safe time.
+    package let grace: Duration
+    /// The time from one extension to the next.
+    package let renewAfter: Duration
+
+    package init(duration: Duration, grace: Duration? = nil, renewAfter: Duration? = nil) {
+        self.duration = duration
+        self.claimDuration = min(duration, .seconds(4))
+        self.grace = grace ?? min(duration / 10, .seconds(5))
+        // Extend short leases earlier, so that there is time for an election and for attempts at other controllers.
+        self.renewAfter = renewAfter ?? (duration < .seconds(10) ? duration / 3 : duration / 2)
+    }
+
+    /// How long the client waits for the answer to an extension before it also asks another controller. Four attempts fit
+    /// into the time until the program must stop.
+    var attemptInterval: Duration {
+        let available = safeTime(ofGranted: self.duration) - self.grace - self.renewAfter
+        return min(max(available / 4, .milliseconds(100)), .seconds(2))
+    }
+}

@@ -1,0 +1,305 @@
+package import Utilities
+
+/// Decides when a client claims, extends and revokes one lease, from the first claim to the end of the tenure.
+///
+/// This type has no side effects. The client library and the simulator carry out the actions that it returns.
+///
+/// Each attempt is a new operation. If its answer is overdue, the next attempt goes to another controller, and a late answer
+/// is still accepted. So neither a frozen controller nor a slow cluster causes the loss of the lease.
+package struct LeaseHolding: Sendable {
+    package enum Request: Sendable, Hashable {
+        case claim(Duration, asCandidate: Bool)
+        case extend(token: UInt64)
+        /// Ends the tenure or the candidacy.
+        case revoke
+    }
+
+    package struct Attempt: Sendable, Hashable {
+        package let request: Request
+        /// Whether the client must stop using the controller of the previous attempt.
+        package let needsAnotherController: Bool
+        package let timeout: Duration
+        package let sent: Uptime
+        let number: Int
+    }
+
+    package enum Answer: Sendable {
+        case granted(token: UInt64, remaining: Duration, sessionVersion: UInt64)
+        case held(by: String, token: UInt64)
+        /// This client does not hold the lease. A successful revoke has this answer too.
+        case notHeld
+        /// This client holds the lease, but cannot extend it any more.
+        case revoking
+        case failed(String, retryAfter: Duration? = nil, mayBeApplied: Bool = true)
+    }
+
+    /// An event that a controller should report to the client. A free lease also ends each wait.
+    package enum Wait: Sendable, Hashable {
+        /// This client has got the lease as a candidate.
+        case granted
+        /// The lease has a larger token than this number, or is a session with a larger version.
+        case changed(since: UInt64)
+    }
+
+    package enum Event: Sendable {
+        /// Pass this event at the beginning, and whenever `deadline` has passed.
+        case timer
+        case answered(Attempt, Answer)
+        case waitEnded(Wait, hasHappened: Bool)
+        /// The program no longer uses or wants the lease.
+        case release
+    }
+
+    package enum Action: Sendable, Hashable {
+        case send(Attempt)
+        /// Begin this wait, and cancel the previous one.
+        case wait(Wait)
+        /// The program may use the lease until `safeUntil`. This is repeated after each extension.
+        case hold(token: UInt64, safeUntil: Uptime, sessionVersion: UInt64)
+        /// Report to the program that the lease cannot be extended any more.
+        case reportRevoking
+        /// The program must stop using the lease immediately.
+        case lose(reason: String)
+        /// Report to the program that it has not got the lease in time.
+        case giveUp
+        /// No more actions follow. `isFree` is false if the cluster has not confirmed the end of the tenure.
+        case end(isFree: Bool)
+    }
+
+    private enum Phase: Hashable {
+        case claiming
+        /// The lease was granted, but must be extended before the program can use it.
+        case granted(token: UInt64)
+        case holding(token: UInt64)
+        case releasing(until: Uptime)
+        case ended
+    }
+
+    /// The time between two attempts to claim or revoke the lease, and between two equal waits.
+    private static let interval = Duration.seconds(1)
+    /// How long a client that does not wait for other holders tries to reach the cluster.
+    private static let answerTimeout = Duration.seconds(5)
+
+    private let terms: HoldingTerms
+    private let start: Uptime
+    private let waiting: Duration?
+    private var random: SeededGenerator
+    private var backoff: ExponentialBackoff
+    private var phase = Phase.claiming
+    private var nextAttempt: Uptime
+    private var attempts = 0
+    /// Whether the latest attempt has failed or has no answer yet.
+    private var lacksAnswer = false
+    /// The number of claims that have made this client the holder or a candidate, or may still do so.
+    private var effectiveClaims = 0
+    /// How often the lease has expired between its grant and the first extension.
+    private var expiredGrants = 0
+    private var isHeldByOther = false
+    private var safeUntil = Uptime.zero
+    private var sessionVersion: UInt64 = 0
+    private var lastWait: (wait: Wait, sent: Uptime, isActive: Bool)?
+    /// Whether the client has requested the lease for its whole duration.
+    package private(set) var hasRequestedDuration = false
+
+    /// Creates the state before the first claim.
+    ///
+    /// - Parameters:
+    ///   - waiting: how long to wait for the lease. Nil means no limit. With zero, the client does not become a candidate.
+    ///   - seed: determines the random part of the pauses after failures.
+    package init(terms: HoldingTerms, waiting: Duration?, seed: UInt64, now: Uptime) {
+        self.terms = terms
+        self.start = now
+        self.waiting = waiting.map { max($0, .zero) }
+        self.random = SeededGenerator(seed: seed)
+        self.backoff = ExponentialBackoff(first: .milliseconds(50), longest: min(terms.attemptInterval, Self.interval))
+        self.nextAttempt = now
+    }
+
+    /// When the caller must pass the next `Event.timer`. Nil after the end.
+    package var deadline: Uptime? {
+        self.phase == .ended ? nil : [self.nextAttempt, self.timeLimit, self.nextWait?.due].compactMap { $0 }.min()
+    }
+
+    package mutating func handle(_ event: Event, now: Uptime) -> [Action] {
+        guard self.phase != .ended else { return [] }
+        var actions: [Action] = []
+        switch event {
+        case .timer: break
+        case .answered(let attempt, let answer): actions = self.receive(answer, to: attempt, now: now)
+        case .release: actions = self.release(now: now)
+        case .waitEnded(let wait, let hasHappened):
+            guard wait == self.lastWait?.wait else { break }
+            self.lastWait?.isActive = false
+            // The controller's replica may be outdated. The next claim or extension returns the current state.
+            if hasHappened, wait == self.neededWait { (self.nextAttempt, self.lacksAnswer) = (now, false) }
+        }
+        if let limit = self.timeLimit, limit <= now {
+            if case .releasing = self.phase { return actions + self.end(isFree: false) }
+            actions += [.giveUp] + self.release(now: now)
+        }
+        if self.nextAttempt <= now, let attempt = self.makeAttempt(now: now) { actions.append(.send(attempt)) }
+        if let (wait, due) = self.nextWait, due <= now {
+            self.lastWait = (wait, now, true)
+            actions.append(.wait(wait))
+        }
+        return actions
+    }
+
+    // MARK: Requests
+
+    private mutating func makeAttempt(now: Uptime) -> Attempt? {
+        let request: Request
+        var (interval, timeout) = (Self.interval, Self.answerTimeout)
+        switch self.phase {
+        case .claiming:
+            // If the cluster is too slow for short claims, request the whole duration.
+            let duration = self.expiredGrants < 3 ? self.terms.claimDuration : self.terms.duration
+            request = .claim(duration, asCandidate: self.waiting != .zero)
+            self.effectiveClaims += 1
+            if duration == self.terms.duration { self.hasRequestedDuration = true }
+        case .granted(let token):
+            request = .extend(token: token)
+            self.hasRequestedDuration = true
+        case .holding(let token):
+            request = .extend(token: token)
+            (interval, timeout) = (self.terms.attemptInterval, self.terms.attemptInterval * 4)
+        case .releasing: request = .revoke
+        case .ended: return nil
+        }
+        self.attempts += 1
+        self.nextAttempt = now + interval
+        defer { self.lacksAnswer = true }
+        return Attempt(
+            request: request,
+            needsAnotherController: self.lacksAnswer,
+            timeout: timeout,
+            sent: now,
+            number: self.attempts
+        )
+    }
+
+    private var neededWait: Wait? {
+        switch self.phase {
+        case .claiming: self.isHeldByOther ? .granted : nil
+        case .holding(let token): .changed(since: max(token, self.sessionVersion))
+        case .granted, .releasing, .ended: nil
+        }
+    }
+
+    private var nextWait: (wait: Wait, due: Uptime)? {
+        guard let wait = self.neededWait else { return nil }
+        guard let last = self.lastWait, last.wait == wait else { return (wait, self.start) }
+        return last.isActive ? nil : (wait, last.sent + Self.interval)
+    }
+
+    // MARK: Answers
+
+    private mutating func receive(_ answer: Answer, to attempt: Attempt, now: Uptime) -> [Action] {
+        switch (attempt.request, answer) {
+        case (.claim(_, asCandidate: false), .held), (.claim, .failed(_, _, mayBeApplied: false)):
+            self.effectiveClaims -= 1
+        default: break
+        }
+        if case .failed(_, let retryAfter, _) = answer {
+            if attempt.number == self.attempts, self.lacksAnswer { self.pause(retryAfter, now: now) }
+            return []
+        }
+        switch (self.phase, attempt.request) {
+        case (.claiming, .claim): break
+        case (.granted(let token), .extend(let extended)), (.holding(let token), .extend(let extended)):
+            guard token == extended else { return [] }
+        case (.releasing, .revoke): return self.end(isFree: true)
+        case (.releasing, .claim) where attempt.number == self.attempts:
+            // The revoke has waited for this answer.
+            (self.nextAttempt, self.lacksAnswer) = (now, false)
+            return []
+        default: return []
+        }
+        self.lacksAnswer = false
+        self.backoff.reset()
+        switch (answer, self.phase) {
+        case (.granted(let token, let remaining, let version), _):
+            self.sessionVersion = max(self.sessionVersion, version)
+            return self.granted(token, for: remaining, attempt, now: now)
+        case (.revoking, .holding):
+            self.nextAttempt = max(self.safeUntil, now + Self.interval)
+            return [.reportRevoking]
+        case (_, .holding):
+            let reason = now < self.safeUntil ? "it was revoked" : "it has expired"
+            return [.lose(reason: reason)] + self.end(isFree: true)
+        case (.held, _):
+            (self.phase, self.isHeldByOther) = (.claiming, true)
+            // Repeat the claim before the candidacy ends.
+            self.nextAttempt = attempt.sent + self.terms.claimDuration * 0.4
+        default:
+            if case .notHeld = answer { self.expiredGrants += 1 }
+            self.phase = .claiming
+        }
+        return []
+    }
+
+    private mutating func granted(_ token: UInt64, for remaining: Duration, _ attempt: Attempt, now: Uptime) -> [Action]
+    {
+        let safeUntil = attempt.sent + safeTime(ofGranted: remaining)
+        if self.phase != .holding(token: token) {
+            let isShort =
+                if case .claim(let duration, _) = attempt.request { duration < self.terms.duration } else { false }
+            guard !isShort, safeUntil - self.terms.grace > now else {
+                (self.phase, self.nextAttempt, self.isHeldByOther) = (.granted(token: token), now, false)
+                return []
+            }
+            self.phase = .holding(token: token)
+        }
+        self.safeUntil = max(self.safeUntil, safeUntil)
+        // An overloaded cluster grants more time than requested, so that holders extend their leases less often.
+        self.nextAttempt = attempt.sent + self.terms.renewAfter * (remaining / self.terms.duration)
+        return [.hold(token: token, safeUntil: self.safeUntil, sessionVersion: self.sessionVersion)]
+    }
+
+    /// Chooses the time of the next attempt after a failure. Shortens `retryAfter` if the lease could end before several
+    /// more attempts were made.
+    private mutating func pause(_ retryAfter: Duration?, now: Uptime) {
+        var requested = retryAfter ?? .zero
+        switch self.phase {
+        case .claiming, .ended: break
+        case .holding: requested = min(requested, (self.safeUntil - self.terms.grace - now) / 4)
+        case .granted, .releasing: requested = min(requested, Self.interval)
+        }
+        self.nextAttempt = now + max(requested, self.backoff.next(random: Double(self.random.next() % 1_000) / 1_000))
+    }
+
+    // MARK: Ending
+
+    /// When the client stops waiting for the lease, or stops trying to revoke it.
+    private var timeLimit: Uptime? {
+        switch self.phase {
+        case .claiming where self.isHeldByOther: self.waiting.map { self.start + $0 }
+        case .claiming: self.waiting.map { self.start + ($0 == .zero ? Self.answerTimeout : max($0, Self.interval)) }
+        case .granted: self.waiting.map { self.start + max($0, Self.answerTimeout) + Self.answerTimeout }
+        case .releasing(let limit): limit
+        case .holding, .ended: nil
+        }
+    }
+
+    private mutating func release(now: Uptime) -> [Action] {
+        if case .releasing = self.phase { return [] }
+        guard self.effectiveClaims > 0 else { return self.end(isFree: true) }
+        if self.phase == .claiming, self.lacksAnswer {
+            // Wait briefly for the answer to the claim. Otherwise, the revoke could be applied before the claim.
+            self.nextAttempt = min(self.nextAttempt, now + Self.interval)
+        } else {
+            (self.nextAttempt, self.lacksAnswer) = (now, false)
+        }
+        // A short claim ends soon without a revoke. A lease can outlast its duration, because it does not expire while
+        // the cluster has no leader.
+        self.phase = .releasing(
+            until: now + (self.hasRequestedDuration ? self.terms.duration + .seconds(60) : .seconds(2))
+        )
+        return []
+    }
+
+    private mutating func end(isFree: Bool) -> [Action] {
+        self.phase = .ended
+        return [.end(isFree: isFree)]
+    }
+}
