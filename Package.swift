@@ -126,7 +126,7 @@ let package = Package(
         .systemLibrary(name: "CRaft", pkgConfig: "raft", providers: [.apt(["libraft-dev"])]),
         .systemLibrary(name: "CSystemd", pkgConfig: "libsystemd", providers: [.apt(["libsystemd-dev"])]),
 
-        .systemLibrary(name: "CProcess"),
+        .target(name: "CProcess"),
         .systemLibrary(name: "CChecksum"),
 
         // The engine
@@ -229,7 +229,8 @@ let package = Package(
         executable(
             "holdfast",
             [
-                "CommandLineSupport", "CProcess", "HoldfastClient", "RPC", argumentParser, nioConcurrency, nioCore,
+                "CommandLineSupport", "CProcess", "HoldfastClient", "RPC", "Utilities", argumentParser, nioConcurrency,
+                nioCore,
                 nioPosix,
             ]
         ),

@@ -1,5 +1,6 @@
 import ArgumentParser
 import CommandLineSupport
+import Glibc
 import HoldfastClient
 import RPC
 
@@ -12,6 +13,14 @@ struct Holdfast: AsyncParsableCommand {
         discussion: "Set HOLDFAST_CONFIG to the path of the client.json that 'holdfastd bootstrap' has written.",
         subcommands: [LeaseCommand.self, StatusCommand.self, EngineCommand.self]
     )
+
+    static func main() async {
+        let arguments = CommandLine.arguments
+        if arguments.first == CommandGuard.name, let socket = arguments.last.flatMap({ Int32($0) }) {
+            CommandGuard.main(socket: socket)
+        }
+        await Self.main(nil)
+    }
 }
 
 /// The exit statuses that scripts can rely on.
@@ -28,6 +37,15 @@ enum ExitStatus {
     static let usage: Int32 = 64
     /// The command `lease run` lost its lease (`EX_TEMPFAIL`).
     static let lost: Int32 = 75
+
+    /// Returns the status with which a command ends after an error.
+    static func after(_ error: any Error) -> Int32 {
+        switch (error as? LeaseClientError)?.code {
+        case .notValid: Self.usage
+        case .leaseHeld: Self.held
+        default: Self.failure
+        }
+    }
 }
 
 /// A command that calls a controller.
@@ -45,12 +63,9 @@ extension ClusterCommand {
             status = try await self.execute()
         } catch let status as ExitCode {
             throw status
-        } catch let error as LeaseClientError {
-            Terminal.printError(error.message)
-            status = error.code == .notValid ? ExitStatus.usage : ExitStatus.failure
         } catch {
             Terminal.printError("\(error)")
-            status = ExitStatus.failure
+            status = ExitStatus.after(error)
         }
         if status != ExitStatus.success { throw ExitCode(status) }
     }
@@ -61,6 +76,8 @@ struct CommandError: Error, CustomStringConvertible {
     let description: String
 
     init(_ description: String) { self.description = description }
+
+    init(_ problem: String, errno: Int32) { self.init("\(problem): \(String(cString: strerror(errno)))") }
 }
 
 /// How a command prints its result.
@@ -81,8 +98,17 @@ struct OutputOptions: ParsableArguments {
 }
 
 /// Creates a client with the configuration file that `HOLDFAST_CONFIG` names, passes it to `body`, and then closes it.
+///
+/// The file is read again every two seconds, so that long-running commands use new addresses and tokens.
 func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) async throws -> Value {
     let client = try LeaseClient(.loadFromEnvironment())
+    let updates = Task {
+        while true {
+            try await Task.sleep(for: .seconds(2), clock: .continuous)
+            try? await client.update(.loadFromEnvironment())
+        }
+    }
+    defer { updates.cancel() }
     let result: Result<Value, any Error>
     do { result = .success(try await body(client)) } catch { result = .failure(error) }
     await client.close()

@@ -21,19 +21,24 @@ struct LeaseCommand: AsyncParsableCommand {
 
 // MARK: Options
 
-struct LeaseOptions: ParsableArguments {
-    @Argument(help: "The name of the lease.")
-    var name: String
-
+struct ScopeOptions: ParsableArguments {
     @Option(help: "The namespace of the lease.")
     var namespace = "lease"
 
     @Option(help: "The UUID of the model. (default: the one in the configuration)")
     var model: String?
 
+    func lease(_ name: String) -> Lease { Lease(name, namespace: self.namespace, model: self.model) }
+}
+
+struct LeaseOptions: ParsableArguments {
+    @Argument(help: "The name of the lease.")
+    var name: String
+
+    @OptionGroup var scope: ScopeOptions
     @OptionGroup var output: OutputOptions
 
-    var lease: Lease { Lease(self.name, namespace: self.namespace, model: self.model) }
+    var lease: Lease { self.scope.lease(self.name) }
 
     /// Prints the result of an operation, and returns the exit status.
     ///
@@ -63,7 +68,8 @@ struct LeaseOptions: ParsableArguments {
             text = "rejected: \(result.error ?? "the cluster is overloaded; try again \(retry)")"
             status = ExitStatus.refused
         case .unknown:
-            text = "outcome unknown; repeat the command with --operation-id \(result.operation) to find out"
+            let holder = result.holder.map { "--holder \($0) " } ?? ""
+            text = "outcome unknown; repeat the command with \(holder)--operation-id \(result.operation) to find out"
             status = ExitStatus.unknown
         case .never:
             text =
@@ -77,10 +83,20 @@ struct LeaseOptions: ParsableArguments {
     }
 }
 
-struct HoldingOptions: ParsableArguments {
-    @Option(help: "The name under which the lease is held.")
-    var holder: String
+struct ClaimOptions: ParsableArguments {
+    @Option(
+        name: .customLong("holder"),
+        help: "The name under which the lease is held. (default: the host name, the process id and a random part)"
+    )
+    var chosenHolder: String?
 
+    @Option(help: "A text that others can read while you hold the lease, for example your address.")
+    var value: String?
+
+    var holder: String { self.chosenHolder ?? Contender.defaultHolder }
+}
+
+struct DurationOption: ParsableArguments {
     @Option(name: .customLong("for"), help: "The duration, from 2s to 24h.")
     var duration = DurationArgument(milliseconds: 30_000)
 
@@ -123,20 +139,29 @@ struct Claim: ClusterCommand {
     static let configuration = CommandConfiguration(abstract: "Claim a lease that is free or already yours.")
 
     @OptionGroup var options: LeaseOptions
-    @OptionGroup var holding: HoldingOptions
+    @OptionGroup var claim: ClaimOptions
+    @OptionGroup var holding: DurationOption
     @OptionGroup var instance: InstanceOption
     @OptionGroup var retry: RetryOptions
 
-    func execute() async throws -> Int32 {
-        let result = try await withClient { client in
-            try await client.claim(
-                self.options.lease,
-                holder: self.holding.holder,
-                instance: self.instance.instance,
-                for: self.holding.duration.duration,
-                operation: self.retry.operation
-            )
+    func validate() throws {
+        guard self.retry.text == nil || self.claim.chosenHolder != nil else {
+            throw ValidationError("--operation-id requires the --holder of the earlier attempt")
         }
+    }
+
+    func execute() async throws -> Int32 {
+        var request = ClaimRequest(
+            self.options.lease,
+            holder: self.claim.holder,
+            instance: self.instance.instance,
+            for: self.holding.duration.duration,
+            operation: self.retry.operation
+        )
+        request.value = self.claim.value
+        var result = try await withClient { try await $0.claim(request, timeout: LeaseClient.defaultTimeout) }
+        // The user needs the name to repeat the claim.
+        if result.outcome == .unknown { result.holder = request.holder }
         return try self.options.print(result, done: "granted to")
     }
 }
@@ -145,7 +170,11 @@ struct Extend: ClusterCommand {
     static let configuration = CommandConfiguration(abstract: "Extend a lease. Only its holder can do that.")
 
     @OptionGroup var options: LeaseOptions
-    @OptionGroup var holding: HoldingOptions
+
+    @Option(help: "The name under which the lease is held.")
+    var holder: String
+
+    @OptionGroup var holding: DurationOption
     @OptionGroup var instance: InstanceOption
 
     @Option(help: "Only extend the lease if it still has this fencing token.")
@@ -157,7 +186,7 @@ struct Extend: ClusterCommand {
         let result = try await withClient { client in
             try await client.extend(
                 self.options.lease,
-                holder: self.holding.holder,
+                holder: self.holder,
                 instance: self.instance.instance,
                 token: self.token,
                 for: self.holding.duration.duration,
@@ -251,7 +280,7 @@ extension LeaseStatus {
             "holder": .text(self.holder), "instance": .text(self.instance), "token": .number(self.token),
             "expires-in-ms": .milliseconds(self.expiresIn), "pinned": .bool(self.isPinned),
             "candidates": .int(Int64(self.candidates)),
-            "matches": .bool(self.matches),
+            "matches": .bool(self.matches), "value": .text(self.value), "cursor": .text(self.cursor),
         ])
     }
 
@@ -289,6 +318,7 @@ struct Check: ClusterCommand {
             text = "\(status.lease): held by \(holder)" + (status.token.map { ", token \($0)" } ?? "")
             if !status.remaining.isEmpty { text += ", \(status.remaining)\(status.isPinned ? "" : " left")" }
             if status.candidates > 0 { text += ", \(status.candidates) waiting" }
+            if let value = status.value { text += ", value \(value)" }
         }
         try self.options.output.print(status.json, text: text)
         let hasExpectation = self.holder != nil || self.instance != nil || self.token != nil
@@ -337,7 +367,12 @@ struct List: ClusterCommand {
         }
         var text = Terminal.table(["NAMESPACE", "LEASE", "HOLDER", "TOKEN", "LEFT"], rows)
         if page.more { text += "\nthere are more leases: add --after \(page.leases.last?.lease.name ?? "")" }
-        try self.output.print(["leases": .array(page.leases.map(\.json)), "more": .bool(page.more)], text: text)
+        try self.output.print(
+            .members([
+                "leases": .array(page.leases.map(\.json)), "more": .bool(page.more), "cursor": .text(page.cursor),
+            ]),
+            text: text
+        )
         return ExitStatus.success
     }
 }
@@ -390,54 +425,5 @@ struct Wait: ClusterCommand {
             text: "\(self.options.name): \(outcome)"
         )
         return isFree ? ExitStatus.success : ExitStatus.held
-    }
-}
-
-struct Watch: ClusterCommand {
-    static let configuration = CommandConfiguration(
-        abstract: "Print each change of a lease's holder, until interrupted.",
-        discussion: """
-            With --format json, each line is an object with the members kind (claimed, expired or revoked), lease, namespace, \
-            holder and token. An object with the kind gap means that changes are missing: list the leases to find their holders.
-            """
-    )
-
-    @Option(help: "The namespace. (default: all)")
-    var namespace: String?
-
-    @Option(help: "Only include leases whose names start with this text.")
-    var prefix = ""
-
-    @Option(help: "Start after this cursor instead of now.")
-    var after: String?
-
-    @OptionGroup var output: OutputOptions
-
-    func execute() async throws -> Int32 {
-        let query = WatchQuery(namespace: self.namespace, prefix: self.prefix, after: self.after)
-        try await withClient { client in
-            try await client.watch(query) { answer in
-                if answer.hasGap {
-                    try self.output.print(
-                        ["kind": "gap"],
-                        text: "some changes are missing: list the leases to find their holders"
-                    )
-                }
-                for change in answer.changes { try self.print(change) }
-            }
-        }
-        return ExitStatus.success
-    }
-
-    private func print(_ change: LeaseChange) throws {
-        let event = change.kind == .claimed ? "claimed by" : "\(change.kind.rawValue), was held by"
-        try self.output.print(
-            [
-                "kind": .string(change.kind.rawValue), "lease": .string(change.lease.name),
-                "namespace": .string(change.lease.namespace), "holder": .string(change.holder),
-                "token": .int(Int64(clamping: change.token)),
-            ],
-            text: "\(change.lease.namespace)/\(change.lease): \(event) \(change.holder), token \(change.token)"
-        )
     }
 }

@@ -1,5 +1,6 @@
 import ClusterIdentity
 import Foundation
+import HoldfastClient
 import RPC
 import TestSupport
 import Testing
@@ -21,7 +22,8 @@ import Testing
         let short = try cluster.holdfast("lease", "claim", "db", "--holder", "b", "--for", "1s")
         #expect(short.status == 64)
         #expect(short.errors.contains("2s to 24h"))
-        #expect(try cluster.holdfast("lease", "claim", "db").status == 64)
+        // Without --holder, each command is another holder.
+        #expect(try (0..<2).map { _ in try cluster.holdfast("lease", "claim", "other").status } == [0, 3])
     }
 
     @Test("the status lists all controllers, including those that are down")
@@ -66,9 +68,6 @@ import Testing
         #expect(missing.errors.contains("no-such-command"))
     }
 
-    // `lease run` asks the kernel to kill the command if `lease run` dies. But the kernel also kills it when only the
-    // thread that started it ends. The threads of Swift's thread pool end after about five idle seconds, so `lease run`
-    // must use a thread of its own.
     @Test("lease run keeps its command running while it renews the lease")
     func quietCommand() async throws {
         let cluster = try TestCluster(size: 1)
@@ -115,6 +114,31 @@ import Testing
         #expect(tenures?.count == 1)
         #expect(tenures?.first?["holder"] == "a")
         #expect(tenures?.first?["reason"] == "revoked")
+    }
+
+    @Test("lease watch begins with the current state, and can continue after each of its lines")
+    func watch() async throws {
+        try await Shell.with { shell in
+            func watch(_ arguments: String, lines count: Int) async throws -> (events: [String], cursors: [String]) {
+                let file = UUID().uuidString
+                try shell.start("exec holdfast lease watch --format json \(arguments) >\(file)")
+                try await eventually { shell.text(file).count { $0 == "\n" } >= count }
+                let lines = try shell.text(file).split(separator: "\n").map { try JSONValue.parse(Array($0.utf8)) }
+                let events = lines.map { line in
+                    ["kind", "lease", "value"].compactMap { line[$0]?.string }.joined(separator: " ")
+                }
+                return (events, try lines.map { try #require($0["cursor"]?.string) })
+            }
+            #expect(try await shell.run("for n in a b; do holdfast lease claim $n --for 1h --value v$n; done") == 0)
+            let state = try await watch("", lines: 2)
+            #expect(state.events == ["held a va", "held b vb"])
+            #expect(try await shell.run("holdfast lease claim c --for 1h && holdfast lease revoke a --force") == 0)
+            let changes = try await watch("--after \(state.cursors[1])", lines: 2)
+            #expect(changes.events == ["claimed c", "revoked a va"])
+            #expect(try await watch("--after \(changes.cursors[0])", lines: 1).events == ["revoked a va"])
+            #expect(try await watch("--after \(state.cursors[0])", lines: 3).events == ["gap", "held b vb", "held c"])
+            #expect(try await watch("a", lines: 1).events == ["free a"])
+        }
     }
 
     @Test("a signal ends a waiting lease run, which then is no candidate any more")

@@ -6,17 +6,9 @@ import Testing
 
 /// Tests sessions and candidates with a real cluster and the client library.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct SessionTests {
-    private func withClient(_ body: (LeaseClient, TestCluster) async throws -> Void) async throws {
-        let cluster = try TestCluster()
-        try await cluster.leader()
-        let client = try LeaseClient(.load(path: cluster.clientFile))
-        try await body(client, cluster)
-        await client.close()
-    }
-
     @Test("all leases of a session are free when it ends, and lost leases are noticed while it runs")
     func session() async throws {
-        try await self.withClient { client, _ in
+        try await TestCluster.withClient { client, _ in
             let leases = (0..<1_200).map { Lease("partition-\($0)") }
             try await client.withSession(holder: "worker", for: .seconds(3_600)) { session in
                 let held = try await session.claim(leases)
@@ -34,7 +26,7 @@ import Testing
 
     @Test("a holder notices a forced revoke before its next extension, also if a candidate gets the lease")
     func forcedRevoke() async throws {
-        try await self.withClient { client, _ in
+        try await TestCluster.withClient { client, _ in
             let contender = Contender(for: .seconds(3_600))
             let first = try await client.hold("db", as: contender)
             async let candidate = client.hold("db", as: contender)
@@ -49,7 +41,7 @@ import Testing
 
     @Test("a cancelled candidate in a session withdraws, and the session can claim the lease again")
     func cancelledInSession() async throws {
-        try await self.withClient { client, _ in
+        try await TestCluster.withClient { client, _ in
             let first = try await client.hold("db")
             try await client.withSession { session in
                 let waiting = Task { try await session.hold("db") }
@@ -67,7 +59,7 @@ import Testing
 
     @Test("1,100 waits on one connection do not delay a claim")
     func manyWaits() async throws {
-        try await self.withClient { client, cluster in
+        try await TestCluster.withClient { client, cluster in
             _ = try await client.claim("busy", holder: "a", for: .seconds(3_600))
             let connection = try await cluster.connect(1)
             let wait: JSONValue = ["leases": [["lease": "busy"]], "timeout-ms": 3_600_000]
@@ -79,7 +71,7 @@ import Testing
 
     @Test("candidates get a lease in the order of their priority, without claiming it again")
     func candidates() async throws {
-        try await self.withClient { client, _ in
+        try await TestCluster.withClient { client, _ in
             let order = NIOLockedValueBox<[Int]>([])
             let first = try await client.hold("db", as: Contender(holder: "same-name"))
             try await withThrowingTaskGroup(of: Void.self) { group in

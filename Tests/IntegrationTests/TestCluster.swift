@@ -1,6 +1,7 @@
 import ClusterIdentity
 import Foundation
 import HoldfastAgent
+import HoldfastClient
 import MetricsClient
 import NIOPosix
 import NIOSSL
@@ -113,6 +114,15 @@ final class TestCluster {
     }
 
     // MARK: Clients
+
+    /// Starts a cluster, waits until it has a leader, and passes it to `body` together with a client.
+    static func withClient(size: Int = 3, _ body: (LeaseClient, TestCluster) async throws -> Void) async throws {
+        let cluster = try TestCluster(size: size)
+        try await cluster.leader()
+        let client = try LeaseClient(.load(path: cluster.clientFile))
+        try await body(client, cluster)
+        await client.close()
+    }
 
     /// Connects to one controller and logs in as the administrator.
     func connect(_ id: UInt64) async throws -> RPCClient {

@@ -1,0 +1,145 @@
+import ArgumentParser
+import HoldfastClient
+import RPC
+
+struct Watch: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        abstract: "Print the current holders, and then each change, until interrupted.",
+        discussion: """
+            Each line has a cursor. To continue after a restart without missing a change, pass the last one as --after.
+
+            With --format json, each line is an object with the members kind, lease, namespace, holder, token, value and cursor. \
+            The kinds held and free describe the current state. The kinds claimed, expired and revoked are changes. The kind gap \
+            means that changes are missing: discard what you know, because the current state follows.
+            """
+    )
+
+    /// The cursor of all lines of the current state except the last one. A watch that continues there reports a gap, and
+    /// prints the whole state again.
+    private static let incompleteState = WatchQuery.beginning
+
+    @Argument(help: "The name of one lease. (default: all leases)")
+    var name: String?
+
+    @Option(help: "The namespace. (default: lease if you name a lease, otherwise all)")
+    var namespace: String?
+
+    @Option(help: "Only include leases whose names start with this text.")
+    var prefix = ""
+
+    @Option(help: "Print the changes after this cursor instead of the current state.")
+    var after: String?
+
+    @OptionGroup var output: OutputOptions
+
+    private var lease: Lease? { self.name.map { Lease($0, namespace: self.namespace ?? "lease") } }
+
+    func validate() throws {
+        guard self.name == nil || self.prefix.isEmpty else { throw ValidationError("use either a name or --prefix") }
+    }
+
+    func execute() async throws -> Int32 {
+        try await withClient { client in
+            var query = WatchQuery(
+                namespace: self.lease?.namespace ?? self.namespace,
+                prefix: self.name ?? self.prefix,
+                after: self.after
+            )
+            // The tokens in the printed state. The first changes can be older than this state.
+            var printed: [Lease: UInt64] = [:]
+            if query.after == nil { (query.after, printed) = try await self.printState(self.state(client)) }
+            while true {
+                let answer = try await client.untilAvailable { try await client.changes(query, timeout: .seconds(5)) }
+                query.after = answer.cursor
+                if answer.hasGap {
+                    try self.print(
+                        "gap",
+                        "some changes are missing; the current state follows",
+                        cursor: Self.incompleteState
+                    )
+                    (query.after, printed) = try self.printState(
+                        await client.untilAvailable { try await self.state(client) }
+                    )
+                    continue
+                }
+                for change in answer.changes where self.name == nil || change.lease.name == self.name {
+                    if let token = printed[change.lease],
+                        change.token < token || change.token == token && change.kind == .claimed
+                    {
+                        continue
+                    }
+                    let text = change.kind == .claimed ? "claimed by" : "\(change.kind.rawValue), was held by"
+                    try self.print(
+                        change.kind.rawValue,
+                        text,
+                        change.lease,
+                        change.holder,
+                        change.token,
+                        change.value,
+                        cursor: change.cursor
+                    )
+                }
+            }
+        }
+    }
+
+    /// Reads the selected leases. The cursor is from before the first page.
+    private func state(_ client: LeaseClient) async throws -> (leases: [LeaseStatus], cursor: String?) {
+        if let lease = self.lease {
+            let status = try await client.check(lease)
+            return ([status], status.cursor)
+        }
+        var query = ListQuery(namespace: self.namespace, prefix: self.prefix, limit: 10_000)
+        var all = try await client.list(query)
+        while all.more {
+            query.after = all.leases.last?.lease
+            let page = try await client.list(query)
+            all.leases += page.leases
+            all.more = page.more
+        }
+        return (all.leases, all.cursor)
+    }
+
+    private func printState(_ state: (leases: [LeaseStatus], cursor: String?)) throws -> (
+        cursor: String?, tokens: [Lease: UInt64]
+    ) {
+        var tokens: [Lease: UInt64] = [:]
+        for (index, status) in state.leases.enumerated() {
+            let (kind, text) = status.holder == nil ? ("free", "free") : ("held", "held by")
+            let cursor = index == state.leases.count - 1 ? state.cursor : nil
+            try self.print(
+                kind,
+                text,
+                status.lease,
+                status.holder,
+                status.token,
+                status.value,
+                cursor: cursor ?? Self.incompleteState
+            )
+            tokens[Lease(status.lease.name, namespace: status.lease.namespace)] = status.token
+        }
+        return (state.cursor, tokens)
+    }
+
+    private func print(
+        _ kind: String,
+        _ text: String,
+        _ lease: Lease? = nil,
+        _ holder: String? = nil,
+        _ token: UInt64? = nil,
+        _ value: String? = nil,
+        cursor: String
+    ) throws {
+        let parts = [
+            lease.map { "\($0.namespace)/\($0): " }, text, holder.map { " \($0)" }, token.map { ", token \($0)" },
+            value.map { ", value \($0)" }, ", cursor \(cursor)",
+        ]
+        try self.output.print(
+            .members([
+                "kind": .string(kind), "lease": .text(lease?.name), "namespace": .text(lease?.namespace),
+                "holder": .text(holder), "token": .number(token), "value": .text(value), "cursor": .string(cursor),
+            ]),
+            text: parts.compactMap { $0 }.joined()
+        )
+    }
+}

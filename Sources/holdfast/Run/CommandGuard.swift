@@ -1,0 +1,186 @@
+import CProcess
+import Dispatch
+import Glibc
+import HoldfastClient
+import Utilities
+
+/// The process that starts the command of `lease run`, and ends all its processes before the lease ends.
+///
+/// `lease run` extends the lease, and sends new deadlines after each extension. If it is stopped or loses the lease, the
+/// deadlines pass. If it is killed, its socket closes. In both cases, the guard ends the command.
+///
+/// The command stays in the process group of `lease run`, so that terminals and shells treat it like any other command. The
+/// guard has its own session and blocks all signals. It runs on the main thread, and never waits for the network or for
+/// its output while the command runs.
+struct CommandGuard {
+    /// The name of the process. It does not contain "holdfast", so that `pkill holdfast` leaves the guard running.
+    static let name = "lease-guard"
+
+    private let job: GuardMessage.Job
+    private var deadlines: GuardMessage.Deadlines
+    private let processGroup = getpgrp()
+    private var firstProcess: pid_t = 0
+    private var outcome = CommandOutcome(termination: nil, isLate: false)
+    private var hasSentTerminate = false
+    /// Whether `lease run` has ended.
+    private var isAlone = false
+    /// Extends the leases while the command has processes that the guard cannot kill.
+    private var extensions: Task<Void, any Error>?
+    private var hasReportedProtected = false
+
+    static func main(socket descriptor: Int32) -> Never {
+        holdfast_set_name(Self.name)
+        holdfast_adopt_orphans()
+        _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
+        var socket = MessageSocket(descriptor)
+        while let messages = socket.receive(GuardMessage.self) {
+            guard case .start(let job, let deadlines) = messages.first else { continue }
+            var commandGuard = CommandGuard(job, deadlines)
+            if commandGuard.start() {
+                for message in messages { commandGuard.handle(message) }
+                commandGuard.watch(&socket)
+            }
+            socket.send(commandGuard.outcome)
+            commandGuard.finish()
+            break
+        }
+        Notices.flush()
+        _exit(0)
+    }
+
+    private init(_ job: GuardMessage.Job, _ deadlines: GuardMessage.Deadlines) {
+        self.job = job
+        self.deadlines = deadlines
+    }
+
+    /// Starts the command. Returns false if that is not possible, or too late.
+    private mutating func start() -> Bool {
+        self.outcome.isLate = .sinceBoot() >= self.deadlines.terminate
+        guard !self.outcome.isLate, let first = self.job.leases.first else { return false }
+        setenv("HOLDFAST_LEASE", first.lease, 1)
+        setenv("HOLDFAST_HOLDER", first.holder, 1)
+        setenv("HOLDFAST_TOKEN", "\(first.token)", 1)
+        setenv("HOLDFAST_TOKENS", self.job.leases.map { "\($0.token)" }.joined(separator: " "), 1)
+        setenv("HOLDFAST_SLOT", "\(first.slot)", 1)
+        self.firstProcess = holdfast_start_command(self.job.arguments.map { strdup($0) } + [nil])
+        if self.firstProcess < 0 { Notices.print("\(CommandError("cannot start the command", errno: errno))") }
+        return self.firstProcess > 0
+    }
+
+    /// Returns when the last process of the command has ended.
+    private mutating func watch(_ socket: inout MessageSocket) {
+        var events = [holdfast_child_events(), socket.descriptor].map {
+            pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
+        }
+        // Look for processes of other users often at first, because most commands start them early. The time-out of `poll`
+        // also has to be short, because it does not count the time while the machine is suspended.
+        var checks = ExponentialBackoff(first: .milliseconds(20), longest: .milliseconds(500))
+        while self.reap() {
+            let untilDeadline = (self.outcome.isLate ? self.deadlines.kill : self.deadlines.terminate) - .sinceBoot()
+            let afterKill = Duration.milliseconds(self.extensions == nil ? 1 : 20)
+            let timeout = min(checks.next(), untilDeadline > .zero ? untilDeadline : afterKill)
+            poll(&events, self.isAlone ? 1 : 2, Int32(timeout.wholeMilliseconds + 1))
+            _ = readBytes(from: events[0].fd)
+            if !self.isAlone, events[1].revents != 0 {
+                let messages = socket.receive(GuardMessage.self)
+                self.isAlone = messages == nil
+                for message in messages ?? [.deadlines(.init(terminate: .zero, kill: .zero))] { self.handle(message) }
+            }
+            self.enforceDeadlines()
+        }
+    }
+
+    /// Reaps the children that have ended. Returns whether any are left.
+    private mutating func reap() -> Bool {
+        var status: Int32 = 0
+        while true {
+            let child = waitpid(-1, &status, WNOHANG)
+            guard child > 0 else { return child == 0 }
+            guard child == self.firstProcess, self.outcome.termination == nil else { continue }
+            self.outcome.termination = Termination(status)
+            // An interrupted script does not end its background jobs, and these jobs ignore SIGINT.
+            if case .signalled = self.outcome.termination { self.terminate() }
+        }
+    }
+
+    private mutating func handle(_ message: GuardMessage) {
+        switch message {
+        case .start: break
+        case .deadlines(let new):
+            // After SIGTERM was sent, an extension no longer postpones SIGKILL.
+            if !self.outcome.isLate || new.kill < self.deadlines.kill { self.deadlines = new }
+        case .signal(let number, let isForGroup):
+            let isForAll = [SIGINT, SIGQUIT, SIGTERM].contains(number)
+            let hasFirstEnded = self.outcome.termination != nil
+            for process in ProcessTree.descendants() where !(isForGroup && process.group == self.processGroup) {
+                if isForAll || (hasFirstEnded ? process.isChild : process.id == self.firstProcess) {
+                    kill(process.id, number)
+                }
+            }
+            if number == SIGTERM { self.hasSentTerminate = true }
+            if isForAll, hasFirstEnded { self.terminate() }
+        }
+    }
+
+    /// Sends SIGTERM to all processes, unless that has happened before.
+    private mutating func terminate() {
+        guard !exchange(&self.hasSentTerminate, with: true) else { return }
+        for process in ProcessTree.descendants() {
+            kill(process.id, SIGTERM)
+            // A stopped process handles signals only after it was continued.
+            kill(process.id, SIGCONT)
+        }
+    }
+
+    private mutating func enforceDeadlines() {
+        let (processes, now) = (ProcessTree.descendants(), Uptime.sinceBoot())
+        if now >= self.deadlines.terminate { self.outcome.isLate = true }
+        if now >= self.deadlines.kill {
+            for process in processes { kill(process.id, SIGKILL) }
+        } else if self.outcome.isLate {
+            self.terminate()
+        }
+        guard let protected = processes.first(where: \.isProtected) else {
+            self.extensions.take()?.cancel()
+            return
+        }
+        if !exchange(&self.hasReportedProtected, with: true) {
+            Notices.print(
+                "warning: cannot send signals to \(protected), which runs as another user. The lease is extended until this "
+                    + "process ends, but the process continues if the lease is lost. Run holdfast as the same user to avoid this"
+            )
+        }
+        if self.extensions == nil { self.extensions = Task.detached { [job] in try await Self.extend(job) } }
+    }
+
+    // MARK: Leases
+
+    /// Extends the leases until the task is cancelled. So they stay held even if `lease run` is stopped or killed.
+    private static func extend(_ job: GuardMessage.Job) async throws {
+        try await withClient { client in
+            while true {
+                let requests = job.leases.map {
+                    ClaimRequest($0.key, holder: $0.holder, instance: $0.instance, token: $0.token, for: job.duration)
+                }
+                _ = try? await client.extend(requests, timeout: min(job.duration / 4, LeaseClient.defaultTimeout))
+                try await Task.sleep(for: job.duration / 8, clock: .continuous)
+            }
+        }
+    }
+
+    /// If `lease run` was killed, revokes its leases, so that the next holder does not have to wait until they expire.
+    private func finish() {
+        guard self.isAlone else { return }
+        self.extensions?.cancel()
+        try? RunStatus(state: .killed, leases: self.job.leases).write(to: self.job.statusFile)
+        let requests = self.job.leases.map {
+            RevokeRequest($0.key, holder: $0.holder, instance: $0.instance, token: $0.token)
+        }
+        let done = DispatchSemaphore(value: 0)
+        Task.detached {
+            _ = try? await withClient { try await $0.revoke(requests) }
+            done.signal()
+        }
+        done.wait()
+    }
+}

@@ -1,0 +1,267 @@
+import ArgumentParser
+import CProcess
+import CommandLineSupport
+import Dispatch
+import Glibc
+import HoldfastClient
+import NIOConcurrencyHelpers
+import Utilities
+
+struct LeaseRun: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "run",
+        abstract: "Run a command while holding a lease.",
+        usage: "holdfast lease run <name> ... [<options>] -- <command> ...",
+        discussion: """
+            Waits for the lease, and runs the command with HOLDFAST_TOKEN and HOLDFAST_LEASE in its environment. The lease is \
+            extended until the last process of the command has ended, including background jobs and daemons. If it cannot be \
+            extended, all these processes get SIGTERM and then SIGKILL, before another holder can get the lease. They also end if \
+            holdfast is killed.
+
+            Exit status: that of the command, 128 + the signal that ended it, 75 if the lease was lost, 3 if another holder \
+            still has the lease after --timeout or with --no-wait, 1 if the cluster is not available then. The command can \
+            return the same numbers. Use --status-file to tell them apart.
+            """
+    )
+
+    /// The maximum number of names, and of slots.
+    private static let mostLeases = 64
+
+    /// One array for both, because debug builds of ArgumentParser reject a command with two arrays of arguments.
+    @Argument(help: ArgumentHelp("The leases. The command runs while all of them are held.", valueName: "name"))
+    var namesAndCommand: [String]
+
+    @OptionGroup var scope: ScopeOptions
+    @OptionGroup var claim: ClaimOptions
+    @OptionGroup var holding: DurationOption
+
+    @Option(help: "The longest time to wait for the lease, for example 10m. (default: no limit)")
+    var timeout: DurationArgument?
+
+    @Flag(help: "Do not wait if another holder has the lease, but exit with status 3.")
+    var noWait = false
+
+    @Flag(name: .shortAndLong, help: "Print nothing while waiting, or if another holder has the lease.")
+    var quiet = false
+
+    @Option(help: "How many runs may hold the lease at the same time, from 1 to 64. Use the same number for all runs.")
+    var slots = 1
+
+    @Option(help: "The priority while waiting, from 0 to 100. The highest one gets the lease first.")
+    var priority = 0
+
+    @Flag(help: "Ask a holder with a lower priority to give up the lease. Requires a --priority of at least 1.")
+    var handOver = false
+
+    @Option(
+        help:
+            "The time between SIGTERM and the end of the lease, up to a quarter of --for. (default: a tenth, at most 5s)"
+    )
+    var grace: DurationArgument?
+
+    @Option(help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"))
+    var statusFile: String?
+
+    @OptionGroup(visibility: .private) var output: OutputOptions
+
+    /// The arguments after `--`, with their original bytes.
+    private var command: [[CChar]] {
+        CommandLine.arguments.indices.drop { CommandLine.arguments[$0] != "--" }.dropFirst().compactMap { index in
+            CommandLine.unsafeArgv[index].map { Array(UnsafeBufferPointer(start: $0, count: strlen($0) + 1)) }
+        }
+    }
+
+    private var names: [String] { self.namesAndCommand.dropLast(self.command.count) }
+
+    func validate() throws {
+        func require(_ condition: Bool, _ message: String) throws { if !condition { throw ValidationError(message) } }
+        try require(!self.command.isEmpty, "add a command after --")
+        try require((1...Self.mostLeases).contains(self.names.count), "name 1 to \(Self.mostLeases) leases")
+        try require(Set(self.names).count == self.names.count, "name each lease only once")
+        try require((1...Self.mostLeases).contains(self.slots), "--slots must be 1 to \(Self.mostLeases)")
+        try require(self.slots == 1 || self.names.count == 1, "--slots works only with one name")
+        try require((0...100).contains(self.priority), "--priority must be 0 to 100")
+        try require(!self.noWait || self.timeout == nil, "use either --no-wait or --timeout")
+        try require(!self.handOver || self.priority > 0, "--hand-over requires a --priority of at least 1")
+        try require(
+            !self.handOver || !self.noWait && self.slots == 1,
+            "--hand-over does not work with --no-wait or --slots"
+        )
+    }
+
+    /// Determines what a signal does.
+    private enum Stage {
+        /// A signal ends the wait.
+        case waiting
+        case interrupted(by: Int32)
+        /// Signals are passed to the command.
+        case running
+    }
+
+    func execute() async throws -> Int32 {
+        try RunStatus(state: .waiting).write(to: self.statusFile)
+        let (status, termination) = await self.outcome()
+        if let reason = status.reason, !(self.quiet && status.state == .busy) { Notices.print(reason) }
+        self.write(status)
+        Notices.flush()
+        // End by the same signal. Only then does a shell stop its loop after Ctrl-C, and systemd report a clean stop.
+        if case .signalled(let number) = termination, [SIGINT, SIGTERM, SIGHUP].contains(number) {
+            signal(number, SIG_DFL)
+            kill(getpid(), number)
+        }
+        return termination.exitStatus
+    }
+
+    private func write(_ status: RunStatus) {
+        do { try status.write(to: self.statusFile) } catch { Notices.print("\(error)") }
+    }
+
+    /// Claims the leases and runs the command. Returns the final status, and how this process must end.
+    private func outcome() async -> (RunStatus, Termination) {
+        let stage = NIOLockedValueBox(Stage.waiting)
+        do {
+            let commandGuard = try GuardConnection()
+            let signals = try Self.signals()
+            let run = Task { try await withClient { try await self.run($0, commandGuard, stage) } }
+            Task {
+                for await (number, isForGroup) in signals {
+                    stage.withLockedValue { stage in
+                        if case .running = stage { return commandGuard.send(.signal(number, isForGroup: isForGroup)) }
+                        if case .waiting = stage, number != SIGUSR1, number != SIGUSR2 {
+                            stage = .interrupted(by: number)
+                        }
+                    }
+                    if case .interrupted = stage.withLockedValue({ $0 }) { run.cancel() }
+                }
+            }
+            if case .failure = await run.result { await commandGuard.cancel() }
+            return try await run.value
+        } catch {
+            if case .interrupted(let number) = stage.withLockedValue({ $0 }) {
+                return (RunStatus(state: .interrupted), .signalled(number))
+            }
+            let status = ExitStatus.after(error)
+            return (RunStatus(state: status == ExitStatus.held ? .busy : .failed, reason: "\(error)"), .exited(status))
+        }
+    }
+
+    /// Handles the signals that are meant for the command, and returns them. See `GuardMessage.signal`.
+    private static func signals() throws -> AsyncStream<(number: Int32, isForGroup: Bool)> {
+        var ends: [Int32] = [0, 0]
+        guard pipe(&ends) == 0 else { throw CommandError("cannot create a pipe", errno: errno) }
+        signal(SIGPIPE, SIG_IGN)
+        for number in [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2] { holdfast_report_signal(number, ends[1]) }
+        return AsyncStream { [ends] signals in
+            DispatchQueue(label: "signals").async {
+                while let bytes = readBytes(from: ends[0]) {
+                    for byte in bytes.map(Int32.init) {
+                        let number = byte & ~HOLDFAST_FROM_KERNEL
+                        // When a terminal is closed, the kernel sends SIGHUP only to the leader of the session.
+                        let isForLeader = number == SIGHUP && getsid(0) == getpid()
+                        signals.yield((number, byte != number && !isForLeader))
+                    }
+                }
+            }
+        }
+    }
+
+    // MARK: Holding the leases
+
+    /// The leases to claim. The first slot is the lease itself, and the others are called `NAME#2`, `NAME#3` and so on.
+    private var leases: [Lease] {
+        (self.names + (1...self.slots).dropFirst().map { "\(self.names[0])#\($0)" }).map(self.scope.lease)
+    }
+
+    /// Throws an error only if the command was not started.
+    private func run(
+        _ client: LeaseClient,
+        _ commandGuard: GuardConnection,
+        _ stage: NIOLockedValueBox<Stage>
+    ) async throws -> (RunStatus, Termination) {
+        let contender = Contender(
+            holder: self.claim.holder,
+            for: self.holding.duration.duration,
+            priority: self.priority,
+            requestsHandover: self.handOver,
+            grace: self.grace?.duration,
+            value: self.claim.value
+        )
+        let deadline = self.noWait ? .now : self.timeout.map { ContinuousClock.now + $0.duration }
+        let claims = RunClaims(client: client, contender: contender, deadline: deadline, isQuiet: self.quiet)
+        let held = try await self.slots == 1 ? claims.holdAll(self.leases) : [claims.holdAny(self.leases)]
+        let slot = 1 + (self.leases.firstIndex(of: held[0].lease) ?? 0)
+        var status = RunStatus(state: .held, leases: held.map { RunStatus.Grant($0, slot: slot) })
+        self.write(status)
+
+        let job = GuardMessage.Job(
+            arguments: self.command,
+            leases: status.leases,
+            duration: contender.duration,
+            statusFile: self.statusFile
+        )
+        let hasStarted = stage.withLockedValue { stage in
+            guard case .waiting = stage else { return false }
+            stage = .running
+            commandGuard.send(.start(job, Self.deadlines(of: held)))
+            return true
+        }
+        guard hasStarted else {
+            await held.release()
+            throw CancellationError()
+        }
+        let outcome = await Self.sendDeadlines(of: held, to: commandGuard)
+
+        (status.state, status.commandStatus) = (.released, outcome?.termination?.exitStatus)
+        var termination = outcome?.termination ?? .exited(ExitStatus.failure)
+        if outcome?.isLate == true {
+            let lost = held.first { $0.status.endReason != nil } ?? held.min { $0.safeUntil < $1.safeUntil } ?? held[0]
+            (status.state, termination) = (.lost, .exited(ExitStatus.lost))
+            status.reason =
+                "the lease \(lost.lease) was lost: \(lost.status.endReason ?? lost.expiryReason); the command was ended"
+        } else if outcome?.termination == nil {
+            status.state = .failed
+            if outcome == nil { status.reason = "the process \(CommandGuard.name) was killed; the command was ended" }
+        }
+        await held.release()
+        return (status, termination)
+    }
+
+    /// Sends new deadlines after each change of a lease, until the command has ended. Returns its outcome.
+    private static func sendDeadlines(of held: [HeldLease], to commandGuard: GuardConnection) async -> CommandOutcome? {
+        // Without this lock, older deadlines could be sent after newer ones.
+        let lock = NIOLock()
+        return await withDiscardingTaskGroup { group in
+            for lease in held {
+                group.addTask {
+                    var isReported = false
+                    for await _ in lease.changes() {
+                        lock.withLock { commandGuard.send(.deadlines(Self.deadlines(of: held))) }
+                        guard lease.isRevoked, !exchange(&isReported, with: true) else { continue }
+                        let remaining = seconds(max(lease.safeUntil - lease.grace - .now, .zero))
+                        Notices.print(
+                            "the lease \(lease.lease) ends: \(lease.expiryReason); the command gets SIGTERM in \(remaining)"
+                        )
+                    }
+                }
+            }
+            defer { group.cancelAll() }
+            return await commandGuard.outcome()
+        }
+    }
+
+    private static func deadlines(of held: [HeldLease]) -> GuardMessage.Deadlines {
+        // Read the clocks in this order. If the process is stopped in between, the deadlines are then too early, not too late.
+        let (uptime, now) = (Uptime.sinceBoot(), ContinuousClock.now)
+        let safeUntil = uptime + ((held.map(\.safeUntil).min() ?? now) - now)
+        // Finding and killing the processes takes some time.
+        let kill = safeUntil - .milliseconds(100)
+        guard held.allSatisfy({ $0.status.endReason == nil }) else {
+            // Another holder may already have the lease.
+            return GuardMessage.Deadlines(
+                terminate: .zero,
+                kill: min(kill, uptime + min(held[0].grace, .milliseconds(500)))
+            )
+        }
+        return GuardMessage.Deadlines(terminate: min(kill, safeUntil - held[0].grace), kill: kill)
+    }
+}

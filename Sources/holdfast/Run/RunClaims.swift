@@ -1,0 +1,106 @@
+import FoundationEssentials
+import HoldfastClient
+import NIOConcurrencyHelpers
+
+/// Claims the leases of one `lease run`, and tells the user what it waits for.
+struct RunClaims: Sendable {
+    let client: LeaseClient
+    let contender: Contender
+    /// When to stop waiting. Nil if there is no limit.
+    let deadline: ContinuousClock.Instant?
+    let isQuiet: Bool
+    private let lastReason = NIOLockedValueBox<WaitReason?>(nil)
+
+    /// Waits until this process holds all leases, and returns them in the order of `leases`.
+    func holdAll(_ leases: [Lease]) async throws -> [HeldLease] {
+        try await self.rejectNesting(leases)
+        while true {
+            var held: [HeldLease] = []
+            do {
+                // All runs claim their leases in the same order, so two runs never wait for each other.
+                for lease in leases.sorted(by: { $0.name < $1.name }) {
+                    held.append(try await self.hold(lease, waitingFor: "the lease \(lease)"))
+                }
+            } catch {
+                await held.release()
+                throw error
+            }
+            if held.allSatisfy(\.isSafe) { return leases.compactMap { lease in held.first { $0.lease == lease } } }
+            // One lease was lost during the wait for another one.
+            await held.release()
+        }
+    }
+
+    /// Waits until this process holds one of the leases in `slots`, and returns it.
+    func holdAny(_ slots: [Lease]) async throws -> HeldLease {
+        // Try one slot at a time. Otherwise, this run would briefly hold several slots, and others would find none.
+        let description = "one of the \(slots.count) slots of \(slots[0])"
+        var failure: any Error = LeaseClientError(.leaseHeld, "all \(slots.count) slots of \(slots[0]) are held")
+        for slot in slots {
+            do {
+                return try await self.client.hold(slot, as: self.contender, waiting: .zero)
+            } catch let error as LeaseClientError where error.code == .timedOut {
+                failure = error
+                break
+            } catch let error as LeaseClientError where error.code == .leaseHeld {
+                continue
+            }
+        }
+        if let deadline = self.deadline, deadline <= .now { throw failure }
+        return try await withThrowingTaskGroup(of: HeldLease.self) { group in
+            for slot in slots {
+                group.addTask { try await self.hold(slot, waitingFor: slot == slots[0] ? description : nil) }
+            }
+            let first = await group.nextResult() ?? .failure(CancellationError())
+            group.cancelAll()
+            while let other = await group.nextResult() { _ = await (try? other.get())?.release() }
+            return try first.get()
+        }
+    }
+
+    private func hold(_ lease: Lease, waitingFor description: String?) async throws -> HeldLease {
+        let waiting = self.deadline.map { max($0 - .now, .zero) }
+        return try await self.client.hold(lease, as: self.contender, waiting: waiting) { reason in
+            guard let description, !self.isQuiet, waiting != .zero else { return }
+            // Print only the first problem of an outage, because each controller can report a different one.
+            let previous = self.lastReason.withLockedValue { exchange(&$0, with: reason) }
+            if case (.unavailable?, .unavailable) = (previous, reason) { return }
+            Task { Notices.print("waiting for \(description): \(reason)\(await self.since(reason, lease))") }
+        }
+    }
+
+    /// Returns a text with the start of the current tenure, or an empty text if the start is unknown.
+    private func since(_ reason: WaitReason, _ lease: Lease) async -> String {
+        guard case .held(_, let token) = reason, let tenure = try? await self.client.history(lease).last,
+            tenure.token == token, let start = tenure.start
+        else { return "" }
+        return " since \(start.formatted(.iso8601))"
+    }
+
+    /// Throws an error if this process belongs to the command of another `lease run` that holds one of the leases. Both runs
+    /// would wait for each other forever.
+    private func rejectNesting(_ leases: [Lease]) async throws {
+        guard self.deadline == nil, let tokens = ProcessInfo.processInfo.environment["HOLDFAST_TOKENS"],
+            let statuses = try? await self.client.check(leases.map { CheckRequest($0) }),
+            let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
+        else { return }
+        throw LeaseClientError(
+            .leaseHeld,
+            "the lease \(own.lease) is held by the lease run that has started this one: run the command directly"
+        )
+    }
+}
+
+extension [HeldLease] {
+    /// Releases all leases at the same time.
+    func release() async {
+        await withDiscardingTaskGroup { group in
+            for held in self {
+                group.addTask {
+                    if await held.release() || held.safeUntil <= .now { return }
+                    Notices.print("could not revoke the lease \(held.lease); it becomes free when it expires")
+                }
+            }
+        }
+    }
+}

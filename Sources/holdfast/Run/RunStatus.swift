@@ -1,0 +1,72 @@
+import CommandLineSupport
+import Dispatch
+import FoundationEssentials
+import Glibc
+import HoldfastClient
+
+/// The contents of the file for `lease run --status-file`. `docs/lease-run.md` describes it.
+struct RunStatus: Encodable {
+    enum State: String, Encodable {
+        case waiting, held, released, lost, busy, interrupted, failed, killed
+    }
+
+    /// One lease that the run has got.
+    struct Grant: Codable {
+        var lease: String
+        var namespace: String
+        var model: String?
+        var holder: String
+        var instance: String
+        var token: UInt64
+        var slot: Int
+
+        var key: Lease { Lease(self.lease, namespace: self.namespace, model: self.model) }
+
+        init(_ held: HeldLease, slot: Int) {
+            (self.lease, self.namespace, self.model) = (held.lease.name, held.lease.namespace, held.lease.model)
+            (self.holder, self.instance, self.token, self.slot) = (held.holder, held.instance, held.token, slot)
+        }
+    }
+
+    private enum CodingKeys: String, CodingKey {
+        case state, leases, reason
+        case commandStatus = "command-status"
+    }
+
+    var state: State
+    var leases: [Grant] = []
+    var reason: String?
+    var commandStatus: Int32?
+
+    /// Replaces the contents of a file. Does nothing if `path` is nil.
+    func write(to path: String?) throws {
+        guard let path else { return }
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        // An atomic write replaces the file. That would remove a link or a device, such as /dev/stderr.
+        var file = stat()
+        let isOrdinary = lstat(path, &file) != 0 || file.st_mode & S_IFMT == S_IFREG
+        do {
+            let line = try encoder.encode(self) + [UInt8(ascii: "\n")]
+            try line.write(to: URL(filePath: path), options: isOrdinary ? .atomic : [])
+        } catch {
+            throw CommandError("cannot write the status file \(path): check that its directory exists and is writable")
+        }
+    }
+}
+
+/// Prints messages of `lease run` without blocking the caller. Standard error can be a full pipe, for example to a pager.
+enum Notices {
+    private static let queue = DispatchQueue(label: "notices")
+
+    static func print(_ message: String) {
+        Self.queue.async { Terminal.write("holdfast: \(message)\n", toStandardError: true) }
+    }
+
+    /// Blocks until all messages are printed, but at most for a second. Call this immediately before the process ends.
+    static func flush() {
+        let done = DispatchSemaphore(value: 0)
+        Self.queue.async { done.signal() }
+        _ = done.wait(timeout: .now() + 1)
+    }
+}

@@ -1,0 +1,264 @@
+import Foundation
+import HoldfastClient
+import RPC
+import TestSupport
+import Testing
+
+@Suite(.serialized, .timeLimit(.minutes(5))) struct LeaseRunTests {
+    /// The lease is so long that it never expires during a test.
+    private let run = "holdfast lease run db --holder a --for 1h --status-file status"
+    /// Starts a daemon that ignores SIGTERM, and a second process.
+    private let daemon = #"sh -c '(trap "" TERM; setsid -f work daemon); echo $PPID >guard; work main'"#
+
+    private func exists(_ process: pid_t) -> Bool { kill(process, 0) == 0 }
+    private func status(_ shell: Shell) throws -> JSONValue { try JSONValue.parse(Array(shell.text("status").utf8)) }
+
+    // MARK: Processes
+
+    @Test(
+        "the lease is held until the last process has ended",
+        arguments: ["work job &", "setsid -f work job;", "holdfast lease run inner -- work job &"]
+    )
+    func lastProcess(job: String) async throws {
+        try await Shell.with { shell throws in
+            let run = try shell.start("exec \(self.run) -- sh -c '\(job) echo $$ >main; exit 75'")
+            let (main, _) = (try await shell.process("main"), try await shell.process("job"))
+            try await eventually { !self.exists(main) }
+            #expect(try await shell.run("holdfast lease run db --holder a --no-wait -- true") == 3)
+            try shell.remove("job")
+            #expect(try await run.status() == 75)
+            #expect(try await shell.holder() == nil)
+            #expect(try self.status(shell)["state"] == "released")
+            #expect(try self.status(shell)["command-status"] == 75)
+        }
+    }
+
+    @Test(
+        "after a SIGKILL, no process is left and the next run gets a larger token",
+        arguments: ["run", "group", "guard"]
+    )
+    func killed(target: String) async throws {
+        try await Shell.with { shell throws in
+            try shell.start("setsid \(self.run) -- \(self.daemon) & echo $! >run; echo -$! >group; wait")
+            let processes = [try await shell.process("daemon"), try await shell.process("main")]
+            let token = try #require(try await shell.client.check("db").token)
+            kill(try await shell.process(target), SIGKILL)
+            let next = try await shell.client.hold("db", as: Contender(holder: "a"))
+            #expect(next.token > token && !processes.contains(where: self.exists))
+        }
+    }
+
+    @Test("guarantee 2: all processes end if the lease is lost", arguments: ["outage", "stop", "revoke"])
+    func lost(fault: String) async throws {
+        try await Shell.with { shell throws in
+            let run = try shell.start("exec \(self.run) \(fault == "revoke" ? "" : "--for 6s") -- \(self.daemon)")
+            let processes = [try await shell.process("daemon"), try await shell.process("main")]
+            switch fault {
+            case "outage": shell.cluster.kill9(1)
+            case "revoke": _ = try await shell.client.revoke("db", force: true)
+            default:
+                kill(run.processIdentifier, SIGSTOP)
+                _ = try await shell.client.hold("db")
+                #expect(!processes.contains(where: self.exists))
+                kill(run.processIdentifier, SIGCONT)
+            }
+            #expect(try await run.status() == 75)
+            #expect(!processes.contains(where: self.exists))
+            #expect(try self.status(shell)["state"] == "lost")
+        }
+    }
+
+    @Test(
+        "a process that cannot be killed is reported, and its lease is extended until it ends",
+        .enabled(if: getuid() == 0)
+    )
+    func otherUser() async throws {
+        try await Shell.with { shell throws in
+            // Without the capability CAP_KILL, root cannot send signals to the processes of other users either.
+            let command = "sh -c 'echo $$ >other; exec setpriv --reuid 65534 sleep 300'"
+            let run = try shell.start(
+                "exec setpriv --bounding-set -kill --inh-caps -kill \(self.run) --for 8s -- \(command)"
+            )
+            let other = try await shell.process("other")
+            try await shell.waitForOutput("cannot send signals to")
+            kill(run.processIdentifier, SIGKILL)
+            #expect(try await shell.client.wait("db", timeout: .seconds(10)) == false)
+            kill(other, SIGKILL)
+            #expect(try await shell.client.wait("db"))
+        }
+    }
+
+    @Test(
+        "as process 1, lease run passes SIGTERM to all processes",
+        .enabled(if: canCreateNamespaces),
+        arguments: ["--mount-proc", ""]
+    )
+    func container(option: String) async throws {
+        try await Shell.with { shell throws in
+            let command = "sh -c 'setsid -f sleep 300; kill 1; sleep 300'"
+            #expect(try await shell.run("unshare --pid --kill-child \(option) \(self.run) -- \(command)") == 143)
+            #expect(try await shell.holder() == nil)
+        }
+    }
+
+    @Test("the command inherits the user's descriptors, ignored signals and arguments, and nothing else")
+    func inheritance() async throws {
+        try await Shell.with { shell throws in
+            try shell.addProgram(
+                "show",
+                #"ls /proc/self/fd; echo "$1" | od; exec env --list-signal-handling true 2>&1"#
+            )
+            let script =
+                #"trap '' HUP; exec 7</dev/null; show $'\xff' >direct; \#(self.run) -- show $'\xff' | diff - direct"#
+            #expect(try await shell.run(script) == 0, "\(shell.text("output"))")
+        }
+    }
+
+    // MARK: Signals and terminals
+
+    @Test("SIGUSR1, SIGUSR2 and SIGHUP reach only the first process, and SIGTERM ends all")
+    func signals() async throws {
+        try await Shell.with { shell throws in
+            try shell.addProgram(
+                "server",
+                "for s in USR1 USR2 HUP; do trap \"echo got $s\" $s; done; work job & until wait; do :; done"
+            )
+            let run = try shell.start("exec \(self.run) -- server")
+            let job = try await shell.process("job")
+            for (number, name) in [(SIGUSR1, "USR1"), (SIGUSR2, "USR2"), (SIGHUP, "HUP")] {
+                kill(run.processIdentifier, number)
+                try await shell.waitForOutput("got \(name)")
+            }
+            #expect(self.exists(job))
+            kill(run.processIdentifier, SIGTERM)
+            #expect(try await run.status() == -SIGTERM)
+            #expect(!self.exists(job))
+        }
+    }
+
+    @Test("Ctrl-Z and fg work, and both sides of a pipe can read from the terminal")
+    func jobControl() async throws {
+        try await Shell.with { shell throws in
+            let type = try shell.openTerminal()
+            try shell.addProgram("ask", "echo $$ >asks; read a </dev/tty; echo $a; work main")
+            try shell.addProgram("pager", "read a; read b </dev/tty; echo $a-$b")
+            type("\(self.run) -- ask | pager\n")
+            try await shell.process("asks")
+            type("\u{1A}")
+            try await shell.waitForOutput("Stopped")
+            type("fg\none\ntwo\n")
+            try await shell.waitForOutput("one-two")
+            #expect(try await shell.holder() == "a")
+        }
+    }
+
+    @Test("a job that stays suspended loses its lease, and does not continue after fg")
+    func suspended() async throws {
+        try await Shell.with { shell throws in
+            let type = try shell.openTerminal()
+            type("\(self.run) --for 6s -- sh -c 'setsid -f work daemon; echo $$ >main; read line'\n")
+            let processes = [try await shell.process("daemon"), try await shell.process("main")]
+            type("\u{1A}")
+            _ = try await shell.client.hold("db")
+            #expect(!processes.contains(where: self.exists))
+            type("fg; echo status $?\n")
+            try await shell.waitForOutput("status 75")
+        }
+    }
+
+    @Test("Ctrl-C ends the command, its background jobs and the loop around lease run")
+    func interrupt() async throws {
+        try await Shell.with { shell throws in
+            let type = try shell.openTerminal()
+            try shell.addProgram("steps", "work job & work main")
+            type("bash -c 'while :; do \(self.run) -- steps; done'\n")
+            let processes = [try await shell.process("job"), try await shell.process("main")]
+            type("\u{03}")
+            try await eventually { try await shell.holder() == nil }
+            type("echo status $?\n")
+            try await shell.waitForOutput("status 130")
+            #expect(!processes.contains(where: self.exists))
+        }
+    }
+
+    // MARK: Waiting
+
+    @Test("a waiting run names the holder, and --timeout ends the wait")
+    func waiting() async throws {
+        try await Shell.with { shell throws in
+            _ = try await shell.client.hold("db", as: Contender(holder: "other"))
+            #expect(try await shell.run("\(self.run) --quiet --timeout 3s -- true") == 3)
+            #expect(shell.text("output").isEmpty)
+            #expect(try self.status(shell)["state"] == "busy")
+            try shell.start("exec \(self.run) -- true")
+            try await shell.waitForOutput("waiting for the lease db: held by other since 2")
+            shell.cluster.kill9(1)
+            #expect(try await shell.run("\(self.run) --timeout 1s -- true") == 1)
+        }
+    }
+
+    @Test("a run that is killed while it waits does not block the lease")
+    func killedCandidate() async throws {
+        try await Shell.with { shell throws in
+            let held = try await shell.client.hold("db")
+            let run = try shell.start("exec \(self.run) -- true")
+            try await eventually { try await shell.client.check("db").candidates == 1 }
+            kill(run.processIdentifier, SIGKILL)
+            await held.release()
+            try await eventually { try await shell.holder() == nil }
+        }
+    }
+
+    @Test("runs with the same names in another order do not wait for each other forever")
+    func severalNames() async throws {
+        try await Shell.with { shell throws in
+            let held = [try await shell.client.hold("x"), try await shell.client.hold("y")]
+            try shell.addProgram(
+                "check",
+                "for t in $HOLDFAST_TOKENS; do holdfast lease check $1 --token $t || exit; shift; done; exit $#"
+            )
+            let runs = try ["x y", "y x"].map { try shell.start("exec holdfast lease run \($0) -- check \($0)") }
+            try await eventually { try await shell.client.check("x").candidates == 2 }
+            for lease in held { await lease.release() }
+            for run in runs { #expect(try await run.status() == 0) }
+            #expect(try await shell.run("holdfast lease run x -- holdfast lease run x -- true") == 3)
+        }
+    }
+
+    @Test("with --slots 2, a third run waits until any slot is free")
+    func slots() async throws {
+        try await Shell.with { shell throws in
+            for name in ["first", "second", "third"] {
+                try shell.start("exec holdfast lease run db --slots 2 -- sh -c 'work \(name)-$HOLDFAST_SLOT'")
+                if name != "third" { try await shell.process(name == "first" ? "first-1" : "second-2") }
+            }
+            try await shell.waitForOutput("waiting for one of the 2 slots")
+            #expect(try await shell.run("holdfast lease run db --slots 2 --no-wait -- true") == 3)
+            try shell.remove("second-2")
+            try await shell.process("third-2")
+        }
+    }
+
+    @Test("names, slots and the grace period have limits, and the status file must be writable")
+    func limits() async throws {
+        try await Shell.with { shell throws in
+            let expected: KeyValuePairs<String, Int32> = [
+                "$(seq 64)": 0, "$(seq 65)": 64, "db db": 64, "db --slots 64": 0, "db --slots 65": 64,
+                "db --for 40s --grace 10s": 0, "db --for 40s --grace 10001ms": 64, "db --status-file missing/file": 1,
+            ]
+            for (arguments, status) in expected {
+                #expect(try await shell.run("holdfast lease run \(arguments) -- true") == status, "\(arguments)")
+            }
+        }
+    }
+}
+
+/// Whether this process may create PID and mount namespaces. This is usually false in a container, even for root.
+let canCreateNamespaces: Bool = {
+    let process = try? Process.run(
+        URL(filePath: "/bin/sh"),
+        arguments: ["-c", "unshare -pf --mount-proc true 2>/dev/null"]
+    )
+    process?.waitUntilExit()
+    return process?.terminationStatus == 0
+}()
