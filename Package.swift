@@ -95,6 +95,7 @@ let package = Package(
         .library(name: "AgentServices", targets: ["AgentServices"]),
         .library(name: "Systemd", targets: ["Systemd"]),
         .library(name: "HoldfastClient", targets: ["HoldfastClient"]),
+        .library(name: "HoldfastLeadership", targets: ["HoldfastLeadership"]),
         .executable(name: "holdfastd", targets: ["holdfastd"]),
         .executable(name: "holdfast", targets: ["holdfast"]),
         .executable(name: "leaseclaimer", targets: ["leaseclaimer"]),
@@ -145,7 +146,7 @@ let package = Package(
         library("Holding", ["Utilities"]),
         library("LeaseQueue", ["Leases", "Utilities", deque]),
         library("Consensus", ["Utilities", deque, raft]),
-        library("Simulator", ["Consensus", "LeaseQueue", "Leases", "Utilities", deque, heap]),
+        library("Simulator", ["Consensus", "Holding", "LeaseQueue", "Leases", "Utilities", deque, heap]),
         library("CommandLineSupport", [argumentParser]),
         library("LoadReport", ["Utilities", histogram]),
 
@@ -166,6 +167,7 @@ let package = Package(
             "HoldfastClient",
             ["Holding", "RPC", "Utilities", logging, metrics, nioConcurrency, nioCore, nioPosix, nioSSL]
         ),
+        library("HoldfastLeadership", ["DependencyEngine", "HoldfastClient", nioConcurrency]),
         library(
             "HoldfastResources",
             [
@@ -361,7 +363,8 @@ let package = Package(
             "IntegrationTests",
             [
                 "AgentServices", "ClusterIdentity", "DependencyEngine", "EnginePlugins", "HoldfastAgent",
-                "HoldfastClient", "HoldfastResources", "MetricsClient", "Prometheus", "RPC", "Utilities", logging,
+                "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "MetricsClient", "Prometheus", "RPC",
+                "Utilities", logging,
                 metrics, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),

@@ -163,7 +163,7 @@ public struct WorkerContext: Sendable {
 extension WorkerContext {
     /// Asks the engine to restart the worker. Use this only when something outside the engine has changed, and not
     /// after an error.
-    func bounce(_ reason: String) {
+    package func bounce(_ reason: String) {
         self.send(.requestsBounce(reason))
     }
 

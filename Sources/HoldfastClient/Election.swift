@@ -1,0 +1,91 @@
+import Logging
+
+/// Elects one leader among all programs that use the same lease. Thread-safe.
+///
+/// ```swift
+/// try await Election("scheduler", client: client).run { lease in
+///     while true { try await schedule(fencedBy: lease.token) }
+/// }
+/// ```
+public struct Election: Sendable {
+    /// A change in an election.
+    public enum Event: Sendable, Hashable {
+        /// This program has become the leader, with this fencing token.
+        case startedLeading(token: UInt64)
+        /// This program is no longer the leader, and its work has ended.
+        case stoppedLeading(reason: String)
+        /// The current leader, which can be this program. Sent at the beginning and after each change. The holder is `nil` if
+        /// there is no leader.
+        case leader(LeaseStatus)
+    }
+
+    /// The lease whose holder is the leader.
+    public let lease: Lease
+    private let client: LeaseClient
+    /// Waits until this program holds the lease.
+    package let hold: @Sendable (_ onWait: @escaping @Sendable (WaitReason) -> Void) async throws -> HeldLease
+
+    /// Creates an election in which this program takes part as `contender`.
+    public init(_ lease: Lease, client: LeaseClient, as contender: Contender = Contender()) {
+        self.lease = lease
+        self.client = client
+        self.hold = { try await client.hold(lease, as: contender, onWait: $0) }
+    }
+
+    /// Creates an election that lasts as long as a session.
+    ///
+    /// Use this for many elections in one program, because only the session has to be extended. `Contender` explains the
+    /// parameters.
+    public init(_ lease: Lease, session: LeaseSession, priority: Int = 0, value: String? = nil) {
+        self.lease = lease
+        self.client = session.client
+        self.hold = { try await session.hold(lease, priority: priority, value: value, onWait: $0) }
+    }
+
+    /// Runs `lead` whenever this program is the leader.
+    ///
+    /// If the leadership is lost, `lead` is cancelled. When it has returned, the program becomes a candidate again. If `lead`
+    /// ends by itself or the task is cancelled, the program gives up the leadership and this method ends. Outages of the
+    /// cluster do not end it. Neither does a rejected token, because `LeaseClient.update` can replace the token.
+    ///
+    /// - Parameter onEvent: called on any thread, and must not block. Events of the kind `leader` come from a separate task,
+    ///   so they can be late.
+    /// - Throws: the error of `lead`, `CancellationError`, or `LeaseClientError` if the request is not valid, the first log-in
+    ///   is rejected, the client is closed, or the session has ended.
+    public func run(
+        _ lead: @escaping @Sendable (HeldLease) async throws -> Void,
+        onEvent: (@Sendable (Event) -> Void)? = nil
+    ) async throws {
+        _ = try await self.client.untilAvailable { try await self.client.connection() }
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            defer { group.cancelAll() }
+            if let onEvent {
+                group.addTask {
+                    try await self.untilLoggedIn { try await self.client.follow(self.lease) { onEvent(.leader($0)) } }
+                }
+            }
+            while true {
+                let held = try await self.untilLoggedIn { try await self.hold { _ in } }
+                onEvent?(.startedLeading(token: held.token))
+                defer { onEvent?(.stoppedLeading(reason: held.status.endReason ?? "")) }
+                // Errors of `lead` are returned as a value, so that `run` throws only if this lease was lost.
+                let result = try? await held.run { held -> Result<Void, any Error> in
+                    do { return .success(try await lead(held)) } catch { return .failure(error) }
+                }
+                if let result { return try result.get() }
+            }
+        }
+    }
+
+    /// Repeats `call` while the controllers reject the account's token, or the client rejects their certificates.
+    private func untilLoggedIn<Value>(_ call: () async throws -> Value) async throws -> Value {
+        while true {
+            do {
+                return try await call()
+            } catch let error as LeaseClientError where [.unauthorized, .notTrusted].contains(error.code) {
+                self.client.monitor.logger?.error("cannot log in", metadata: ["error": "\(error)"])
+                try await Task.sleep(for: .seconds(2), clock: .continuous)
+            }
+        }
+    }
+}

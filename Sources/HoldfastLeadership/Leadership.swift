@@ -1,0 +1,61 @@
+public import DependencyEngine
+public import HoldfastClient
+import NIOConcurrencyHelpers
+
+extension Manifold {
+    /// Declares a manifold that provides `resource` only while this program is the leader of an election.
+    ///
+    /// ```swift
+    /// Manifold.leadership(.leadership, needs: .client) { client in Election("scheduler", client: client) }
+    /// Manifold("scheduler", needs: .leadership) { lease in Scheduler(token: lease.token) }
+    /// ```
+    ///
+    /// If the lease is lost or the engine shuts down, the engine first stops the workers that need the resource. Then the
+    /// lease is released. These workers should end within `Contender.grace`. After that, only the fencing token protects
+    /// what they change. While another program leads, `Engine.why` names it.
+    public static func leadership<each I: Input>(
+        _ resource: Resource<HeldLease>,
+        needs input: repeat each I,
+        election: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Election,
+        fileID: StaticString = #fileID,
+        line: UInt = #line
+    ) -> Manifold {
+        Manifold(
+            resource,
+            needs: repeat each input,
+            start: { (received: repeat (each I).Received) in
+                LeadershipWorker(election: try await election(repeat each received))
+            },
+            provides: { $0.lease },
+            fileID: fileID,
+            line: line
+        )
+        .readiness(.signalled)
+        .restart(RestartPolicy(maximumDelay: .seconds(5)))
+    }
+}
+
+/// Waits for the lease, and is ready for one tenure.
+private struct LeadershipWorker: Worker {
+    let election: Election
+    let held = NIOLockedValueBox<HeldLease?>(nil)
+
+    /// The engine reads this only when the worker is ready.
+    var lease: HeldLease {
+        guard let held = self.held.withLockedValue({ $0 }) else { preconditionFailure("the worker is not ready") }
+        return held
+    }
+
+    func run(_ context: WorkerContext) async throws {
+        context.waits(for: "the lease \(self.election.lease)")
+        try await context.untilStopped {
+            let held = try await self.election.hold { context.waits(for: "the lease \(self.election.lease): \($0)") }
+            self.held.withLockedValue { $0 = held }
+            context.ready()
+            context.bounce("the lease \(held.lease) was lost: \(try await held.untilLost())")
+        }
+        // The engine stops this worker after the workers that use the lease.
+        await context.stop.wait()
+        await self.held.withLockedValue { $0 }?.release()
+    }
+}

@@ -1,0 +1,125 @@
+import DependencyEngine
+import HoldfastClient
+import HoldfastLeadership
+import NIOConcurrencyHelpers
+import TestSupport
+import Testing
+
+@Suite(.serialized, .timeLimit(.minutes(5))) struct ElectionTests {
+    /// A program that takes part in an election, and stores the events.
+    private struct Program {
+        let events = NIOLockedValueBox<[Election.Event]>([])
+        let task: Task<Void, any Error>
+
+        init(_ election: Election) {
+            self.task = Task { [events] in
+                try await election.run { _ in
+                    await StopSignal.standalone().signal.wait()
+                } onEvent: { event in
+                    events.withLockedValue { $0.append(event) }
+                }
+            }
+        }
+
+        var tokens: [UInt64] {
+            self.events.withLockedValue { $0 }.compactMap {
+                if case .startedLeading(let token) = $0 { token } else { nil }
+            }
+        }
+
+        var leader: LeaseStatus? {
+            self.events.withLockedValue { $0 }.compactMap { if case .leader(let status) = $0 { status } else { nil } }
+                .last
+        }
+    }
+
+    @Test("a leader that loses its lease becomes a candidate again, and all programs see the leader's value")
+    func election() async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            let first = Program(Election("db", client: client, as: Contender(for: .seconds(3_600), value: "host:1")))
+            try await eventually { first.tokens.count == 1 }
+            try await client.withSession { session in
+                let second = Program(Election("db", session: session, value: "host:2"))
+                try await eventually {
+                    try await client.check("db").candidates == 1 && second.leader?.value == "host:1"
+                }
+                _ = try await client.revoke("db", force: true)
+                try await eventually { second.tokens.count == 1 && first.leader?.value == "host:2" }
+                second.task.cancel()
+                try await eventually { first.tokens.count == 2 }
+                #expect(first.tokens[0] < second.tokens[0] && second.tokens[0] < first.tokens[1])
+            }
+            #expect(first.events.withLockedValue { $0.contains(.stoppedLeading(reason: "it was revoked")) })
+            first.task.cancel()
+            _ = await first.task.result
+            try await eventually { try await client.check("db").holder == nil }
+        }
+    }
+
+    @Test("an error of the leader's work ends the election")
+    func failure() async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            _ = await #expect(throws: LeaseClientError.self) {
+                try await Election("db", client: client).run { _ in throw LeaseClientError(.leaseLost, "another lease")
+                }
+            }
+        }
+    }
+
+    @Test("a client keeps its lease and follows another one while Raft is parked on its controller")
+    func parkedController() async throws {
+        try await TestCluster.withClient { client, cluster in
+            let follower = try LeaseClient(client.configuration)
+            let held = try await client.hold("db", as: Contender(for: .seconds(30)))
+            let address = try await client.connection().address
+            // Each update makes the client choose a controller at random.
+            while try await follower.connection().address != address {
+                var configuration = follower.configuration
+                configuration.controllers.reverse()
+                try await follower.update(configuration)
+            }
+            let holders = NIOLockedValueBox<[String?]>([])
+            let following = Task {
+                try await follower.follow("other") { status in holders.withLockedValue { $0.append(status.holder) } }
+            }
+            defer { following.cancel() }
+            try await eventually { holders.withLockedValue { $0 } == [nil] }
+            #expect(try cluster.holdfast("engine", "park", "raft", "--controller", address).status == 0)
+            let before = held.safeUntil
+            try await eventually { held.safeUntil > before }
+            _ = try await client.hold("other", as: Contender(holder: "b"))
+            try await eventually { holders.withLockedValue { $0.last == "b" } }
+            await follower.close()
+        }
+    }
+
+    @Test("an engine runs a worker only while it leads, and releases the lease after the worker has ended")
+    func engine() async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            let other = try await client.hold("db", as: Contender(holder: "other"))
+            let (engine, leadership) = (Engine(), Resource<HeldLease>("leadership"))
+            let steps = NIOLockedValueBox<[String]>([])
+            try await engine.install([
+                .leadership(leadership) { Election("db", client: client, as: Contender(for: .seconds(3_600))) },
+                Manifold("job", needs: leadership) { lease in
+                    ClosureWorker { context in
+                        steps.withLockedValue { $0.append("start") }
+                        await context.stop.wait()
+                        let isHeld = try await client.check("db", token: lease.token).matches
+                        steps.withLockedValue { $0.append(isHeld ? "end with lease" : "end") }
+                    }
+                },
+            ])
+            let running = Task { try await engine.run() }
+            try await eventually { try await "\(engine.why("job"))".contains("held by other") }
+            await other.release()
+            try await engine.ready(["job"])
+            _ = try await client.revoke("db", force: true)
+            try await eventually { steps.withLockedValue { $0.count } == 3 }
+            engine.shutdown()
+            try await running.value
+            #expect(steps.withLockedValue { $0 } == ["start", "end", "start", "end with lease"])
+            try await eventually { try await client.check("db").holder == nil }
+        }
+    }
+}
