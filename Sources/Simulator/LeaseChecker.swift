@@ -295,6 +295,12 @@ struct LeaseChecker {
             self.results[id] = result
             self.totals[.covered] += 1
         }
+        if let token = operation.token, token != self.held[operation.command.key]?.token {
+            guard result == .notHeld else {
+                throw Violation("an operation for another tenure had the result \(result)")
+            }
+            return
+        }
         switch operation.command {
         case .claim(let key, let holder, let milliseconds):
             try self.claimed(key, holder, milliseconds, result, isClaim: true, &events, now: now)

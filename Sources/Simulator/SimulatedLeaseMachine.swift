@@ -62,7 +62,7 @@ extension SimulatedLeaseMachine {
         case .grantHeld: return try self.applyGrantingAll(batch)
         case .expirePinned: try self.unpinExpired(batch.clock)
         case .forgetVote, .reportEarly, .hastyClock, .carelessHolder, .ignoreSessionVersion, .hurriedNever,
-            .laggingClock:
+            .laggingClock, .omitInstance, .forgetRelease, .keepController:
             break
         }
         return try self.state.apply(entry: batch.encoded())

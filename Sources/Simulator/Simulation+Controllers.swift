@@ -155,6 +155,7 @@ extension Simulation {
             self.lastCommand = index
         }
         controller.lastApplied = index
+        try self.updatePrograms(controller)
         if let tag, let waiting = controller.inFlight.removeValue(forKey: tag) {
             guard waiting.count == output.results.count else {
                 throw Violation("\(id) returned entry \(index) for proposal \(tag), which is another one")

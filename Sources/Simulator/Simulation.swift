@@ -32,6 +32,7 @@ package final class Simulation {
         case request(Int, SimulatedController.ClientOperation)
         case reply(Int, OperationID, Reply)
         case client(Int, wake: Int)
+        case program(Int, SimulatedProgram.Event)
     }
 
     /// The reply of a controller to an operation that a client has sent.
@@ -71,6 +72,10 @@ package final class Simulation {
     var queue = EventQueue<Event>()
     var controllers: [SimulatedController] = []
     var clients: [SimulatedClient] = []
+    /// All runs of programs, including those that have ended. In operations, their indexes follow those of `clients`.
+    var programs: [SimulatedProgram] = []
+    /// The largest token that a program has used for each lease.
+    var usedTokens: [LeaseKey: UInt64] = [:]
     var faults: FaultProfile
     var consensus = ConsensusChecker()
     var leases = LeaseChecker()
@@ -112,7 +117,9 @@ package final class Simulation {
         self.byteLimit = random.choose([128, 512, 1 << 20])
         self.tickInterval = 200 + UInt64(random.below(800))
         self.endAt = UInt64(options.virtualSeconds) * 1000
-        self.healAt = max(self.endAt / 2, self.endAt > 14_000 ? self.endAt - 14_000 : 0)
+        // Some checks of programs need a long time with a healthy cluster.
+        let healthyTime: UInt64 = options.runsPrograms ? 30_000 : 14_000
+        self.healAt = self.endAt - min(self.endAt / 2, healthyTime)
         self.quietAt = self.endAt - min(4_000, self.endAt / 6)
         self.random = random
         self.faults = FaultProfile(controllers: count)
@@ -157,6 +164,7 @@ package final class Simulation {
         for client in self.clients.indices {
             self.queue.schedule(.client(client, wake: 0), at: self.random.pick(100...600))
         }
+        if self.options.runsPrograms { self.startPrograms() }
         if !self.options.isCalm { self.queue.schedule(.changeFaults, at: self.random.pick(500...2000)) }
         self.queue.schedule(.heal, at: self.healAt)
         while let (time, event) = self.queue.next(until: self.endAt) {
@@ -201,6 +209,9 @@ package final class Simulation {
         case .changeFaults: try self.changeFaults()
         case .heal: self.heal()
         case .request(let index, let waiting): try self.request(self.controllers[index], waiting)
+        case .program(let index, let event): try self.handle(event, self.programs[index])
+        case .reply(let client, let id, let reply) where client >= self.clients.count:
+            try self.handle(.reply(id, reply), self.programs[client - self.clients.count])
         case .reply(let client, let id, let reply): try self.reply(client, id, reply)
         case .client(let client, let wake): try self.wake(client, wake)
         }

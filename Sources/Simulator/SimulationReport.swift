@@ -13,6 +13,8 @@ package struct SimulationOptions: Sendable {
     package var sabotage: Sabotage?
     /// Whether to run without random faults.
     package var isCalm: Bool
+    /// Whether the run also has programs that use the client library; see `SimulatedProgram`.
+    package var runsPrograms: Bool
 
     package init(
         seed: UInt64,
@@ -20,7 +22,8 @@ package struct SimulationOptions: Sendable {
         virtualSeconds: Int = 60,
         workarounds: LibraftWorkarounds = .all,
         sabotage: Sabotage? = nil,
-        isCalm: Bool = false
+        isCalm: Bool = false,
+        runsPrograms: Bool = false
     ) {
         self.seed = seed
         self.controllers = controllers
@@ -28,6 +31,7 @@ package struct SimulationOptions: Sendable {
         self.workarounds = workarounds
         self.sabotage = sabotage
         self.isCalm = isCalm
+        self.runsPrograms = runsPrograms
     }
 }
 
@@ -63,6 +67,12 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case ignoreDurationPercent = "ignore-stretch"
     /// When the random faults have ended, leaders advance global time by only 1 ms with each entry.
     case laggingClock = "lagging-clock"
+    /// Programs claim without an instance, so a new run shares the tenure of an earlier run with the same name.
+    case omitInstance = "omit-instance"
+    /// Cancelled programs do not release their leases.
+    case forgetRelease = "forget-release"
+    /// Programs keep using a controller that does not answer.
+    case keepController = "keep-controller"
 }
 
 /// The error that a check throws when a guarantee is violated.
@@ -111,6 +121,11 @@ package struct SimulationTotals: Sendable, Hashable {
         case resolvedNever = "resolved to never"
         /// The number of operations that a leader's queue rejected, for example because of overload or a new leader.
         case rejectedByQueue = "rejected by the queue"
+        case programTenures = "tenures of programs"
+        case cancelledPrograms = "cancelled programs"
+        case killedPrograms = "killed programs"
+        case frozenPrograms = "frozen programs"
+        case lostControllers = "controllers lost by programs"
     }
 
     private var counts: [Counter: Int] = [:]

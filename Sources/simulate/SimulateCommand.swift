@@ -31,6 +31,11 @@ struct SimulateCommand: AsyncParsableCommand {
     var jobs = 2
     @Flag(help: "Run without random faults.")
     var calm = false
+    @Flag(
+        help:
+            "Also run programs that use the client library. They freeze, lose their controller, and are cancelled or killed."
+    )
+    var programs = false
     @Flag(help: "Continue with the next seeds after a failure.")
     var keepGoing = false
 
@@ -73,7 +78,8 @@ struct SimulateCommand: AsyncParsableCommand {
             virtualSeconds: self.virtualSeconds,
             workarounds: LibraftWorkarounds.all.subtracting(self.workaroundsOff?.workarounds ?? []),
             sabotage: self.sabotage,
-            isCalm: self.calm
+            isCalm: self.calm,
+            runsPrograms: self.programs
         )
     }
 
@@ -84,6 +90,7 @@ struct SimulateCommand: AsyncParsableCommand {
         if let workaroundsOff { command += " --guards-off \(workaroundsOff.argument)" }
         if let sabotage { command += " --sabotage \(sabotage.rawValue)" }
         if self.calm { command += " --calm" }
+        if self.programs { command += " --programs" }
         return command
     }
 }

@@ -41,7 +41,9 @@ import Testing
     func coverage() {
         var totals = SimulationTotals()
         for seed in 100..<112 as Range<UInt64> {
-            totals += Simulation.run(SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30)).totals
+            totals +=
+                Simulation.run(SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30, runsPrograms: true))
+                .totals
         }
         for counter in SimulationTotals.Counter.allCases {
             #expect(totals[counter] > 0, "no \(counter.rawValue) in twelve runs")

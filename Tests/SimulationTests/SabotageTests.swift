@@ -72,6 +72,26 @@ import Testing
         #expect(try #require(self.caught(.expirePinned)).contains("guarantee 4"))
     }
 
+    @Test(
+        "faults of programs that use the client library are detected",
+        arguments: [
+            (Sabotage.omitInstance, "is not new"), (.forgetRelease, "abandoned"), (.keepController, "lost its lease"),
+        ]
+    )
+    func programs(sabotage: Sabotage, message: String) {
+        let isDetected = (1...100 as ClosedRange<UInt64>).contains { seed in
+            let options = SimulationOptions(
+                seed: seed,
+                controllers: 3,
+                virtualSeconds: 40,
+                sabotage: sabotage,
+                runsPrograms: true
+            )
+            return Simulation.run(options).violation?.description.contains(message) == true
+        }
+        #expect(isDetected)
+    }
+
     /// Runs the simulation with up to 100 seeds, and returns the first violation that it finds.
     private func caught(_ sabotage: Sabotage, controllers: Int? = nil) -> String? {
         for seed in 1...100 as ClosedRange<UInt64> {

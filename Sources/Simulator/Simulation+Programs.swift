@@ -1,0 +1,258 @@
+import Consensus
+import Holding
+import Leases
+import Utilities
+
+/// One run of a program that holds a lease with the client library.
+///
+/// It uses the same `LeaseHolding` as the library, and uses the lease for exactly as long as that type allows. When it ends, a
+/// new run with the same holder name begins.
+final class SimulatedProgram {
+    enum Event {
+        case timer(number: Int)
+        case reply(OperationID, Simulation.Reply)
+        case input(LeaseHolding.Event)
+    }
+
+    let index: Int
+    let holder: Holder
+    let key: LeaseKey
+    let terms: HoldingTerms
+    let clock: SimulatedClock
+    var holding: LeaseHolding
+    /// All attempts. The position of each is part of its operation's id.
+    var attempts: [LeaseHolding.Attempt] = []
+    var wait: LeaseHolding.Wait?
+    var timerNumber = 0
+    /// The index of the controller that the program uses.
+    var controller: Int
+    /// A controller that does not answer this program.
+    var lostController: Int?
+    var frozenUntil: UInt64 = 0
+    var isKilled = false
+    /// When the program was cancelled or killed, or when it lost the lease.
+    var endedAt: UInt64?
+    /// The tenure that the program uses, when it was last extended, and until when it is safe, in virtual time.
+    var tenure: (token: UInt64, extendedAt: UInt64, safeUntil: UInt64)?
+
+    init(index: Int, name: String, key: LeaseKey, controllers: Int, now: UInt64, random: inout SeededGenerator) {
+        self.index = index
+        self.holder = Holder(name, instance: "run-\(index)")
+        self.key = key
+        self.terms = HoldingTerms(duration: .seconds(random.choose([2, 5, 5, 8, 12])))
+        self.clock = SimulatedClock(random: &random)
+        self.holding = LeaseHolding(
+            terms: self.terms,
+            waiting: random.choose([nil, nil, .zero, .seconds(2)]),
+            seed: random.next(),
+            now: .milliseconds(self.clock.reading(at: now))
+        )
+        self.controller = random.below(controllers)
+    }
+
+    /// Converts a time on the program's clock to virtual time, rounded up.
+    func virtualTime(_ time: Uptime) -> UInt64 { self.clock.time(of: UInt64(time.wholeMilliseconds) + 1) }
+}
+
+extension Simulation {
+    /// The cluster has recovered from its faults at this time. The faults of programs continue.
+    private var healthyAt: UInt64 { self.healAt + 5_000 }
+
+    func startPrograms() {
+        for number in 0..<6 {
+            self.startProgram(
+                "program-\(number % 2)",
+                LeaseKey(namespace: "lease", model: "simulated", name: "job-\(number / 2)")
+            )
+        }
+    }
+
+    private func startProgram(_ name: String, _ key: LeaseKey) {
+        let (index, start) = (self.programs.count, self.now + self.random.pick(1...500))
+        self.programs.append(
+            SimulatedProgram(
+                index: index,
+                name: name,
+                key: key,
+                controllers: self.controllers.count,
+                now: start,
+                random: &self.random
+            )
+        )
+        self.queue.schedule(.program(index, .timer(number: 0)), at: start)
+    }
+
+    func handle(_ event: SimulatedProgram.Event, _ program: SimulatedProgram) throws(Violation) {
+        guard !program.isKilled, program.holding.deadline != nil, self.now < self.quietAt else { return }
+        guard self.now >= program.frozenUntil else {
+            return self.queue.schedule(.program(program.index, event), at: program.frozenUntil)
+        }
+        switch event {
+        case .timer(let number):
+            guard number == program.timerNumber else { return }
+            try self.drive(program, .timer)
+        case .reply(let id, let reply): try self.drive(program, .answered(program.attempts[Int(id.low)], reply.answer))
+        case .input(let input): try self.drive(program, input)
+        }
+        guard program.endedAt == nil else { return }
+        // A fault can follow each step.
+        switch self.random.below(100) {
+        case 0..<7:
+            self.report.totals[.cancelledPrograms] += 1
+            self.end(program)
+            if self.options.sabotage != .forgetRelease { try self.drive(program, .release) }
+        case 7..<9:
+            self.report.totals[.killedPrograms] += 1
+            self.end(program)
+            program.isKilled = true
+        case 9..<12:
+            self.report.totals[.frozenPrograms] += 1
+            program.frozenUntil = self.now + self.random.pick(100...8_000)
+        case 12..<25 where self.controllers.count > 1 && program.lostController == nil:
+            self.report.totals[.lostControllers] += 1
+            program.lostController = program.controller
+        default: break
+        }
+    }
+
+    private func end(_ program: SimulatedProgram) {
+        guard program.endedAt == nil else { return }
+        (program.endedAt, program.tenure) = (self.now, nil)
+        self.startProgram(program.holder.name, program.key)
+    }
+
+    private func drive(_ program: SimulatedProgram, _ event: LeaseHolding.Event) throws(Violation) {
+        for action in program.holding.handle(event, now: .milliseconds(program.clock.reading(at: self.now))) {
+            switch action {
+            case .send(let attempt): self.send(attempt, of: program)
+            case .wait(let wait): program.wait = wait
+            case .hold(let token, let safeUntil, _): try self.use(token, until: program.virtualTime(safeUntil), program)
+            case .lose, .giveUp, .end: self.end(program)
+            case .reportRevoking: break
+            }
+        }
+        guard let deadline = program.holding.deadline else { return }
+        program.timerNumber += 1
+        self.queue.schedule(
+            .program(program.index, .timer(number: program.timerNumber)),
+            at: program.virtualTime(deadline)
+        )
+    }
+
+    private func send(_ attempt: LeaseHolding.Attempt, of program: SimulatedProgram) {
+        if attempt.needsAnotherController, self.options.sabotage != .keepController {
+            program.controller = (program.controller + 1) % self.controllers.count
+        }
+        let client = self.clients.count + program.index
+        let id = OperationID(high: UInt64(client), low: UInt64(program.attempts.count))
+        program.attempts.append(attempt)
+        guard program.controller != program.lostController,
+            let globalTime = self.controllers[program.controller].node?.machine.state.globalTime
+        else { return }
+        let (key, holder) = (program.key, self.holder(of: program))
+        let command: LeaseCommand
+        var token: FencingToken?
+        switch attempt.request {
+        case .claim(let duration, asCandidate: true):
+            command = .candidate(
+                key,
+                holder: holder,
+                milliseconds: UInt64(duration.wholeMilliseconds),
+                priority: 0,
+                requestsHandover: false
+            )
+        case .claim(let duration, _):
+            command = .claim(key, holder: holder, milliseconds: UInt64(duration.wholeMilliseconds))
+        case .extend(let expected):
+            command = .extend(key, holder: holder, milliseconds: UInt64(program.terms.duration.wholeMilliseconds))
+            token = FencingToken(expected)
+        case .revoke: command = .revoke(key, holder: holder, force: false)
+        }
+        let operation = LeaseOperation(
+            id: id,
+            notAfter: globalTime.advanced(byMilliseconds: 10_000),
+            command: command,
+            token: token
+        )
+        self.queue.schedule(
+            .request(program.controller, .init(client: client, operation: operation)),
+            at: self.arrival()
+        )
+    }
+
+    private func holder(of program: SimulatedProgram) -> Holder {
+        self.options.sabotage == .omitInstance ? Holder(program.holder.name) : program.holder
+    }
+
+    // MARK: Checks
+
+    /// Lets a program use its lease. Throws if another program uses it too, or if the token was used before.
+    private func use(_ token: UInt64, until safeUntil: UInt64, _ program: SimulatedProgram) throws(Violation) {
+        guard program.endedAt == nil, safeUntil > self.now else { return }
+        if program.tenure == nil {
+            self.report.totals[.programTenures] += 1
+            guard token > self.usedTokens.updateValue(token, forKey: program.key) ?? 0 else {
+                throw Violation("guarantee 1: \(program.holder) uses token \(token), which is not new")
+            }
+        }
+        program.tenure = (token, self.now, safeUntil)
+        for other in self.programs
+        where other !== program && other.tenure?.safeUntil ?? 0 > self.now && other.key == program.key {
+            throw Violation("guarantee 1: \(program.holder) and \(other.holder) use a lease at the same time")
+        }
+    }
+
+    /// Call this when a controller has applied a log entry. Ends the waits at this controller, and checks the programs.
+    func updatePrograms(_ controller: SimulatedController) throws(Violation) {
+        guard self.now < self.quietAt else { return }
+        for program in self.programs where program.endedAt == nil {
+            if let tenure = program.tenure, program.terms.duration >= .seconds(5),
+                tenure.extendedAt > max(self.healthyAt, program.frozenUntil),
+                self.now + UInt64(program.terms.grace.wholeMilliseconds) >= tenure.safeUntil
+            {
+                throw Violation("\(program.holder) lost its lease, although at most one controller did not answer")
+            }
+            guard let wait = program.wait, controller.index == program.controller,
+                controller.index != program.lostController
+            else { continue }
+            if let lease = controller.node?.machine.state.lease(program.key) {
+                if case .changed(let token) = wait, lease.token.rawValue <= token { continue }
+                if wait == .granted, lease.holder != program.holder { continue }
+            }
+            program.wait = nil
+            self.queue.schedule(
+                .program(program.index, .input(.waitEnded(wait, hasHappened: true))),
+                at: self.arrival()
+            )
+        }
+        guard self.now > self.healthyAt + 5_000, controller === self.leader else { return }
+        for program in self.programs {
+            // A killed program cannot revoke. If it has requested the whole duration, the lease lasts that long.
+            guard let endedAt = program.endedAt, self.now > endedAt + 5_000,
+                !(program.isKilled && program.holding.hasRequestedDuration),
+                controller.node?.machine.state.lease(program.key)?.holder == program.holder
+            else { continue }
+            throw Violation(
+                "\(program.holder) abandoned its lease \(self.now - endedAt) ms ago, but the lease is not free"
+            )
+        }
+    }
+}
+
+extension Simulation.Reply {
+    fileprivate var answer: LeaseHolding.Answer {
+        switch self.outcome {
+        case .applied(.granted(let grant)):
+            .granted(
+                token: grant.token.rawValue,
+                remaining: .milliseconds(grant.remainingMilliseconds),
+                sessionVersion: 0
+            )
+        case .applied(.held(let grant)): .held(by: grant.holder.name, token: grant.token.rawValue)
+        case .applied(.notHeld), .applied(.revoked): .notHeld
+        case .applied(.revoking): .revoking
+        case .never: .failed("rejected", mayBeApplied: false)
+        case .applied, .unknown: .failed("unknown")
+        }
+    }
+}
