@@ -2,6 +2,7 @@
 
 SWIFT_RELEASE := swift build -c release
 SEEDS ?= 300
+ROUNDS ?= 200
 ONLY ?=
 # The number of comments that Scripts/lint-english accepts. Never raise it.
 UNCLEAR_COMMENTS := 5
@@ -12,10 +13,10 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 COMPUTING := ^(ConsensusTests|LeasesTests|SimulationTests)[.]
 PROCESSES := ^IntegrationTests[.]
 
-.PHONY: plugin-sdk setup build run clean-run test examples docs lint simulate bench bench-juju format
+.PHONY: plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju format
 
 setup:
-	@Scripts/setup
+	@Scripts/setup $(if $(filter test faults,$(MAKECMDGOALS)),tests)
 
 clean-run:
 	rm -rf run
@@ -23,7 +24,7 @@ clean-run:
 ifeq ($(HOLDFAST_SETUP),print)
 
 # Only print what the setup would do.
-build run test simulate bench bench-juju docs examples plugin-sdk: setup
+build run test simulate faults bench bench-juju docs examples plugin-sdk: setup
 
 else
 
@@ -42,6 +43,11 @@ plugin-sdk: build
 simulate: setup
 	$(SWIFT_RELEASE) --product simulate
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60
+	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60 --programs
+
+# Runs `holdfast lease run` with random faults, and checks that no two commands overlap.
+faults: build
+	Scripts/lease-run-faults --rounds $(ROUNDS)
 
 test: setup lint
 	swift build --build-tests
@@ -60,6 +66,7 @@ docs: setup
 # URL and version.
 examples: setup
 	@Scripts/test-consumer
+	swift build --product holdfastd
 	@for package in Examples/*/Package.swift; do Scripts/example "$$package" || exit 1; done
 
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of
