@@ -16,6 +16,7 @@ public final class ControllerConnection: Sendable {
     private let pings: Task<Void, Never>
     /// The waits and watches in progress.
     private let polls = NIOLockedValueBox<Set<Task<JSONValue, any Error>>>([])
+    private let nextCancellation = NIOLockedValueBox(ContinuousClock.now)
     private let hasTimedOut = NIOLockedValueBox(false)
 
     private init(address: String, serverVersion: String?, rpc: RPCClient, globalTime: GlobalTimeEstimate) {
@@ -161,7 +162,14 @@ public final class ControllerConnection: Sendable {
         }
     }
 
-    fileprivate func cancelPolls() { for poll in self.polls.withLockedValue({ $0 }) { poll.cancel() } }
+    /// Cancels the waits and watches, but at most once a minute. The controller stores cancelled ones until their time limit, so
+    /// frequent changes of the controller would otherwise use up the limit of the connection.
+    fileprivate func cancelPolls() {
+        let isAllowed = self.nextCancellation.withLockedValue { $0 <= .now }
+        guard isAllowed else { return }
+        self.nextCancellation.withLockedValue { $0 = .now + .seconds(60) }
+        for poll in self.polls.withLockedValue({ $0 }) { poll.cancel() }
+    }
 
     /// Whether the connection is open and has answered all calls. A broken connection can stay open for minutes.
     fileprivate var isUsable: Bool { self.isOpen && !self.hasTimedOut.withLockedValue { $0 } }
@@ -276,12 +284,17 @@ actor ControllerConnector {
     }
 
     func update(_ settings: ConnectionSettings) {
+        let (old, new) = (self.configuration, settings.configuration)
         self.settings.withLockedValue { $0 = settings }
         self.search.take()?.cancel()
-        self.current?.cancelPolls()
-        self.addresses = settings.configuration.controllers.shuffled()
-        // Each connection closes when its last call has ended.
-        self.connections = [:]
+        // Keep the connections if possible, because the controllers may not accept a new token yet. The other connections close
+        // when their last call has ended.
+        for address in self.connections.keys where !new.controllers.contains(address) || new.account != old.account {
+            self.connections.removeValue(forKey: address)?.cancelPolls()
+        }
+        self.addresses =
+            self.addresses.filter(new.controllers.contains)
+            + new.controllers.filter { !self.addresses.contains($0) }.shuffled()
     }
 
     func close() async {

@@ -44,7 +44,8 @@ public final class LeaseClient: Sendable {
 
     /// Replaces the addresses, the certificate or the account's token while the client is in use.
     ///
-    /// Calls in progress and held leases continue. Later calls use a new connection, unless nothing has changed.
+    /// Calls in progress and held leases continue. Open connections are kept, unless their address was removed or the
+    /// account has changed.
     ///
     /// - Throws: `LeaseClientError` with the code `configuration` if the configuration is not valid or has another model. The
     ///   client then keeps its previous configuration.

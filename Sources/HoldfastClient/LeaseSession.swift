@@ -311,7 +311,7 @@ public final class LeaseSession: Sendable {
     ) async {
         var open = unconfirmed[...]
         var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
-        while !open.isEmpty, ContinuousClock.now < safeUntil {
+        while !open.isEmpty, ContinuousClock.now < safeUntil, self.own.isSafe {
             let some = open.prefix(Self.leasesPerCall)
             let requests = some.map {
                 CheckRequest($0.lease, holder: $0.holder, instance: $0.instance, token: $0.token)

@@ -69,14 +69,11 @@ import Testing
     @Test("a client keeps its lease and follows another one while Raft is parked on its controller")
     func parkedController() async throws {
         try await TestCluster.withClient { client, cluster in
-            let follower = try LeaseClient(client.configuration)
             let held = try await client.hold("db", as: Contender(for: .seconds(30)))
             let address = try await client.connection().address
-            // Each update makes the client choose a controller at random.
-            while try await follower.connection().address != address {
-                var configuration = follower.configuration
-                configuration.controllers.reverse()
-                try await follower.update(configuration)
+            let follower = try await eventually("a new client chooses the same controller") { () -> LeaseClient? in
+                let other = try LeaseClient(client.configuration)
+                return try await other.connection().address == address ? other : nil
             }
             let holders = NIOLockedValueBox<[String?]>([])
             let following = Task {

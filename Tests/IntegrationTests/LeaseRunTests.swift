@@ -48,6 +48,24 @@ import Testing
         }
     }
 
+    @Test(
+        "the leases of a killed run and of a nested run are revoked, also if the command has ended first",
+        arguments: [false, true]
+    )
+    func killedWithNestedRun(commandEndsFirst: Bool) async throws {
+        try await Shell.with { shell in
+            let run = try shell.start("exec \(self.run) -- holdfast lease run inner --for 1h -- work main")
+            try await shell.process("main")
+            if commandEndsFirst {
+                kill(run.processIdentifier, SIGSTOP)
+                try shell.remove("main")
+                _ = try await shell.client.hold("inner").release()
+            }
+            kill(run.processIdentifier, SIGKILL)
+            try await eventually { try await shell.client.list().leases.isEmpty }
+        }
+    }
+
     @Test("guarantee 2: all processes end if the lease is lost", arguments: ["outage", "stop", "revoke"])
     func lost(fault: String) async throws {
         try await Shell.with { shell throws in
@@ -77,10 +95,12 @@ import Testing
             // Without the capability CAP_KILL, root cannot send signals to the processes of other users either.
             let command = "sh -c 'echo $$ >other; exec setpriv --reuid 65534 sleep 300'"
             let run = try shell.start(
-                "exec setpriv --bounding-set -kill --inh-caps -kill \(self.run) --for 8s -- \(command)"
+                "exec setpriv --bounding-set -kill --inh-caps -kill \(self.run) second --for 8s -- \(command)"
             )
             let other = try await shell.process("other")
             try await shell.waitForOutput("cannot send signals to")
+            _ = try await shell.client.revoke("second", force: true)
+            try await shell.waitForOutput("the lease second was lost, but a process of the command is still running")
             kill(run.processIdentifier, SIGKILL)
             #expect(try await shell.client.wait("db", timeout: .seconds(10)) == false)
             kill(other, SIGKILL)
@@ -133,6 +153,23 @@ import Testing
             kill(run.processIdentifier, SIGTERM)
             #expect(try await run.status() == -SIGTERM)
             #expect(!self.exists(job))
+        }
+    }
+
+    @Test(
+        "a signal ends a script that handles it and leaves a job, and a script that is stopped",
+        arguments: [
+            (SIGINT, "trap 'exit 9' INT; work job & wait"),
+            (SIGTERM, "trap 'exit 9' TERM; (kill -STOP $$; work job) & wait"),
+        ]
+    )
+    func handledSignal(number: Int32, script: String) async throws {
+        try await Shell.with { shell in
+            try shell.addProgram("steps", script)
+            let run = try shell.start("exec \(self.run) -- steps")
+            try await shell.process("job")
+            kill(run.processIdentifier, number)
+            #expect(try await run.status() == 9)
         }
     }
 
@@ -221,7 +258,9 @@ import Testing
             try await eventually { try await shell.client.check("x").candidates == 2 }
             for lease in held { await lease.release() }
             for run in runs { #expect(try await run.status() == 0) }
-            #expect(try await shell.run("holdfast lease run x -- holdfast lease run x -- true") == 3)
+            #expect(
+                try await shell.run("holdfast lease run x -- holdfast lease run y -- holdfast lease run x -- true") == 3
+            )
         }
     }
 

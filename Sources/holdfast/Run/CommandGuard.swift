@@ -15,13 +15,18 @@ import Utilities
 struct CommandGuard {
     /// The name of the process. It does not contain "holdfast", so that `pkill holdfast` leaves the guard running.
     static let name = "lease-guard"
+    /// The environment variable with the tokens of this run and of all runs around it.
+    static let outerTokens = "HOLDFAST_OUTER_TOKENS"
 
     private let job: GuardMessage.Job
     private var deadlines: GuardMessage.Deadlines
     private let processGroup = getpgrp()
     private var firstProcess: pid_t = 0
     private var outcome = CommandOutcome(termination: nil, isLate: false)
-    private var hasSentTerminate = false
+    /// Whether `lease run` has received SIGINT, SIGQUIT or SIGTERM, or a signal has ended the first process.
+    private var isInterrupted = false
+    /// The processes that have got SIGTERM.
+    private var terminated: Set<pid_t> = []
     /// Whether `lease run` has ended.
     private var isAlone = false
     /// Extends the leases while the command has processes that the guard cannot kill.
@@ -34,6 +39,7 @@ struct CommandGuard {
         _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
         var socket = MessageSocket(descriptor)
         while let messages = socket.receive(GuardMessage.self) {
+            if case .end = messages.first { break }
             guard case .start(let job, let deadlines) = messages.first else { continue }
             var commandGuard = CommandGuard(job, deadlines)
             if commandGuard.start() {
@@ -41,7 +47,7 @@ struct CommandGuard {
                 commandGuard.watch(&socket)
             }
             socket.send(commandGuard.outcome)
-            commandGuard.finish()
+            commandGuard.finish(&socket)
             break
         }
         Notices.flush()
@@ -60,7 +66,9 @@ struct CommandGuard {
         setenv("HOLDFAST_LEASE", first.lease, 1)
         setenv("HOLDFAST_HOLDER", first.holder, 1)
         setenv("HOLDFAST_TOKEN", "\(first.token)", 1)
-        setenv("HOLDFAST_TOKENS", self.job.leases.map { "\($0.token)" }.joined(separator: " "), 1)
+        let tokens = self.job.leases.map { "\($0.token)" }.joined(separator: " ")
+        setenv("HOLDFAST_TOKENS", tokens, 1)
+        setenv(Self.outerTokens, getenv(Self.outerTokens).map { "\(String(cString: $0)) \(tokens)" } ?? tokens, 1)
         setenv("HOLDFAST_SLOT", "\(first.slot)", 1)
         self.firstProcess = holdfast_start_command(self.job.arguments.map { strdup($0) } + [nil])
         if self.firstProcess < 0 { Notices.print("\(CommandError("cannot start the command", errno: errno))") }
@@ -75,10 +83,12 @@ struct CommandGuard {
         // Look for processes of other users often at first, because most commands start them early. The time-out of `poll`
         // also has to be short, because it does not count the time while the machine is suspended.
         var checks = ExponentialBackoff(first: .milliseconds(20), longest: .milliseconds(500))
+        var kills = ExponentialBackoff(first: .milliseconds(1), longest: .milliseconds(50))
         while self.reap() {
+            // An interrupted script does not end its background jobs, and these jobs ignore SIGINT.
+            if self.isInterrupted, self.outcome.termination != nil { self.terminate() }
             let untilDeadline = (self.outcome.isLate ? self.deadlines.kill : self.deadlines.terminate) - .sinceBoot()
-            let afterKill = Duration.milliseconds(self.extensions == nil ? 1 : 20)
-            let timeout = min(checks.next(), untilDeadline > .zero ? untilDeadline : afterKill)
+            let timeout = min(checks.next(), untilDeadline > .zero ? untilDeadline : kills.next())
             poll(&events, self.isAlone ? 1 : 2, Int32(timeout.wholeMilliseconds + 1))
             _ = readBytes(from: events[0].fd)
             if !self.isAlone, events[1].revents != 0 {
@@ -98,34 +108,37 @@ struct CommandGuard {
             guard child > 0 else { return child == 0 }
             guard child == self.firstProcess, self.outcome.termination == nil else { continue }
             self.outcome.termination = Termination(status)
-            // An interrupted script does not end its background jobs, and these jobs ignore SIGINT.
-            if case .signalled = self.outcome.termination { self.terminate() }
+            if case .signalled = self.outcome.termination { self.isInterrupted = true }
         }
     }
 
     private mutating func handle(_ message: GuardMessage) {
         switch message {
-        case .start: break
+        case .start, .end: break
         case .deadlines(let new):
             // After SIGTERM was sent, an extension no longer postpones SIGKILL.
             if !self.outcome.isLate || new.kill < self.deadlines.kill { self.deadlines = new }
+        case .signal(SIGTERM, _):
+            (self.isInterrupted, self.terminated) = (true, [])
+            self.terminate()
         case .signal(let number, let isForGroup):
-            let isForAll = [SIGINT, SIGQUIT, SIGTERM].contains(number)
+            let isForAll = number == SIGINT || number == SIGQUIT
             let hasFirstEnded = self.outcome.termination != nil
             for process in ProcessTree.descendants() where !(isForGroup && process.group == self.processGroup) {
                 if isForAll || (hasFirstEnded ? process.isChild : process.id == self.firstProcess) {
                     kill(process.id, number)
                 }
             }
-            if number == SIGTERM { self.hasSentTerminate = true }
-            if isForAll, hasFirstEnded { self.terminate() }
+            if isForAll { self.isInterrupted = true }
         }
     }
 
-    /// Sends SIGTERM to all processes, unless that has happened before.
+    /// Sends SIGTERM to all processes. Later calls send it only to new orphans, because other new processes may be cleaning up
+    /// for their parent.
     private mutating func terminate() {
-        guard !exchange(&self.hasSentTerminate, with: true) else { return }
-        for process in ProcessTree.descendants() {
+        let isFirst = self.terminated.isEmpty
+        for process in ProcessTree.descendants()
+        where (isFirst || process.isChild) && self.terminated.insert(process.id).inserted {
             kill(process.id, SIGTERM)
             // A stopped process handles signals only after it was continued.
             kill(process.id, SIGCONT)
@@ -136,7 +149,7 @@ struct CommandGuard {
         let (processes, now) = (ProcessTree.descendants(), Uptime.sinceBoot())
         if now >= self.deadlines.terminate { self.outcome.isLate = true }
         if now >= self.deadlines.kill {
-            for process in processes { kill(process.id, SIGKILL) }
+            for process in processes { process.forceEnd() }
         } else if self.outcome.isLate {
             self.terminate()
         }
@@ -150,7 +163,14 @@ struct CommandGuard {
                     + "process ends, but the process continues if the lease is lost. Run holdfast as the same user to avoid this"
             )
         }
-        if self.extensions == nil { self.extensions = Task.detached { [job] in try await Self.extend(job) } }
+        guard self.extensions == nil else { return }
+        self.extensions = Task.detached { [job] in
+            while true {
+                // This fails while the configuration file cannot be read.
+                try? await Self.extend(job)
+                try await Task.sleep(for: job.duration / 8, clock: .continuous)
+            }
+        }
     }
 
     // MARK: Leases
@@ -168,10 +188,11 @@ struct CommandGuard {
         }
     }
 
-    /// If `lease run` was killed, revokes its leases, so that the next holder does not have to wait until they expire.
-    private func finish() {
-        guard self.isAlone else { return }
+    /// Waits until `lease run` has released its leases. If it is killed before that, revokes them, so that the next holder does
+    /// not have to wait until they expire.
+    private func finish(_ socket: inout MessageSocket) {
         self.extensions?.cancel()
+        while let messages = socket.receive(GuardMessage.self) { for case .end in messages { return } }
         try? RunStatus(state: .killed, leases: self.job.leases).write(to: self.job.statusFile)
         let requests = self.job.leases.map {
             RevokeRequest($0.key, holder: $0.holder, instance: $0.instance, token: $0.token)

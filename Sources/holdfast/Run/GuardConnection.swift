@@ -25,6 +25,8 @@ enum GuardMessage: Codable {
     case deadlines(Deadlines)
     /// `lease run` has received a signal. If `isForGroup` is true, all processes in its process group have received it too.
     case signal(Int32, isForGroup: Bool)
+    /// `lease run` holds no leases any more, so the guard can end.
+    case end
 }
 
 /// The only message from a `CommandGuard` to `lease run`. It is sent when no process of the command is left.
@@ -67,11 +69,12 @@ struct MessageSocket {
 
 /// Starts the process of a `CommandGuard`, and sends messages to it. Thread-safe.
 struct GuardConnection: Sendable {
-    private let process: pid_t
     private let socket: MessageSocket
     /// The children that this process had before, for example because a shell has replaced itself with `holdfast`.
     private let otherChildren: Set<pid_t>
     private let writes = DispatchQueue(label: "messages to the guard")
+    /// The first job of this queue runs until the guard has ended.
+    private let afterGuard = DispatchQueue(label: "waiting for the guard")
 
     /// Starts the guard. Call this before opening any file or connection, so that the command inherits only the user's
     /// descriptors.
@@ -104,46 +107,50 @@ struct GuardConnection: Sendable {
         defer { for argument in arguments { free(argument) } }
         let error = posix_spawn(&process, "/proc/thread-self/exe", nil, &attributes, arguments, environ)
         guard error == 0 else { throw CommandError("cannot start the process \(CommandGuard.name)", errno: error) }
-        self.process = process
+        self.afterGuard.async { [process] in Self.reap(until: process) }
     }
 
     /// Sends a message without blocking.
     func send(_ message: GuardMessage) { self.writes.async { self.socket.send(message) } }
 
-    /// Waits until the guard and all processes of the command have ended, even if the task is cancelled. Returns `nil` if the
-    /// guard was killed.
+    /// Waits until all processes of the command have ended, even if the task is cancelled. Returns `nil` if the guard was
+    /// killed.
     func outcome() async -> CommandOutcome? {
         await withCheckedContinuation { continuation in
-            DispatchQueue(label: "waiting for the guard").async {
-                continuation.resume(returning: self.waitForOutcome())
+            DispatchQueue(label: "waiting for the outcome").async {
+                var socket = self.socket
+                let outcome = socket.receive(CommandOutcome.self)?.first
+                if outcome == nil { self.afterGuard.sync { self.killCommand() } }
+                continuation.resume(returning: outcome)
             }
         }
     }
 
-    /// Ends a guard that has not started a command.
-    func cancel() async {
-        kill(self.process, SIGKILL)
-        _ = await self.outcome()
+    /// Ends the guard. Call this after `outcome`, or if no command was started.
+    func end() async {
+        self.send(.end)
+        await withCheckedContinuation { continuation in self.afterGuard.async { continuation.resume() } }
     }
 
-    private func waitForOutcome() -> CommandOutcome? {
+    /// Reaps all children until `process` has ended, and continues `process` whenever it is stopped. As process 1 of a
+    /// container, `lease run` also has to reap the orphans of other processes.
+    private static func reap(until process: pid_t) {
         while true {
-            // Wait for any child. As process 1 of a container, this process must also reap the orphans of others.
             var status: Int32 = 0
             let child = waitpid(-1, &status, WUNTRACED)
-            if child < 0, errno != EINTR { break }
-            guard child == self.process else { continue }
+            if child < 0, errno != EINTR { return }
+            guard child == process else { continue }
             let isStopped = status & 0xFF == 0x7F
-            if isStopped { kill(child, SIGCONT) } else { break }
+            if isStopped { kill(child, SIGCONT) } else { return }
         }
-        var socket = self.socket
-        if let outcome = socket.receive(CommandOutcome.self)?.first { return outcome }
-        // The guard was killed, so this process has adopted the command's processes.
+    }
+
+    /// Kills the processes that this process has adopted from a killed guard.
+    private func killCommand() {
         while case let rest = ProcessTree.descendants(except: self.otherChildren), !rest.isEmpty {
-            for process in rest { kill(process.id, SIGKILL) }
+            for process in rest { process.forceEnd() }
             usleep(10_000)
             while waitpid(-1, nil, WNOHANG) > 0 {}
         }
-        return nil
     }
 }

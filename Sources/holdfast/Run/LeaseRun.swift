@@ -91,7 +91,7 @@ struct LeaseRun: ClusterCommand {
 
     /// Determines what a signal does.
     private enum Stage {
-        /// A signal ends the wait.
+        /// The run waits for a claim or a revoke. A signal ends the run.
         case waiting
         case interrupted(by: Int32)
         /// Signals are passed to the command.
@@ -134,8 +134,11 @@ struct LeaseRun: ClusterCommand {
                     if case .interrupted = stage.withLockedValue({ $0 }) { run.cancel() }
                 }
             }
-            if case .failure = await run.result { await commandGuard.cancel() }
-            return try await run.value
+            let result = await run.result
+            await commandGuard.end()
+            let (status, termination) = try result.get()
+            if case .interrupted(let number) = stage.withLockedValue({ $0 }) { return (status, .signalled(number)) }
+            return (status, termination)
         } catch {
             if case .interrupted(let number) = stage.withLockedValue({ $0 }) {
                 return (RunStatus(state: .interrupted), .signalled(number))
@@ -209,7 +212,10 @@ struct LeaseRun: ClusterCommand {
             await held.release()
             throw CancellationError()
         }
+        let warning = Task { [status] in try await self.reportSurvivors(of: held, status) }
         let outcome = await Self.sendDeadlines(of: held, to: commandGuard)
+        stage.withLockedValue { $0 = .waiting }
+        warning.cancel()
 
         (status.state, status.commandStatus) = (.released, outcome?.termination?.exitStatus)
         var termination = outcome?.termination ?? .exited(ExitStatus.failure)
@@ -217,13 +223,25 @@ struct LeaseRun: ClusterCommand {
             let lost = held.first { $0.status.endReason != nil } ?? held.min { $0.safeUntil < $1.safeUntil } ?? held[0]
             (status.state, termination) = (.lost, .exited(ExitStatus.lost))
             status.reason =
-                "the lease \(lost.lease) was lost: \(lost.status.endReason ?? lost.expiryReason); the command was ended"
+                "the lease \(lost.lease) was lost: \(lost.status.endReason ?? lost.expiryReason); the command has ended"
         } else if outcome?.termination == nil {
             status.state = .failed
             if outcome == nil { status.reason = "the process \(CommandGuard.name) was killed; the command was ended" }
         }
         await held.release()
         return (status, termination)
+    }
+
+    /// Warns if the command still runs a second after the loss of a lease, because a process cannot be killed.
+    private func reportSurvivors(of held: [HeldLease], _ status: RunStatus) async throws {
+        var lost: HeldLease?
+        while lost?.isSafe != false {
+            lost = held.first { !$0.isSafe }
+            try await Task.sleep(for: .seconds(1), clock: .continuous)
+        }
+        let reason = "the lease \(lost?.lease ?? "") was lost, but a process of the command is still running"
+        Notices.print(reason)
+        self.write(RunStatus(state: .lost, leases: status.leases, reason: reason))
     }
 
     /// Sends new deadlines after each change of a lease, until the command has ended. Returns its outcome.

@@ -13,6 +13,10 @@ struct Descendant: CustomStringConvertible {
     /// Whether the descendant runs as another user, so that this process may not send signals to it.
     var isProtected: Bool { !self.isZombie && kill(self.id, 0) < 0 && errno == EPERM }
 
+    /// Kills the descendant, unless it is the guard of a nested run. That guard revokes its leases and ends by itself when
+    /// its `lease run` is killed.
+    func forceEnd() { kill(self.id, self.name == CommandGuard.name ? SIGCONT : SIGKILL) }
+
     var description: String { "\(self.name) (\(self.id))" }
 }
 

@@ -25,8 +25,10 @@ struct RunClaims: Sendable {
                 await held.release()
                 throw error
             }
-            if held.allSatisfy(\.isSafe) { return leases.compactMap { lease in held.first { $0.lease == lease } } }
-            // One lease was lost during the wait for another one.
+            if held.allSatisfy({ $0.isSafe && !$0.isRevoked && .now < $0.safeUntil - $0.grace }) {
+                return leases.compactMap { lease in held.first { $0.lease == lease } }
+            }
+            // One lease was lost or revoked during the wait for another one.
             await held.release()
         }
     }
@@ -80,7 +82,7 @@ struct RunClaims: Sendable {
     /// Throws an error if this process belongs to the command of another `lease run` that holds one of the leases. Both runs
     /// would wait for each other forever.
     private func rejectNesting(_ leases: [Lease]) async throws {
-        guard self.deadline == nil, let tokens = ProcessInfo.processInfo.environment["HOLDFAST_TOKENS"],
+        guard self.deadline == nil, let tokens = ProcessInfo.processInfo.environment[CommandGuard.outerTokens],
             let statuses = try? await self.client.check(leases.map { CheckRequest($0) }),
             let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
         else { return }
