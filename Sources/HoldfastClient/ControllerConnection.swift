@@ -300,7 +300,11 @@ actor ControllerConnector {
     func close() async {
         self.isClosed = true
         self.search.take()?.cancel()
-        for connection in exchange(&self.connections, with: [:]).values { await connection.close() }
+        await withDiscardingTaskGroup { group in
+            for connection in exchange(&self.connections, with: [:]).values {
+                group.addTask { await connection.close() }
+            }
+        }
     }
 
     /// Opens a separate connection to one controller.

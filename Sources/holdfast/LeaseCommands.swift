@@ -90,7 +90,10 @@ struct ClaimOptions: ParsableArguments {
     )
     var chosenHolder: String?
 
-    @Option(help: "A text that others can read while you hold the lease, for example your address.")
+    @Option(
+        help:
+            "A text that others can read while you hold the lease, for example your address. Only the first claim sets it."
+    )
     var value: String?
 
     var holder: String { self.chosenHolder ?? Contender.defaultHolder }

@@ -6,7 +6,8 @@ struct Watch: ClusterCommand {
     static let configuration = CommandConfiguration(
         abstract: "Print the current holders, and then each change, until interrupted.",
         discussion: """
-            Each line has a cursor. To continue after a restart without missing a change, pass the last one as --after.
+            Each line has a cursor. To continue after a restart without missing a change, pass the last one as --after. Until the \
+            current state is complete, the cursor is 0.0, which prints this state again.
 
             With --format json, each line is an object with the members kind, lease, namespace, holder, token, value and cursor. \
             The kinds held and free describe the current state. The kinds claimed, expired and revoked are changes. The kind gap \
@@ -45,6 +46,7 @@ struct Watch: ClusterCommand {
                 prefix: self.name ?? self.prefix,
                 after: self.after
             )
+            if let after = self.after, try await Self.isInFuture(after, client) { query.after = WatchQuery.beginning }
             // The tokens in the printed state. The first changes can be older than this state.
             var printed: [Lease: UInt64] = [:]
             if query.after == nil { (query.after, printed) = try await self.printState(self.state(client)) }
@@ -81,6 +83,14 @@ struct Watch: ClusterCommand {
                 }
             }
         }
+    }
+
+    /// Whether the cluster has not reached a cursor yet, for example because the cursor is from an earlier cluster.
+    private static func isInFuture(_ cursor: String, _ client: LeaseClient) async throws -> Bool {
+        func index(_ cursor: String?) -> UInt64 { cursor.flatMap { UInt64($0.prefix { $0 != "." }) } ?? 0 }
+        // A check returns the cursor from before its read. After the first one, the controller is up to date.
+        for _ in 0..<2 where index(try await client.check("any").cursor) >= index(cursor) { return false }
+        return true
     }
 
     /// Reads the selected leases. The cursor is from before the first page.

@@ -138,6 +138,7 @@ import Testing
             #expect(try await watch("--after \(changes.cursors[0])", lines: 1).events == ["revoked a va"])
             #expect(try await watch("--after \(state.cursors[0])", lines: 3).events == ["gap", "held b vb", "held c"])
             #expect(try await watch("a", lines: 1).events == ["free a"])
+            #expect(try await watch("a --after 999999.0", lines: 2).events == ["gap", "free a"])
         }
     }
 

@@ -218,6 +218,19 @@ import Testing
         }
     }
 
+    @Test("the modes of the terminal are restored if the command was ended")
+    func terminalModes() async throws {
+        try await Shell.with { shell in
+            let type = try shell.openTerminal()
+            type(
+                "old=$(stty -g); \(self.run) -- sh -c 'stty -echo; work main'; [ $(stty -g) = $old ]; echo status $?\n"
+            )
+            try await shell.process("main")
+            _ = try await shell.client.revoke("db", force: true)
+            try await shell.waitForOutput("status 0")
+        }
+    }
+
     // MARK: Waiting
 
     @Test("a waiting run names the holder, and --timeout ends the wait")
@@ -259,7 +272,9 @@ import Testing
             for lease in held { await lease.release() }
             for run in runs { #expect(try await run.status() == 0) }
             #expect(
-                try await shell.run("holdfast lease run x -- holdfast lease run y -- holdfast lease run x -- true") == 3
+                try await shell.run(
+                    "holdfast lease run x -- holdfast lease run y -- holdfast lease run x --timeout 1h -- true"
+                ) == 3
             )
         }
     }

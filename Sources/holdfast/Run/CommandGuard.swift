@@ -31,6 +31,7 @@ struct CommandGuard {
     private var isAlone = false
     /// Extends the leases while the command has processes that the guard cannot kill.
     private var extensions: Task<Void, any Error>?
+    private var hasReportedJobs = false
     private var hasReportedProtected = false
 
     static func main(socket descriptor: Int32) -> Never {
@@ -113,6 +114,12 @@ struct CommandGuard {
     }
 
     private mutating func handle(_ message: GuardMessage) {
+        // If only background jobs are left, the exit status of the first process must not hide their interruption.
+        if case .signal(let number, _) = message, [SIGINT, SIGTERM].contains(number),
+            self.outcome.termination == .exited(0)
+        {
+            self.outcome.termination = .signalled(number)
+        }
         switch message {
         case .start, .end: break
         case .deadlines(let new):
@@ -152,6 +159,12 @@ struct CommandGuard {
             for process in processes { process.forceEnd() }
         } else if self.outcome.isLate {
             self.terminate()
+        }
+        if case .exited = self.outcome.termination, self.terminated.isEmpty,
+            let rest = processes.first(where: { !$0.isZombie }),
+            !exchange(&self.hasReportedJobs, with: true), isatty(STDERR_FILENO) == 1
+        {
+            Notices.print("holding the lease until the command's background process \(rest) has ended")
         }
         guard let protected = processes.first(where: \.isProtected) else {
             self.extensions.take()?.cancel()

@@ -55,7 +55,7 @@ struct LeaseRun: ClusterCommand {
 
     @Option(
         help:
-            "The time between SIGTERM and the end of the lease, up to a quarter of --for. (default: a tenth, at most 5s)"
+            "The time between SIGTERM and the end of the lease, from 200ms to a quarter of --for. (default: a tenth, at most 5s)"
     )
     var grace: DurationArgument?
 
@@ -81,6 +81,7 @@ struct LeaseRun: ClusterCommand {
         try require((1...Self.mostLeases).contains(self.slots), "--slots must be 1 to \(Self.mostLeases)")
         try require(self.slots == 1 || self.names.count == 1, "--slots works only with one name")
         try require((0...100).contains(self.priority), "--priority must be 0 to 100")
+        try require(self.grace?.milliseconds ?? .max >= 200, "--grace must be at least 200ms")
         try require(!self.noWait || self.timeout == nil, "use either --no-wait or --timeout")
         try require(!self.handOver || self.priority > 0, "--hand-over requires a --priority of at least 1")
         try require(
@@ -100,24 +101,28 @@ struct LeaseRun: ClusterCommand {
 
     func execute() async throws -> Int32 {
         try RunStatus(state: .waiting).write(to: self.statusFile)
-        let (status, termination) = await self.outcome()
-        if let reason = status.reason, !(self.quiet && status.state == .busy) { Notices.print(reason) }
-        self.write(status)
+        let termination = await self.outcome()
         Notices.flush()
         // End by the same signal. Only then does a shell stop its loop after Ctrl-C, and systemd report a clean stop.
         if case .signalled(let number) = termination, [SIGINT, SIGTERM, SIGHUP].contains(number) {
             signal(number, SIG_DFL)
-            kill(getpid(), number)
+            // Signal this thread. Another thread could handle the signal too late, after the process has begun to exit.
+            var none = sigset_t()
+            sigemptyset(&none)
+            pthread_sigmask(SIG_SETMASK, &none, nil)
+            raise(number)
         }
         return termination.exitStatus
     }
 
-    private func write(_ status: RunStatus) {
+    /// Writes the status file, and prints the reason if there is one.
+    private func report(_ status: RunStatus) {
+        if let reason = status.reason, !(self.quiet && status.state == .busy) { Notices.print(reason) }
         do { try status.write(to: self.statusFile) } catch { Notices.print("\(error)") }
     }
 
-    /// Claims the leases and runs the command. Returns the final status, and how this process must end.
-    private func outcome() async -> (RunStatus, Termination) {
+    /// Claims the leases and runs the command. Returns how this process must end.
+    private func outcome() async -> Termination {
         let stage = NIOLockedValueBox(Stage.waiting)
         do {
             let commandGuard = try GuardConnection()
@@ -136,15 +141,17 @@ struct LeaseRun: ClusterCommand {
             }
             let result = await run.result
             await commandGuard.end()
-            let (status, termination) = try result.get()
-            if case .interrupted(let number) = stage.withLockedValue({ $0 }) { return (status, .signalled(number)) }
-            return (status, termination)
+            let termination = try result.get()
+            if case .interrupted(let number) = stage.withLockedValue({ $0 }) { return .signalled(number) }
+            return termination
         } catch {
             if case .interrupted(let number) = stage.withLockedValue({ $0 }) {
-                return (RunStatus(state: .interrupted), .signalled(number))
+                self.report(RunStatus(state: .interrupted))
+                return .signalled(number)
             }
             let status = ExitStatus.after(error)
-            return (RunStatus(state: status == ExitStatus.held ? .busy : .failed, reason: "\(error)"), .exited(status))
+            self.report(RunStatus(state: status == ExitStatus.held ? .busy : .failed, reason: "\(error)"))
+            return .exited(status)
         }
     }
 
@@ -180,7 +187,7 @@ struct LeaseRun: ClusterCommand {
         _ client: LeaseClient,
         _ commandGuard: GuardConnection,
         _ stage: NIOLockedValueBox<Stage>
-    ) async throws -> (RunStatus, Termination) {
+    ) async throws -> Termination {
         let contender = Contender(
             holder: self.claim.holder,
             for: self.holding.duration.duration,
@@ -194,7 +201,7 @@ struct LeaseRun: ClusterCommand {
         let held = try await self.slots == 1 ? claims.holdAll(self.leases) : [claims.holdAny(self.leases)]
         let slot = 1 + (self.leases.firstIndex(of: held[0].lease) ?? 0)
         var status = RunStatus(state: .held, leases: held.map { RunStatus.Grant($0, slot: slot) })
-        self.write(status)
+        self.report(status)
 
         let job = GuardMessage.Job(
             arguments: self.command,
@@ -202,6 +209,7 @@ struct LeaseRun: ClusterCommand {
             duration: contender.duration,
             statusFile: self.statusFile
         )
+        let terminal = TerminalState()
         let hasStarted = stage.withLockedValue { stage in
             guard case .waiting = stage else { return false }
             stage = .running
@@ -228,8 +236,10 @@ struct LeaseRun: ClusterCommand {
             status.state = .failed
             if outcome == nil { status.reason = "the process \(CommandGuard.name) was killed; the command was ended" }
         }
+        terminal?.restore(includingModes: status.state != .released)
+        self.report(status)
         await held.release()
-        return (status, termination)
+        return termination
     }
 
     /// Warns if the command still runs a second after the loss of a lease, because a process cannot be killed.
@@ -240,8 +250,7 @@ struct LeaseRun: ClusterCommand {
             try await Task.sleep(for: .seconds(1), clock: .continuous)
         }
         let reason = "the lease \(lost?.lease ?? "") was lost, but a process of the command is still running"
-        Notices.print(reason)
-        self.write(RunStatus(state: .lost, leases: status.leases, reason: reason))
+        self.report(RunStatus(state: .lost, leases: status.leases, reason: reason))
     }
 
     /// Sends new deadlines after each change of a lease, until the command has ended. Returns its outcome.
@@ -281,5 +290,24 @@ struct LeaseRun: ClusterCommand {
             )
         }
         return GuardMessage.Deadlines(terminate: min(kill, safeUntil - held[0].grace), kill: kill)
+    }
+}
+
+/// The state of the terminal before the command started. A killed editor or shell cannot restore this state itself.
+private struct TerminalState {
+    private var modes = termios()
+
+    /// Returns nil unless standard output is a terminal, and this process is in its foreground.
+    init?() {
+        guard tcgetpgrp(STDOUT_FILENO) == getpgrp(), tcgetattr(STDOUT_FILENO, &self.modes) == 0 else { return nil }
+    }
+
+    /// Returns this process to the foreground. Does nothing if another running job is there.
+    func restore(includingModes: Bool) {
+        let foreground = tcgetpgrp(STDOUT_FILENO)
+        guard foreground == getpgrp() || foreground > 0 && kill(-foreground, 0) < 0 && errno == ESRCH else { return }
+        signal(SIGTTOU, SIG_IGN)
+        tcsetpgrp(STDOUT_FILENO, getpgrp())
+        if includingModes { tcsetattr(STDOUT_FILENO, TCSANOW, [self.modes]) }
     }
 }

@@ -82,7 +82,7 @@ struct RunClaims: Sendable {
     /// Throws an error if this process belongs to the command of another `lease run` that holds one of the leases. Both runs
     /// would wait for each other forever.
     private func rejectNesting(_ leases: [Lease]) async throws {
-        guard self.deadline == nil, let tokens = ProcessInfo.processInfo.environment[CommandGuard.outerTokens],
+        guard let tokens = ProcessInfo.processInfo.environment[CommandGuard.outerTokens],
             let statuses = try? await self.client.check(leases.map { CheckRequest($0) }),
             let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
         else { return }

@@ -50,7 +50,7 @@ struct RunStatus: Encodable {
             let line = try encoder.encode(self) + [UInt8(ascii: "\n")]
             try line.write(to: URL(filePath: path), options: isOrdinary ? .atomic : [])
         } catch {
-            throw CommandError("cannot write the status file \(path): check that its directory exists and is writable")
+            throw CommandError("cannot write the status file \(path): name a file in a directory that you can write to")
         }
     }
 }
