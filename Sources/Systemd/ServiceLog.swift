@@ -72,7 +72,7 @@ public struct ServiceLogHandler: LogHandler {
 public final class LogSink: Sendable {
     /// The place that a sink writes to.
     public enum Destination: Sendable, Hashable {
-        /// The systemd journal.
+        /// The systemd journal. Lines that cannot be sent there are written to standard error.
         case journal
         /// The standard error of this process.
         case standardError
@@ -113,8 +113,12 @@ public final class LogSink: Sendable {
         return .journal
     }
 
-    /// Blocks until all queued lines are written. Call this before the program exits.
-    public func flush() { self.queue.sync {} }
+    /// Blocks until all queued lines are written, but at most for two seconds. Call this before the program exits.
+    public func flush() {
+        let done = DispatchSemaphore(value: 0)
+        self.queue.async { done.signal() }
+        _ = done.wait(timeout: .now() + 2)
+    }
 
     func write(_ line: LogLine) {
         guard self.queuedLines.add(1, ordering: .relaxed).newValue <= 8_192 else {
@@ -137,10 +141,8 @@ public final class LogSink: Sendable {
     }
 
     private func writeNow(_ line: LogLine) {
-        switch self.destination {
-        case .journal: sendToJournal(line.journalFields(identifier: self.identifier))
-        case .standardError: writeToStandardError(line.text)
-        }
+        if self.destination == .journal, sendToJournal(line.journalFields(identifier: self.identifier)) { return }
+        writeToStandardError(line.text)
     }
 }
 
@@ -211,14 +213,17 @@ extension Logger.Level {
     }
 }
 
-private func sendToJournal(_ fields: [String]) {
+/// Returns whether the entry was sent.
+private func sendToJournal(_ fields: [String]) -> Bool {
+    // libsystemd reports success if the socket does not exist, for example in a container.
+    guard access("/run/systemd/journal/socket", F_OK) == 0 else { return false }
     let buffers = fields.map { field in
         let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: field.utf8.count, alignment: 1)
         bytes.copyBytes(from: field.utf8)
         return iovec(iov_base: bytes.baseAddress, iov_len: bytes.count)
     }
     defer { for buffer in buffers { buffer.iov_base?.deallocate() } }
-    _ = sd_journal_sendv(buffers, Int32(buffers.count))
+    return sd_journal_sendv(buffers, Int32(buffers.count)) >= 0
 }
 
 private func writeToStandardError(_ text: String) {

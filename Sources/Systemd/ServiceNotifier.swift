@@ -1,4 +1,6 @@
 internal import CSystemd
+import Glibc
+import Synchronization
 
 /// Reports the state of this process to systemd with `sd_notify(3)`. Does nothing if the environment variable
 /// `NOTIFY_SOCKET` is not set. Systemd sets it for services of type `notify`.
@@ -11,17 +13,27 @@ public struct ServiceNotifier: Sendable {
         case ready
         /// The service has begun to stop.
         case stopping
-        /// A line of text that `systemctl status` shows.
+        /// The service works. Send this more often than `watchdogTimeout`.
+        case watchdog
+        /// A line of text that `systemctl status` shows. It is cut to about 2,000 bytes, because systemd ignores a whole
+        /// message if it has more than 4,096 bytes.
         case status(String)
 
         var assignment: String {
             switch self {
             case .ready: "READY=1"
             case .stopping: "STOPPING=1"
-            case .status(let text): "STATUS=\(text.split(whereSeparator: \.isNewline).joined(separator: " "))"
+            case .watchdog: "WATCHDOG=1"
+            case .status(let text):
+                "STATUS="
+                    + String(decoding: text.utf8.prefix(2_000), as: UTF8.self)
+                    .split { $0.isNewline || $0 == "\0" }.joined(separator: " ")
             }
         }
     }
+
+    /// Whether this process has reported `ready`, but not `stopping`.
+    private static let isRunning = Atomic(false)
 
     /// Creates a notifier for the socket in the environment variable `NOTIFY_SOCKET`.
     public init() {}
@@ -29,6 +41,27 @@ public struct ServiceNotifier: Sendable {
     /// Sends all states in one message. Returns whether the message was sent.
     @discardableResult
     public func notify(_ states: State...) -> Bool {
-        sd_notify(0, states.map(\.assignment).joined(separator: "\n")) > 0
+        if states.contains(.ready) { Self.isRunning.store(true, ordering: .sequentiallyConsistent) }
+        if states.contains(.stopping) { Self.isRunning.store(false, ordering: .sequentiallyConsistent) }
+        return sd_notify(0, states.map(\.assignment).joined(separator: "\n")) > 0
+    }
+
+    /// Runs `reload`, and reports its beginning and its end, as a unit with `Type=notify-reload` requires.
+    ///
+    /// The end is also reported if `reload` throws an error, because systemd would otherwise wait for it. Nothing is reported
+    /// before the service is ready, because the same message ends a reload and the start.
+    public func reloading<Failure>(_ reload: () throws(Failure) -> Void) throws(Failure) {
+        guard Self.isRunning.load(ordering: .sequentiallyConsistent) else { return try reload() }
+        var now = timespec()
+        clock_gettime(CLOCK_MONOTONIC, &now)
+        sd_notify(0, "RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1_000)")
+        defer { sd_notify(0, State.ready.assignment) }
+        try reload()
+    }
+
+    /// How long systemd waits for `State.watchdog` before it ends the service, or `nil` if the unit has no `WatchdogSec=`.
+    public var watchdogTimeout: Duration? {
+        var microseconds: UInt64 = 0
+        return sd_watchdog_enabled(0, &microseconds) > 0 ? .microseconds(microseconds) : nil
     }
 }

@@ -7,9 +7,10 @@ import Testing
     @Test("line feeds in a status are removed, so that it cannot contain another state")
     func oneLine() {
         #expect(ServiceNotifier.State.status("waiting\nREADY=1").assignment == "STATUS=waiting READY=1")
+        #expect(ServiceNotifier.State.status(String(repeating: "x", count: 2_001)).assignment.utf8.count == 2_007)
     }
 
-    @Test("all states are sent in one message")
+    @Test("all states are sent in one message, and a failed reload also ends with READY")
     func delivery() throws {
         let path = "/tmp/holdfast-notify-\(getpid())-\(UInt64.random(in: 0 ... .max))"
         let socket = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0)
@@ -30,8 +31,14 @@ import Testing
         setenv("NOTIFY_SOCKET", path, 1)
         defer { unsetenv("NOTIFY_SOCKET") }
         #expect(ServiceNotifier().notify(.ready, .status("no leader yet")))
-        var buffer = [UInt8](repeating: 0, count: 256)
-        let count = recv(socket, &buffer, buffer.count, 0)
-        #expect(String(decoding: buffer.prefix(max(count, 0)), as: UTF8.self) == "READY=1\nSTATUS=no leader yet")
+        func receive() -> String {
+            var buffer = [UInt8](repeating: 0, count: 256)
+            let count = recv(socket, &buffer, buffer.count, Int32(MSG_DONTWAIT))
+            return String(decoding: buffer.prefix(max(count, 0)), as: UTF8.self)
+        }
+        #expect(receive() == "READY=1\nSTATUS=no leader yet")
+        #expect(throws: CancellationError.self) { try ServiceNotifier().reloading { throw CancellationError() } }
+        #expect(receive().hasPrefix("RELOADING=1\nMONOTONIC_USEC="))
+        #expect(receive() == "READY=1")
     }
 }
