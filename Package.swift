@@ -190,7 +190,7 @@ let package = Package(
         manifold("LeaseManager", ["Leases", deque, heap, nioConcurrency]),
         manifold("LeaseTransport", ["Leases", "PeerLink", nioConcurrency, nioCore]),
         manifold("Metrics", ["LeaseQueue", "Leases", "Prometheus", nioConcurrency]),
-        manifold("ServiceNotifier", ["Systemd"]),
+        manifold("ServiceNotifier", ["Systemd", nioCore]),
         manifold(
             "APIServer",
             [
@@ -217,7 +217,8 @@ let package = Package(
         executable(
             "holdfastd",
             [
-                "ClusterIdentity", "DependencyEngine", "DependencyEngineTools", "EnginePlugins", "HoldfastAgent",
+                "ClusterIdentity", "CProcess", "DependencyEngine", "DependencyEngineTools", "EnginePlugins",
+                "HoldfastAgent",
                 "Utilities", argumentParser, lifecycle, logging,
             ],
             // Plugins share the agent's engine, and know the build they fit by its id.

@@ -2,6 +2,7 @@
 #include "CProcess.h"
 
 #include <errno.h>
+#include <execinfo.h>
 #include <fcntl.h>
 #include <signal.h>
 #include <string.h>
@@ -38,6 +39,31 @@ int holdfast_child_events(void) {
 }
 
 static void write_error(const char *text) { (void)!write(STDERR_FILENO, text, strlen(text)); }
+
+static void report_crash(int number) {
+    /* Standard error can block. SIGALRM then ends the process. */
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGALRM);
+    pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
+    signal(SIGALRM, SIG_DFL);
+    alarm(1);
+    write_error("ended by SIG");
+    write_error(sigabbrev_np(number));
+    write_error(", backtrace:\n");
+    void *frames[64];
+    backtrace_symbols_fd(frames, backtrace(frames, 64), STDERR_FILENO);
+    raise(number);
+}
+
+void holdfast_handle_crashes(void) {
+    /* The first call loads a library, which is not allowed in a signal handler. */
+    void *frame;
+    backtrace(&frame, 1);
+    static const int crashes[] = {SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGQUIT, SIGSEGV, SIGTRAP};
+    struct sigaction action = {.sa_handler = report_crash, .sa_flags = SA_RESETHAND | SA_NODEFER | SA_ONSTACK};
+    for (size_t i = 0; i < sizeof crashes / sizeof *crashes; i++) sigaction(crashes[i], &action, NULL);
+}
 
 /* Runs in the child. Between fork and exec, only async-signal-safe functions are allowed. */
 static void execute(char *const arguments[], pid_t parent, int ready[2]) {

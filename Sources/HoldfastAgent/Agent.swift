@@ -40,6 +40,11 @@ package struct Agent: Service {
         logger: Logger,
         group: MultiThreadedEventLoopGroup = .singleton
     ) async throws {
+        guard PassedSocket.all.count <= 1, PassedSocket.all.allSatisfy(\.isTCPListener) else {
+            throw ConfigurationError(
+                "the socket unit must have exactly one ListenStream= with a TCP port, and Accept=no"
+            )
+        }
         (self.configuration, self.setConfiguration) = Watched.make(configuration)
         self.group = group
         let metrics = MetricRegistry(prefix: "holdfast_", helps: Self.engineMetrics)
@@ -72,6 +77,7 @@ package struct Agent: Service {
             version: Agent.version
         )
         api.faultInjection = configuration.faultInjection
+        api.socket = PassedSocket.all.first?.descriptor
         let raft = RaftOptions(
             electionTimeout: .milliseconds(configuration.electionTimeoutMilliseconds),
             heartbeat: .milliseconds(configuration.heartbeatMilliseconds),
@@ -96,7 +102,7 @@ package struct Agent: Service {
             .leaseManager(),
             .apiServer(api),
             .metrics(registry: metrics, version: Agent.version),
-            .serviceNotifier(),
+            .serviceNotifier(apiLoops: group),
         ]
     }
 
@@ -124,7 +130,11 @@ package struct Agent: Service {
     /// Runs until the agent is shut down or the task is cancelled. Throws if an error ends the engine before that.
     package func run() async throws {
         try await withThrowingTaskGroup(of: Void.self) { tasks in
-            tasks.addTask { await self.socket.run(on: self.group) }
+            tasks.addTask {
+                // The socket belongs to the agent that has locked the data directory.
+                try? await self.engine.ready(["data-directory"])
+                await self.socket.run(on: self.group)
+            }
             tasks.addTask { await self.notifyServiceManagerOfStop() }
             // End the other tasks only after the engine has stopped, so that the socket can be used until then.
             defer { tasks.cancelAll() }

@@ -12,16 +12,18 @@ import UnixSignals
 package enum AgentProcess {
     /// Runs the agent with the configuration at `path` until it stops.
     ///
-    /// - Returns: the exit status: 0 after a requested stop, 78 (`EX_CONFIG`) if the configuration or a required plugin
-    ///   cannot be used, and 1 after any other failure. If a worker fails too often, its restart policy can specify
-    ///   another status.
+    /// - Returns: the exit status: 0 after a requested stop, 78 (`EX_CONFIG`) if a restart cannot help, and 1 after any other
+    ///   failure. The error or the restart policy of a plugin's worker can specify another status.
     package static func run(configurationPath path: String) async -> Int32 {
+        // Handle SIGHUP before reading the file, so that no change of the file is missed.
+        let reloads = await UnixSignalsSequence(trapping: .sighup)
         let configuration: AgentConfiguration
         do throws(ConfigurationError) { configuration = try .load(path: path) } catch {
             self.printError(error.description)
             return EX_CONFIG
         }
         self.keepMemory()
+        self.raiseDescriptorLimit()
         // New files are readable only by the user that runs the agent, because they contain secrets and leases.
         umask(0o077)
         let sink = LogSink(
@@ -44,7 +46,15 @@ package enum AgentProcess {
                             successTerminationBehavior: .gracefullyShutdownGroup,
                             failureTerminationBehavior: .cancelGroup
                         ),
-                        .init(service: ConfigurationReloader(path: path, agent: agent, sink: sink, logger: logger)),
+                        .init(
+                            service: ConfigurationReloader(
+                                signals: reloads,
+                                path: path,
+                                agent: agent,
+                                sink: sink,
+                                logger: logger
+                            )
+                        ),
                     ],
                     gracefulShutdownSignals: [.sigterm, .sigint],
                     logger: logger
@@ -58,9 +68,18 @@ package enum AgentProcess {
             return EX_CONFIG
         } catch {
             logger.critical("the agent failed: \(error)")
-            if case .budgetSpent(_, let code, _) = error as? EngineError { return code }
-            return 1
+            if case .fatal(_, let cause) = error as? EngineError, !(cause is any ExitStatusError) { return EX_CONFIG }
+            return (error as? EngineError)?.exitStatus ?? 1
         }
+    }
+
+    /// Raises the limit of open files as far as allowed. The usual limit of 1,024 is too low, because each client needs one.
+    private static func raiseDescriptorLimit() {
+        let resource = Int32(RLIMIT_NOFILE.rawValue)
+        var limit = rlimit()
+        guard getrlimit(resource, &limit) == 0 else { return }
+        limit.rlim_cur = limit.rlim_max
+        setrlimit(resource, &limit)
     }
 
     /// Configures the C library so that it keeps most freed memory instead of returning it to the kernel.
@@ -87,14 +106,14 @@ package enum AgentProcess {
 
 /// Reads the configuration again after each SIGHUP, and applies the settings that can change while the agent runs.
 private struct ConfigurationReloader: Service {
+    let signals: UnixSignalsSequence
     let path: String
     let agent: Agent
     let sink: LogSink
     let logger: Logger
 
     func run() async throws {
-        let signals = await UnixSignalsSequence(trapping: .sighup)
-        for await _ in signals.cancelOnGracefulShutdown() { self.reload() }
+        for await _ in self.signals.cancelOnGracefulShutdown() { ServiceNotifier().reloading { self.reload() } }
     }
 
     private func reload() {

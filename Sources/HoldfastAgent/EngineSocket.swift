@@ -23,15 +23,17 @@ struct EngineSocket: Sendable {
     /// The limits for parsing the engine's responses. The default limits are too low for long reports.
     private static let responseLimits = JSONLimits(maximumBytes: 64 << 20, maximumDepth: 256)
 
-    /// Serves the socket until the task is cancelled. A failure is only logged, because the agent works without the
-    /// socket.
+    /// Serves the socket until the task is cancelled. After a failure, logs a warning once and tries again every second,
+    /// because the agent works without the socket.
     func run(on group: any EventLoopGroup) async {
-        do { try await self.serve(on: group) } catch is CancellationError {
-        } catch {
-            self.logger.warning(
-                "cannot serve the engine socket",
-                metadata: ["path": "\(self.path)", "error": "\(error)"]
-            )
+        var hasWarned = false
+        while !Task.isCancelled {
+            do { try await self.serve(on: group) } catch {
+                if !Task.isCancelled, !exchange(&hasWarned, with: true) {
+                    self.logger.warning("cannot serve the engine socket \(self.path): \(error)")
+                }
+            }
+            try? await Task.sleep(for: .seconds(1))
         }
     }
 
@@ -44,6 +46,7 @@ struct EngineSocket: Sendable {
             unlink(self.path)
         }
         let listener = try await ServerBootstrap(group: group)
+            .pausingAfterFailedAccepts(logger: self.logger)
             .bind(unixDomainSocketPath: self.path) { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try NIOAsyncChannel<ByteBuffer, ByteBuffer>(wrappingChannelSynchronously: channel)

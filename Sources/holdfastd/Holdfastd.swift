@@ -1,4 +1,5 @@
 import ArgumentParser
+import CProcess
 import ClusterIdentity
 import DependencyEngine
 import DependencyEngineTools
@@ -14,8 +15,17 @@ struct Holdfastd: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "holdfastd",
         abstract: "A controller that manages leadership leases with Raft.",
-        subcommands: [RunCommand.self, BootstrapCommand.self, ManifoldsCommand.self, PluginStampCommand.self]
+        subcommands: [
+            RunCommand.self, CheckCommand.self, BootstrapCommand.self, ManifoldsCommand.self, PluginStampCommand.self,
+        ]
     )
+
+    static func main() async {
+        // An early request to reload needs no action, because the configuration has not been read yet.
+        if CommandLine.arguments.dropFirst().first == "run" { signal(SIGHUP, SIG_IGN) }
+        if getenv("SWIFT_BACKTRACE") == nil { holdfast_handle_crashes() }
+        await Self.main(nil)
+    }
 }
 
 struct RunCommand: AsyncParsableCommand {
@@ -31,6 +41,25 @@ struct RunCommand: AsyncParsableCommand {
     func run() async throws {
         let status = await AgentProcess.run(configurationPath: self.config)
         guard status == 0 else { throw ExitCode(status) }
+    }
+}
+
+struct CheckCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "check",
+        abstract: "Check a configuration file, for example before a reload.",
+        discussion:
+            "Exit status: 0 if the file is valid, 78 otherwise. Plugins check their own settings when they read them."
+    )
+
+    @Option(help: "The agent's configuration, a JSON file.")
+    var config: String
+
+    func run() throws {
+        do { _ = try AgentConfiguration.load(path: self.config) } catch {
+            AgentProcess.printError(error.description)
+            throw ExitCode(EX_CONFIG)
+        }
     }
 }
 

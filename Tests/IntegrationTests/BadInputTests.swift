@@ -11,25 +11,16 @@ import Testing
         return (cluster.waitForEnd(1), cluster.log(1))
     }
 
-    @Test("an agent exits if its data directory is in use, and the error contains the id of the other process")
+    @Test("an agent waits for a data directory that is in use, and takes over its engine socket only afterwards")
     func inUse() async throws {
-        let cluster = try TestCluster(size: 1)
-        try await cluster.leader()
-        let configuration = "\(cluster.directory)/second.json"
-        try #"{"data-directory": "1/data", "listen": "127.0.0.1:0"}"#
-            .write(toFile: configuration, atomically: true, encoding: .utf8)
-        let second = Process()
-        second.executableURL = program("holdfastd")
-        second.arguments = ["run", "--config", configuration]
-        let errors = Pipe()
-        second.standardError = errors
-        try second.run()
-        let text = String(decoding: errors.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
-        second.waitUntilExit()
-        #expect(second.terminationStatus == 1)
-        #expect(text.contains("is in use by another agent (process "))
-        let client = try await cluster.connect(1)
-        #expect(try await client.claim("db", holder: "a").outcome == "applied")
+        try await Shell.with { shell in
+            try shell.start("exec holdfastd run --config 1/holdfastd.json")
+            try await shell.waitForOutput("is in use by another agent (process ")
+            let isServing = "holdfast engine why raft --socket 1/data/engine.socket | grep 'raft: ready'"
+            #expect(try await shell.run(isServing) == 0)
+            #expect(shell.cluster.terminate(1) == 0)
+            try await eventually { try await shell.run(isServing) == 0 }
+        }
     }
 
     @Test("an agent with the log of another cluster exits and does not change it")
@@ -41,7 +32,7 @@ import Testing
         try FileManager.default.copyItem(atPath: theirs.dataDirectory(1) + "/raft.db", toPath: log)
         let before = try Data(contentsOf: URL(fileURLWithPath: log))
         let (status, output) = try self.end(of: ours)
-        #expect(status == 1)
+        #expect(status == 78)
         #expect(output.contains("belongs to cluster"))
         #expect(try Data(contentsOf: URL(fileURLWithPath: log)) == before)
     }
@@ -51,7 +42,7 @@ import Testing
         let cluster = try TestCluster(size: 1, start: false)
         try FileManager.default.removeItem(atPath: cluster.dataDirectory(1) + "/raft.db")
         let (status, output) = try self.end(of: cluster)
-        #expect(status == 1)
+        #expect(status == 78)
         #expect(output.contains("raft.db"))
     }
 
@@ -62,26 +53,34 @@ import Testing
         let garbage = Data(repeating: 0x5A, count: 8_192)
         try garbage.write(to: URL(fileURLWithPath: log))
         let (status, output) = try self.end(of: cluster)
-        #expect(status == 1)
+        #expect(status == 78)
         #expect(output.contains("raft.db"))
         #expect(try Data(contentsOf: URL(fileURLWithPath: log)) == garbage)
     }
 
-    @Test("an agent with an expired certificate exits")
-    func expiredCertificate() throws {
+    @Test("an agent waits while its certificate has expired or is not valid yet", arguments: [-7_200.0, 864_000])
+    func invalidCertificate(offset: TimeInterval) async throws {
         let cluster = try TestCluster(size: 1, start: false)
         let authority = CertificateAndKey(
             certificate: try String(contentsOfFile: cluster.directory + "/authority/ca.pem", encoding: .utf8),
             privateKey: try String(contentsOfFile: cluster.directory + "/authority/ca.key", encoding: .utf8)
         )
         let files = IdentityFiles(directory: cluster.dataDirectory(1) + "/identity")
-        let old = try ClusterAuthority(clusterID: files.load().clusterID, pem: authority)
-            .issue(to: cluster.controllers[0], now: Date() - 7_200, validFor: 3_600)
-        try writePrivate(old.certificate, to: files.certificate)
-        try writePrivate(old.privateKey, to: files.privateKey)
-        let (status, output) = try self.end(of: cluster)
-        #expect(status == 1)
-        #expect(output.contains("issue a new one"))
+        let issuer = try ClusterAuthority(clusterID: files.load().clusterID, pem: authority)
+        let invalid = try issuer.issue(to: cluster.controllers[0], now: Date() + offset, validFor: 3_600)
+        let valid = cluster.directory + "/valid"
+        try FileManager.default.copyItem(atPath: cluster.dataDirectory(1) + "/identity", toPath: valid)
+        try writePrivate(invalid.certificate, to: files.certificate)
+        try writePrivate(invalid.privateKey, to: files.privateKey)
+        try cluster.start(1)
+        try await eventually { cluster.log(1).contains("waiting: ") }
+        // Park the worker, so that it does not read the files while they are replaced.
+        let socket = cluster.dataDirectory(1) + "/engine.socket"
+        try await eventually { try cluster.holdfast("engine", "park", "identity", "--socket", socket).status == 0 }
+        try FileManager.default.removeItem(atPath: cluster.dataDirectory(1) + "/identity")
+        try FileManager.default.moveItem(atPath: valid, toPath: cluster.dataDirectory(1) + "/identity")
+        #expect(try cluster.holdfast("engine", "resume", "identity", "--socket", socket).status == 0)
+        try await cluster.leader()
     }
 
     @Test("an agent waits for a port that is in use")

@@ -170,31 +170,6 @@ import Testing
         #expect(both.status == 64)
     }
 
-    @Test("a second agent in the same directory does not remove the engine socket of the first one")
-    func socketKept() async throws {
-        let cluster = try TestCluster(size: 1)
-        try await cluster.leader()
-        let configuration = "\(cluster.directory)/second.json"
-        try #"{"data-directory": "1/data", "listen": "127.0.0.1:1"}"#
-            .write(toFile: configuration, atomically: true, encoding: .utf8)
-        let second = Process()
-        second.executableURL = program("holdfastd")
-        second.arguments = ["run", "--config", configuration]
-        second.standardError = Pipe()
-        try second.run()
-        second.waitUntilExit()
-        #expect(second.terminationStatus == 1)
-        let why = try cluster.holdfast(
-            "engine",
-            "why",
-            "raft",
-            "--socket",
-            cluster.dataDirectory(1) + "/engine.socket"
-        )
-        #expect(why.status == 0)
-        #expect(why.output.contains("raft: ready"))
-    }
-
     @Test("the impact, graph and timeline of the engine are available as text, JSON and SVG")
     func pictures() async throws {
         let cluster = try TestCluster(size: 1)

@@ -1,12 +1,14 @@
 import Foundation
 import HoldfastClient
 import TestSupport
+import Testing
 
 /// Runs shell scripts that use `holdfast`, in the directory of a cluster with one controller.
 ///
 /// The scripts can use the program `work NAME`. It writes its process id to the file `NAME`, and runs until this file is
 /// removed.
 final class Shell {
+    private let root = URL(filePath: #filePath).appending(path: "../../..").standardized
     let cluster: TestCluster
     let client: LeaseClient
     private var processes: [Process] = []
@@ -23,6 +25,7 @@ final class Shell {
                 for process in shell.processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
             }
             try shell.addProgram("work", "echo $$ >$1; while [ -e $1 ]; do sleep 0.05; done")
+            for name in ["holdfast", "holdfastd"] { symlink(program(name).path, shell.path(name)) }
             try await body(shell)
         }
     }
@@ -45,7 +48,7 @@ final class Shell {
         process.currentDirectoryURL = URL(filePath: self.cluster.directory)
         process.environment = [
             "HOLDFAST_CONFIG": self.cluster.clientFile, "HOME": self.cluster.directory,
-            "PATH": "\(self.cluster.directory):\(program("holdfast").deletingLastPathComponent().path):/usr/bin:/bin",
+            "PATH": "\(self.cluster.directory):/usr/bin:/bin",
         ]
         process.standardInput = input
         try process.run()
@@ -55,6 +58,29 @@ final class Shell {
 
     /// Runs a script, and returns its exit status.
     func run(_ script: String) async throws -> Int32 { try await self.start(script).status() }
+
+    /// Runs a script next to a real systemd, which reads its units from this directory. Expects that each command succeeds.
+    func runWithSystemd(_ script: String) async throws {
+        try self.addProgram("steps", "set -ex\n\(script)")
+        let status = try await self.run("'\(self.root.path)/Scripts/with-systemd' $PWD timeout 170 steps")
+        #expect(status == 0, "\(self.text("output").suffix(3_000))")
+    }
+
+    /// Returns the first code block after a heading in `docs/`. Its paths are changed to this directory.
+    func codeBlock(_ heading: String, in page: String) throws -> String {
+        let lines = try String(contentsOf: self.root.appending(path: "docs/\(page).md"), encoding: .utf8).components(
+            separatedBy: "\n"
+        )
+        let block = lines.drop { $0 != "## \(heading)" }.drop { !$0.hasPrefix("```") }.dropFirst().prefix {
+            $0 != "```"
+        }
+        try #require(!block.isEmpty)
+        return block.joined(separator: "\n").replacing(
+            /\/etc\/holdfast|\/usr\/local\/bin/,
+            with: self.cluster.directory
+        )
+        .replacing("/var/lib/holdfast", with: self.path("1"))
+    }
 
     /// Starts an interactive shell in a terminal. Returns a function that types a text there.
     func openTerminal() throws -> (String) -> Void {

@@ -9,6 +9,8 @@ package struct APIServerOptions: Sendable {
     package var host: String
     /// The port to listen on. If it is 0, the system chooses one.
     package var port: Int
+    /// A listening socket from systemd, which is used instead of `host` and `port`.
+    package var socket: Int32?
     /// The event loops on which connections run. The API server does not shut them down, because other parts of the
     /// agent use them too.
     package var group: any EventLoopGroup

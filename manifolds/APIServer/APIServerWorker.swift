@@ -5,6 +5,7 @@ import Logging
 import NIOConcurrencyHelpers
 import NIOCore
 import RPC
+import Utilities
 
 /// Serves the agent's port: JSON-RPC for clients, connections of other controllers, the health check and metrics.
 ///
@@ -31,12 +32,21 @@ package struct APIServerWorker: Worker {
         let server = try await HTTPServer.bind(
             host: options.host,
             port: options.port,
+            socket: options.socket,
             group: options.group,
             tls: { services.identity.serverTLS },
             limits: options.limits,
             logger: logger,
             router: { router.route($0) }
         )
+        // Debian resolves a machine's own name to 127.0.1.1.
+        let hosts = services.identity.controllers.compactMap { try? HostAndPort($0.address).host }
+        if isLoopback(server.localAddress.ipAddress ?? ""), !hosts.allSatisfy(isLoopback) {
+            let address = server.localAddress.hostAndPort
+            logger.warning(
+                "other hosts cannot connect to the loopback address \(address): listen on 0.0.0.0 or on this host's IP address"
+            )
+        }
         self.server = server
         self.identity = services.currentIdentity
         self.gate = services.gate
@@ -99,6 +109,8 @@ package struct APIServerWorker: Worker {
         }
     }
 }
+
+private func isLoopback(_ host: String) -> Bool { host.hasPrefix("127.") || host == "::1" || host == "localhost" }
 
 extension SocketAddress {
     /// The address as `host:port`. An IPv6 address is in brackets.

@@ -12,8 +12,8 @@ import HoldfastResources
 extension Manifold {
     /// Provides the agent's data directory, and locks it so that no second agent can use it.
     ///
-    /// The engine shuts down if the directory does not exist, is not writable, or is in use by another agent. An
-    /// operator must solve these problems, so a restart of the worker would not help.
+    /// The worker waits while the directory is missing, is not writable, or is in use. Its file system may not be mounted yet,
+    /// or the previous agent may still be stopping.
     ///
     /// - Parameter path: an absolute path.
     package static func dataDirectory(path: String) -> Manifold {
@@ -22,7 +22,7 @@ extension Manifold {
         } provides: {
             DataDirectory(path: $0.path)
         }
-        .classifying { $0 is DataDirectoryError ? .fatal : .retry }
+        .restart(RestartPolicy(maximumDelay: .seconds(5)))
     }
 }
 
@@ -49,10 +49,11 @@ final class DirectoryLock: Sendable {
     ///
     /// Also writes the id of this process to the file `lock`. A second agent shows this id in its error message.
     init(directory: String) throws(DataDirectoryError) {
-        var status = stat()
-        guard stat(directory, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
+        // Do not create the lock in an empty mount point. It would not protect the file system that is mounted there later.
+        if access("\(directory)/identity", F_OK) != 0, errno != EACCES {
             throw DataDirectoryError(
-                description: "\(directory) is not a directory: create a cluster with 'holdfastd bootstrap'"
+                description:
+                    "\(directory) has no data of a controller: mount it, or create it with 'holdfastd bootstrap'"
             )
         }
         let path = "\(directory)/lock"

@@ -6,15 +6,16 @@ extension Manifold {
     /// Provides this controller's identity: its certificate, the list of all controllers in the cluster, and the
     /// accounts with which clients log in.
     ///
-    /// The engine shuts down if the files of the identity are missing or not valid, for example because the certificate
-    /// has expired. An operator must solve these problems, so a restart of the worker would not help.
+    /// The worker waits while a certificate is not valid at the current time, because the clock can be wrong after a boot. The
+    /// engine shuts down after any other problem with the files, because an operator must solve it.
     package static var identity: Manifold {
         Manifold(.identity, needs: .dataDirectory) { directory in
             IdentityWorker(identity: try IdentityFiles(directory: directory.file("identity")).load())
         } provides: {
             $0.identity
         }
-        .classifying { $0 is IdentityError ? .fatal : .retry }
+        .classifying { if let error = $0 as? IdentityError, error.code != .expired { .fatal } else { .retry } }
+        .restart(RestartPolicy(maximumDelay: .seconds(5)))
     }
 }
 

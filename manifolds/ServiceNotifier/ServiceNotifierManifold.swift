@@ -1,31 +1,47 @@
 package import DependencyEngine
 import HoldfastResources
 import Logging
-package import Systemd
+package import NIOCore
+import Systemd
+import Utilities
 
 extension Manifold {
     /// Reports the agent's state to systemd. It requires no other worker, so it can also report that Raft or the API
     /// server is not running.
-    package static func serviceNotifier(_ notifier: ServiceNotifier = ServiceNotifier()) -> Manifold {
-        Manifold("service-notifier", needs: .raft.deferred, .apiServer.deferred) { raft, apiServer in
-            ServiceNotifierWorker(notifier: notifier, raft: raft, apiServer: apiServer)
+    ///
+    /// - Parameter apiLoops: the event loops of the API server, which the watchdog checks.
+    package static func serviceNotifier(apiLoops: any EventLoopGroup) -> Manifold {
+        Manifold("service-notifier", needs: .engine, .raft.deferred, .apiServer.deferred) { engine, raft, apiServer in
+            ServiceNotifierWorker(engine: engine, apiLoops: apiLoops, raft: raft, apiServer: apiServer)
         }
     }
 }
 
 struct ServiceNotifierWorker: Worker {
-    let notifier: ServiceNotifier
+    let notifier = ServiceNotifier()
+    let engine: Engine
+    let apiLoops: any EventLoopGroup
     let raft: Deferred<any RaftService>
     let apiServer: Deferred<any APIServer>
 
     private enum Change: Sendable {
         case raft(RaftStatus?)
         case apiServer(address: String?)
+        case workerFailed
     }
 
     func run(_ context: WorkerContext) async throws {
         let (changes, continuation) = AsyncStream.makeStream(of: Change.self, bufferingPolicy: .bufferingNewest(64))
+        // This task is not part of the group, because a blocked event loop must not keep the worker from stopping.
+        let watchdog = self.notifier.watchdogTimeout.map { timeout in
+            Task { try await self.notifyWatchdog(every: timeout / 4, context) }
+        }
+        defer { watchdog?.cancel() }
+        let events = self.engine.observe()
         await withTaskGroup(of: Void.self) { group in
+            group.addTask {
+                for await event in events where event.kind == .failed { continuation.yield(.workerFailed) }
+            }
             group.addTask { await self.followRaft(continuation) }
             group.addTask {
                 for await server in self.apiServer.changes() {
@@ -41,7 +57,9 @@ struct ServiceNotifierWorker: Worker {
                 switch change {
                 case .raft(let status): state.raft = status
                 case .apiServer(let address): state.apiAddress = address
+                case .workerFailed: break
                 }
+                state.problem = state.raft == nil || state.apiAddress == nil ? await self.problem() : nil
                 guard let report = state.nextReport(), !context.stop.isDraining else { continue }
                 if report.isReady {
                     self.notifier.notify(.ready, .status(report.status))
@@ -51,6 +69,30 @@ struct ServiceNotifierWorker: Worker {
                 context.logger.info("\(report.status)")
             }
             group.cancelAll()
+        }
+    }
+
+    /// Returns the error that keeps Raft or the API server from running, if there is one.
+    private func problem() async -> String? {
+        let report = await self.engine.report()
+        return ["data-directory", "identity", "apiserver", "raft"].compactMap { report[$0] }
+            .filter { $0.state == .backingOff || $0.state == .starting }.compactMap(\.lastError).first
+    }
+
+    /// Notifies systemd's watchdog each time that the engine, the API server and Raft have all responded. Raft does not have to
+    /// run or to have a leader, because a restart of this agent would not help with that.
+    private func notifyWatchdog(every interval: Duration, _ context: WorkerContext) async throws {
+        while true {
+            for loop in self.apiLoops.makeIterator() { try await loop.submit {}.get() }
+            if let raft = self.raft.current {
+                // Raft answers on its event loop that the deadline has passed.
+                await withCheckedContinuation { answer in
+                    raft.whenApplied(.max, deadline: .zero) { _ in answer.resume() }
+                }
+            }
+            self.notifier.notify(.watchdog)
+            // The engine's thread ends this sleep.
+            try await context.clock.sleep(for: interval)
         }
     }
 
@@ -83,6 +125,8 @@ struct ServiceState {
     var raft: RaftStatus?
     /// The address on which the API server listens. `nil` while the server is not running.
     var apiAddress: String?
+    /// Why Raft or the API server cannot start, if that is known.
+    var problem: String?
     private var wasReady = false
     private var lastStatus: String?
 
@@ -100,6 +144,7 @@ struct ServiceState {
     }
 
     private var status: String {
+        if let problem = self.problem { return "waiting: \(problem)" }
         guard let address = self.apiAddress else { return "the API server is not running: see 'why apiserver'" }
         guard let raft = self.raft else { return "serving on \(address); raft is not running: see 'why raft'" }
         switch (raft.role, raft.leader) {

@@ -1,4 +1,4 @@
-/* The parts of `holdfast lease run` that Swift cannot express: fork, prctl and signal handlers. */
+/* What Swift cannot express: fork, prctl and signal handlers. */
 #ifndef HOLDFAST_CPROCESS_H
 #define HOLDFAST_CPROCESS_H
 
@@ -12,6 +12,12 @@
  * process ignores the signal, for example SIGHUP after nohup.
  */
 void holdfast_report_signal(int number, int descriptor);
+
+/*
+ * After a crash or SIGABRT, writes the backtrace of the affected thread to standard error, and ends the process within a second.
+ * Swift's own handler takes many seconds, and does not end the process after a SIGABRT from another process.
+ */
+void holdfast_handle_crashes(void);
 
 /* Makes the caller the parent of each descendant whose own parent ends. */
 void holdfast_adopt_orphans(void);

@@ -1,7 +1,8 @@
+import Glibc
 package import Logging
 package import NIOCore
 import NIOHTTP1
-import NIOPosix
+package import NIOPosix
 package import NIOSSL
 
 /// A TLS server on one port for JSON-RPC over WebSockets, plain HTTP requests, and upgrades to other protocols.
@@ -32,6 +33,7 @@ package final class HTTPServer: Sendable {
     /// Starts a server that listens on `host` and `port`. Port 0 means any free port.
     ///
     /// - Parameters:
+    ///   - socket: a listening socket to use instead of `host` and `port`. It stays open when the server closes.
     ///   - tls: returns the TLS context for a new connection. It is called for each connection, so that new connections
     ///     use a renewed certificate while existing ones stay open. It runs on the connection's event loop and must not
     ///     block.
@@ -40,6 +42,7 @@ package final class HTTPServer: Sendable {
     package static func bind(
         host: String,
         port: Int,
+        socket: Int32? = nil,
         group: any EventLoopGroup,
         tls: @escaping @Sendable () -> NIOSSLContext,
         limits: HTTPServerLimits = .init(),
@@ -59,7 +62,8 @@ package final class HTTPServer: Sendable {
             high: limits.writeBufferHigh
         )
         do {
-            let listener = try await ServerBootstrap(group: group)
+            let bootstrap = ServerBootstrap(group: group)
+                .pausingAfterFailedAccepts(logger: logger)
                 .serverChannelOption(.backlog, value: 1_024)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
                 .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
@@ -73,7 +77,10 @@ package final class HTTPServer: Sendable {
                         try Self.configure(channel, context: context)
                     }
                 }
-                .bind(host: host, port: port).get()
+            let copy = socket.map { fcntl($0, F_DUPFD_CLOEXEC, 0) }
+            if copy == -1 { throw IOError(errnoCode: errno, reason: "cannot copy the socket") }
+            let listener = try await
+                (copy.map { bootstrap.withBoundSocket($0) } ?? bootstrap.bind(host: host, port: port)).get()
             guard let localAddress = listener.localAddress else { throw ChannelError.alreadyClosed }
             return HTTPServer(context: context, listener: listener, localAddress: localAddress)
         } catch {
@@ -131,5 +138,29 @@ package final class HTTPServer: Sendable {
         // This fails only if the event loop has been shut down.
         for future in closed { try? await future.get() }
         for check in self.timeoutChecks { check.cancel() }
+    }
+}
+
+extension ServerBootstrap {
+    /// Makes the server pause if it cannot accept a connection, usually because the process has too many open files. Otherwise
+    /// it would try again immediately and keep a core busy. Logs one warning, and another one only after a minute without failures.
+    package func pausingAfterFailedAccepts(logger: Logger) -> Self {
+        self.serverChannelInitializer { channel in
+            channel.eventLoop.makeCompletedFuture {
+                var silentUntil = NIODeadline.now()
+                let handler = AcceptBackoffHandler(shouldForwardIOErrorCaught: false) { error in
+                    if error.errnoCode == ECONNABORTED { return nil }
+                    if exchange(&silentUntil, with: .now() + .minutes(1)) <= .now() {
+                        let remedy =
+                            error.errnoCode == EMFILE ? ": raise LimitNOFILE= or the hard limit of ulimit -n" : ""
+                        logger.warning(
+                            "new connections have to wait (\(String(cString: strerror(error.errnoCode))))\(remedy)"
+                        )
+                    }
+                    return .milliseconds(250)
+                }
+                try channel.pipeline.syncOperations.addHandler(handler)
+            }
+        }
     }
 }
