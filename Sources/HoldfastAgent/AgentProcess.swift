@@ -130,8 +130,7 @@ private struct ConfigurationReloader: Service {
         )
         guard !needsRestart.isEmpty else { return }
         self.logger.warning(
-            "some changed settings take effect only after a restart",
-            metadata: ["changed": "\(needsRestart.joined(separator: ", "))"]
+            "some changed settings take effect only after a restart: \(needsRestart.joined(separator: ", "))"
         )
     }
 }

@@ -94,18 +94,18 @@ extension Simulation {
         case .reply(let id, let reply): try self.drive(program, .answered(program.attempts[Int(id.low)], reply.answer))
         case .input(let input): try self.drive(program, input)
         }
-        guard program.endedAt == nil else { return }
-        // A fault can follow each step.
+        // A fault can follow each step. During its release, a program can only lose its controller.
+        let isRunning = program.endedAt == nil
         switch self.random.below(100) {
-        case 0..<7:
+        case 0..<7 where isRunning:
             self.report.totals[.cancelledPrograms] += 1
             self.end(program)
             if self.options.sabotage != .forgetRelease { try self.drive(program, .release) }
-        case 7..<9:
+        case 7..<9 where isRunning:
             self.report.totals[.killedPrograms] += 1
             self.end(program)
             program.isKilled = true
-        case 9..<12:
+        case 9..<12 where isRunning:
             self.report.totals[.frozenPrograms] += 1
             program.frozenUntil = self.now + self.random.pick(100...8_000)
         case 12..<25 where self.controllers.count > 1 && program.lostController == nil:
@@ -127,7 +127,10 @@ extension Simulation {
             case .send(let attempt): self.send(attempt, of: program)
             case .wait(let wait): program.wait = wait
             case .hold(let token, let safeUntil, _): try self.use(token, until: program.virtualTime(safeUntil), program)
-            case .lose, .giveUp, .end: self.end(program)
+            case .lose:
+                try self.checkLoss(program)
+                self.end(program)
+            case .giveUp, .end: self.end(program)
             case .reportRevoking: break
             }
         }
@@ -202,15 +205,20 @@ extension Simulation {
         }
     }
 
+    /// Throws unless a program may lose its lease, because the lease is short, the program was frozen, or the cluster had faults.
+    private func checkLoss(_ program: SimulatedProgram) throws(Violation) {
+        guard let tenure = program.tenure, program.terms.duration >= .seconds(5),
+            tenure.extendedAt > max(self.healthyAt, program.frozenUntil)
+        else { return }
+        throw Violation("\(program.holder) lost its lease, although at most one controller did not answer")
+    }
+
     /// Call this when a controller has applied a log entry. Ends the waits at this controller, and checks the programs.
     func updatePrograms(_ controller: SimulatedController) throws(Violation) {
         guard self.now < self.quietAt else { return }
         for program in self.programs where program.endedAt == nil {
-            if let tenure = program.tenure, program.terms.duration >= .seconds(5),
-                tenure.extendedAt > max(self.healthyAt, program.frozenUntil),
-                self.now + UInt64(program.terms.grace.wholeMilliseconds) >= tenure.safeUntil
-            {
-                throw Violation("\(program.holder) lost its lease, although at most one controller did not answer")
+            if self.now + UInt64(program.terms.grace.wholeMilliseconds) >= program.tenure?.safeUntil ?? .max {
+                try self.checkLoss(program)
             }
             guard let wait = program.wait, controller.index == program.controller,
                 controller.index != program.lostController
@@ -228,8 +236,11 @@ extension Simulation {
         guard self.now > self.healthyAt + 5_000, controller === self.leader else { return }
         for program in self.programs {
             // A killed program cannot revoke. If it has requested the whole duration, the lease lasts that long.
-            guard let endedAt = program.endedAt, self.now > endedAt + 5_000,
-                !(program.isKilled && program.holding.hasRequestedDuration),
+            // An overload can have made it four times as long.
+            guard let endedAt = program.endedAt else { continue }
+            let granted = UInt64(program.terms.duration.wholeMilliseconds) * 4
+            let allowed = 5_000 + (program.isKilled && program.holding.hasRequestedDuration ? granted : 0)
+            guard self.now > max(endedAt, self.healthyAt) + allowed,
                 controller.node?.machine.state.lease(program.key)?.holder == program.holder
             else { continue }
             throw Violation(

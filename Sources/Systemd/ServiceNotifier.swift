@@ -55,7 +55,7 @@ public struct ServiceNotifier: Sendable {
         var now = timespec()
         clock_gettime(CLOCK_MONOTONIC, &now)
         sd_notify(0, "RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1_000)")
-        defer { sd_notify(0, State.ready.assignment) }
+        defer { if Self.isRunning.load(ordering: .sequentiallyConsistent) { sd_notify(0, State.ready.assignment) } }
         try reload()
     }
 

@@ -23,7 +23,7 @@ struct Holdfastd: AsyncParsableCommand {
     static func main() async {
         // An early request to reload needs no action, because the configuration has not been read yet.
         if CommandLine.arguments.dropFirst().first == "run" { signal(SIGHUP, SIG_IGN) }
-        if getenv("SWIFT_BACKTRACE") == nil { holdfast_handle_crashes() }
+        holdfast_handle_crashes()
         await Self.main(nil)
     }
 }

@@ -134,6 +134,14 @@ import Testing
         }
     }
 
+    @Test("the status is appended to a stream, so that a log keeps its lines")
+    func statusStream() async throws {
+        try await Shell.with { shell throws in
+            #expect(try await shell.run("echo earlier; holdfast lease run db --status-file /dev/stderr -- true") == 0)
+            #expect(shell.text("output").hasPrefix("earlier") && shell.text("output").contains("released"))
+        }
+    }
+
     // MARK: Signals and terminals
 
     @Test("SIGUSR1, SIGUSR2 and SIGHUP reach only the first process, and SIGTERM ends all")
@@ -237,7 +245,7 @@ import Testing
     func waiting() async throws {
         try await Shell.with { shell throws in
             _ = try await shell.client.hold("db", as: Contender(holder: "other"))
-            #expect(try await shell.run("\(self.run) --quiet --timeout 3s -- true") == 3)
+            #expect(try await shell.run("\(self.run) --quiet --timeout 5s -- true") == 3)
             #expect(shell.text("output").isEmpty)
             #expect(try self.status(shell)["state"] == "busy")
             try shell.start("exec \(self.run) -- true")

@@ -40,6 +40,9 @@ import Testing
             kill -9 $(show MainPID)
             await ActiveState failed
             [ $(show ExecMainStatus) = 78 -a $(show NRestarts) = 1 ]
+            systemctl --user start holdfastd.socket
+            holdfast status || true
+            until systemctl --user is-failed holdfastd.socket; do sleep 0.05; done
             """
         )
     }

@@ -65,5 +65,6 @@ extension Manifold {
         } provides: {
             $0.output
         }
+        .restart(RestartPolicy(maximumDelay: .seconds(5)))
     }
 }

@@ -61,7 +61,7 @@ final class DirectoryLock: Sendable {
         guard descriptor >= 0 else {
             let reason = String(cString: strerror(errno))
             throw DataDirectoryError(
-                description: "cannot open \(path) (\(reason)): give the agent's user write permission for \(directory)"
+                description: "cannot open \(path) (\(reason)): make \(directory) writable for the agent's user"
             )
         }
         guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {

@@ -224,6 +224,7 @@ struct LeaseRun: ClusterCommand {
         let outcome = await Self.sendDeadlines(of: held, to: commandGuard)
         stage.withLockedValue { $0 = .waiting }
         warning.cancel()
+        _ = await warning.result
 
         (status.state, status.commandStatus) = (.released, outcome?.termination?.exitStatus)
         var termination = outcome?.termination ?? .exited(ExitStatus.failure)

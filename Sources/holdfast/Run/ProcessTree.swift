@@ -9,13 +9,15 @@ struct Descendant: CustomStringConvertible {
     /// Whether this process is the direct parent.
     let isChild: Bool
     let isZombie: Bool
+    /// Whether the descendant is the `CommandGuard` of a nested run.
+    let isGuard: Bool
 
     /// Whether the descendant runs as another user, so that this process may not send signals to it.
     var isProtected: Bool { !self.isZombie && kill(self.id, 0) < 0 && errno == EPERM }
 
     /// Kills the descendant, unless it is the guard of a nested run. That guard revokes its leases and ends by itself when
     /// its `lease run` is killed.
-    func forceEnd() { kill(self.id, self.name == CommandGuard.name ? SIGCONT : SIGKILL) }
+    func forceEnd() { kill(self.id, self.isGuard ? SIGCONT : SIGKILL) }
 
     var description: String { "\(self.name) (\(self.id))" }
 }
@@ -54,13 +56,19 @@ enum ProcessTree {
                         name: String(status["Name"]?.first ?? "process"),
                         group: number("NSpgid"),
                         isChild: parent == "self",
-                        isZombie: status["State"]?.first?.first == "Z"
+                        isZombie: status["State"]?.first?.first == "Z",
+                        isGuard: status["Name"] == [CommandGuard.name[...]]
+                            && Self.program(of: String(child)) == Self.program(of: "thread-self")
                     )
                 )
                 parents.append(String(child))
             }
         }
         return found
+    }
+
+    private static func program(of process: String) -> String? {
+        try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(process)/exe")
     }
 
     /// Returns the values of each line in a process's file `status`.

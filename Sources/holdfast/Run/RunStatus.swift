@@ -38,17 +38,23 @@ struct RunStatus: Encodable {
     var reason: String?
     var commandStatus: Int32?
 
-    /// Replaces the contents of a file. Does nothing if `path` is nil.
+    /// Replaces a file atomically, or appends a line to a stream such as /dev/stderr. Does nothing if `path` is nil.
     func write(to path: String?) throws {
         guard let path else { return }
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        // An atomic write replaces the file. That would remove a link or a device, such as /dev/stderr.
         var file = stat()
-        let isOrdinary = lstat(path, &file) != 0 || file.st_mode & S_IFMT == S_IFREG
+        let isSpecial =
+            path.hasPrefix("/dev/std") || path.hasPrefix("/dev/fd/") || path.hasPrefix("/proc/")
+            || stat(path, &file) == 0 && file.st_mode & S_IFMT != S_IFREG
         do {
             let line = try encoder.encode(self) + [UInt8(ascii: "\n")]
-            try line.write(to: URL(filePath: path), options: isOrdinary ? .atomic : [])
+            guard isSpecial else {
+                return try line.write(to: URL(filePath: path).resolvingSymlinksInPath(), options: .atomic)
+            }
+            let descriptor = open(path, O_WRONLY | O_APPEND | O_NONBLOCK | O_NOCTTY | O_CLOEXEC)
+            defer { close(descriptor) }
+            guard Glibc.write(descriptor, Array(line), line.count) == line.count else { throw POSIXError(.EIO) }
         } catch {
             throw CommandError("cannot write the status file \(path): name a file in a directory that you can write to")
         }
