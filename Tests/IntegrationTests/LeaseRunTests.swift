@@ -188,9 +188,11 @@ import Testing
             try shell.addProgram("ask", "echo $$ >asks; read a </dev/tty; echo $a; work main")
             try shell.addProgram("pager", "read a; read b </dev/tty; echo $a-$b")
             type("\(self.run) -- ask | pager\n")
-            try await shell.process("asks")
+            let reader = try await shell.process("asks")
             type("\u{1A}")
             try await shell.waitForOutput("Stopped")
+            // Until the reader has stopped too, it can take input that is meant for the shell.
+            try await eventually { try await shell.run("grep -q stopped /proc/\(reader)/status") == 0 }
             type("fg\none\ntwo\n")
             try await shell.waitForOutput("one-two")
             #expect(try await shell.holder() == "a")
