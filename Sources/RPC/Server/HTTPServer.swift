@@ -147,20 +147,33 @@ extension ServerBootstrap {
     package func pausingAfterFailedAccepts(logger: Logger) -> Self {
         self.serverChannelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
-                var silentUntil = NIODeadline.now()
-                let handler = AcceptBackoffHandler(shouldForwardIOErrorCaught: false) { error in
-                    if error.errnoCode == ECONNABORTED { return nil }
-                    if exchange(&silentUntil, with: .now() + .minutes(1)) <= .now() {
-                        let remedy =
-                            error.errnoCode == EMFILE ? ": raise LimitNOFILE= or the hard limit of ulimit -n" : ""
-                        logger.warning(
-                            "new connections have to wait (\(String(cString: strerror(error.errnoCode))))\(remedy)"
-                        )
-                    }
-                    return .milliseconds(250)
-                }
-                try channel.pipeline.syncOperations.addHandler(handler)
+                try channel.pipeline.syncOperations.addHandler(AcceptFailureHandler(logger: logger))
             }
+        }
+    }
+}
+
+/// Turns `autoRead` off for a moment after a failed accept. SwiftNIO's `AcceptBackoffHandler` is not enough: it delays only the
+/// next read, but the current read stays pending until a connection was accepted.
+private final class AcceptFailureHandler: ChannelInboundHandler {
+    typealias InboundIn = any Channel
+
+    private let logger: Logger
+    private var silentUntil = NIODeadline.now()
+
+    init(logger: Logger) { self.logger = logger }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        guard let code = (error as? IOError)?.errnoCode else { return context.fireErrorCaught(error) }
+        guard code != ECONNABORTED else { return }
+        if exchange(&self.silentUntil, with: .now() + .minutes(1)) <= .now() {
+            let remedy = code == EMFILE ? ": raise LimitNOFILE= or the hard limit of ulimit -n" : ""
+            self.logger.warning("new connections have to wait (\(String(cString: strerror(code))))\(remedy)")
+        }
+        let channel = context.channel
+        try? channel.syncOptions?.setOption(.autoRead, value: false)
+        context.eventLoop.scheduleTask(in: .milliseconds(250)) {
+            try channel.syncOptions?.setOption(.autoRead, value: true)
         }
     }
 }
