@@ -40,7 +40,7 @@ package struct Agent: Service {
         logger: Logger,
         group: MultiThreadedEventLoopGroup = .singleton
     ) async throws {
-        guard PassedSocket.all.count <= 1, PassedSocket.all.allSatisfy(\.isTCPListener) else {
+        guard PassedDescriptor.all.count <= 1, PassedDescriptor.all.allSatisfy(\.isTCPListener) else {
             throw ConfigurationError(
                 "the socket unit must have exactly one ListenStream= with a TCP port, and Accept=no"
             )
@@ -77,7 +77,7 @@ package struct Agent: Service {
             version: Agent.version
         )
         api.faultInjection = configuration.faultInjection
-        api.socket = PassedSocket.all.first?.descriptor
+        api.socket = PassedDescriptor.all.first?.descriptor
         let raft = RaftOptions(
             electionTimeout: .milliseconds(configuration.electionTimeoutMilliseconds),
             heartbeat: .milliseconds(configuration.heartbeatMilliseconds),

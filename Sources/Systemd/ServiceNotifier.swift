@@ -11,10 +11,12 @@ public struct ServiceNotifier: Sendable {
     public enum State: Sendable, Hashable {
         /// The service has started. Services that depend on it may start now.
         case ready
-        /// The service has begun to stop.
+        /// The service has begun to stop. systemd ends it if that takes longer than `TimeoutStopSec=`.
         case stopping
         /// The service works. Send this more often than `watchdogTimeout`.
         case watchdog
+        /// The current start, reload or stop may take this much longer, counted from now. This also postpones the watchdog.
+        case extendTimeout(Duration)
         /// A line of text that `systemctl status` shows. It is cut to about 2,000 bytes, because systemd ignores a whole
         /// message if it has more than 4,096 bytes.
         case status(String)
@@ -24,6 +26,8 @@ public struct ServiceNotifier: Sendable {
             case .ready: "READY=1"
             case .stopping: "STOPPING=1"
             case .watchdog: "WATCHDOG=1"
+            case .extendTimeout(let duration):
+                "EXTEND_TIMEOUT_USEC=\(UInt64(clamping: duration.attoseconds / 1_000_000_000_000))"
             case .status(let text):
                 "STATUS="
                     + String(decoding: text.utf8.prefix(2_000), as: UTF8.self)
@@ -44,6 +48,37 @@ public struct ServiceNotifier: Sendable {
         if states.contains(.ready) { Self.isRunning.store(true, ordering: .sequentiallyConsistent) }
         if states.contains(.stopping) { Self.isRunning.store(false, ordering: .sequentiallyConsistent) }
         return sd_notify(0, states.map(\.assignment).joined(separator: "\n")) > 0
+    }
+
+    /// Blocks until systemd has processed all earlier messages, but at most for five seconds. Returns whether it has.
+    ///
+    /// Call this if a child process exits right after a message. systemd can otherwise no longer find the unit of the sender.
+    @discardableResult
+    public func flush() -> Bool { sd_notify_barrier(0, 5_000_000) > 0 }
+
+    /// Gives systemd a copy of a descriptor, which the next process of this service finds in `PassedDescriptor.all`.
+    ///
+    /// The unit needs `FileDescriptorStoreMax=`. Returns whether the message was sent.
+    ///
+    /// - Throws: `SystemdError` unless the name has 1 to 255 printable ASCII characters and no colon.
+    @discardableResult
+    public func store(_ descriptor: Int32, as name: String) throws(SystemdError) -> Bool {
+        try self.send("FDSTORE=1", name: name, descriptors: [descriptor])
+    }
+
+    /// Makes systemd close the stored descriptors with this name. The result and the errors are those of `store(_:as:)`.
+    @discardableResult
+    public func removeStored(_ name: String) throws(SystemdError) -> Bool {
+        try self.send("FDSTOREREMOVE=1", name: name, descriptors: [])
+    }
+
+    private func send(_ request: String, name: String, descriptors: [Int32]) throws(SystemdError) -> Bool {
+        guard (1...255).contains(name.utf8.count), name.utf8.allSatisfy({ (32..<127).contains($0) }),
+            !name.contains(":")
+        else {
+            throw SystemdError("invalid name of a descriptor: use 1 to 255 printable ASCII characters without a colon")
+        }
+        return sd_pid_notify_with_fds(0, 0, "\(request)\nFDNAME=\(name)", descriptors, UInt32(descriptors.count)) > 0
     }
 
     /// Runs `reload`, and reports its beginning and its end, as a unit with `Type=notify-reload` requires.

@@ -13,7 +13,7 @@ import Testing
         file: "A/B.swift",
         line: 7,
         function: "run()",
-        metadata: [("attempt", "3"), ("lease-key", "a/b")]
+        metadata: ["attempt": "3", "lease-key": "a/b"]
     )
 
     @Test("metadata becomes fields of the journal")
@@ -35,7 +35,7 @@ import Testing
             file: "",
             line: 0,
             function: "",
-            metadata: []
+            metadata: [:]
         )
         #expect(line.text.utf8.count { $0 == UInt8(ascii: "\n") } == 1)
     }

@@ -1,8 +1,8 @@
 internal import CSystemd
 import Glibc
 
-/// A file descriptor that systemd has passed to this process, usually from a socket unit. See `sd_listen_fds(3)`.
-public struct PassedSocket: Sendable, Hashable {
+/// A file descriptor that systemd has passed to this process, from a socket unit or from the service's store. See `sd_listen_fds(3)`.
+public struct PassedDescriptor: Sendable, Hashable {
     /// The file descriptor. Child processes do not inherit it.
     public let descriptor: Int32
     /// The value of `FileDescriptorName=`. By default, this is the name of the socket unit.
@@ -13,15 +13,21 @@ public struct PassedSocket: Sendable, Hashable {
         sd_is_socket_inet(self.descriptor, AF_UNSPEC, Int32(SOCK_STREAM.rawValue), 1, 0) > 0
     }
 
+    /// Returns the descriptors with this name. systemd 252 to 257 pass stored descriptors newest first.
+    public static func named(_ name: String) -> [PassedDescriptor] { self.all.filter { $0.name == name } }
+
     /// All passed descriptors. Empty if the process was started without any. Can be used from any thread.
-    public static let all: [PassedSocket] = {
+    public static let all: [PassedDescriptor] = {
         var names: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>?
         let count = sd_listen_fds_with_names(0, &names)
         defer { free(names) }
         return (0..<max(count, 0)).map { index in
             let name = names?[Int(index)]
             defer { free(name) }
-            return PassedSocket(descriptor: SD_LISTEN_FDS_START + index, name: name.map { String(cString: $0) } ?? "")
+            return PassedDescriptor(
+                descriptor: SD_LISTEN_FDS_START + index,
+                name: name.map { String(cString: $0) } ?? ""
+            )
         }
     }()
 }

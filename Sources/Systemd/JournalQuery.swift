@@ -1,0 +1,147 @@
+internal import CSystemd
+internal import Dispatch
+public import FoundationEssentials
+import Glibc
+import Synchronization
+
+/// One record of the journal.
+public struct JournalEntry: Sendable, Hashable {
+    /// The position of this entry, for `JournalQuery.Start.after(cursor:)`. It stays valid after a restart.
+    public var cursor: String
+    /// When the journal received the entry.
+    public var time: Date
+    /// The values of each field, cut to 64 KiB. A field can be repeated, but the journal keeps neither the order nor duplicates.
+    public var fields: [String: Set<String>]
+
+    /// The value of a field such as `MESSAGE`, or the smallest value if there are several.
+    public subscript(field: String) -> String? { self.fields[field]?.min() }
+}
+
+/// Selects entries from the journal of this machine.
+///
+/// Entries that the user may not read are omitted without an error. Members of the group `systemd-journal` can read all.
+public struct JournalQuery: Sendable, Hashable {
+    /// The first entry to read.
+    public enum Start: Sendable, Hashable {
+        /// The oldest entry.
+        case beginning
+        /// The next entry that will be written.
+        case end
+        /// The first entry at or after this time.
+        case time(Date)
+        /// The first entry after a `JournalEntry.cursor`, even if the entry at the cursor was deleted.
+        case after(cursor: String)
+    }
+
+    private let alternatives: [[String: String]]
+    private let start: Start
+
+    /// Creates a query for the entries that have all the fields of at least one alternative. No alternatives select all entries.
+    public init(matching alternatives: [[String: String]] = [], from start: Start = .beginning) {
+        self.alternatives = alternatives.contains([:]) ? [] : alternatives
+        self.start = start
+    }
+
+    /// Calls `body` with each entry, oldest first. With `follow`, then waits for new entries until the task is cancelled.
+    ///
+    /// `body` runs on a separate thread, and may block it.
+    ///
+    /// - Throws: `SystemdError`, `CancellationError`, or the error of `body`.
+    public func read(follow: Bool = false, _ body: @escaping @Sendable (JournalEntry) throws -> Void) async throws {
+        let reader = Reader()
+        try await withTaskCancellationHandler {
+            try await withCheckedThrowingContinuation { done in
+                // libsystemd allows only one thread to use an open journal, so do everything in one block.
+                DispatchQueue(label: "journal reader").async {
+                    done.resume(with: Result { try reader.read(self, follow: follow, body) })
+                }
+            }
+        } onCancel: {
+            reader.isCancelled.store(true, ordering: .relaxed)
+        }
+    }
+
+    private final class Reader: Sendable {
+        let isCancelled = Atomic(false)
+
+        func read(_ query: JournalQuery, follow: Bool, _ body: (JournalEntry) throws -> Void) throws {
+            var journal: OpaquePointer?
+            try check(sd_journal_open(&journal, Int32(SD_JOURNAL_LOCAL_ONLY)))
+            defer { sd_journal_close(journal) }
+            // Watch the files before reading them, so that no rotation is missed.
+            if follow { try check(sd_journal_get_fd(journal)) }
+            try query.seek(journal)
+            while !self.isCancelled.load(ordering: .relaxed) {
+                if try check(sd_journal_next(journal)) > 0 {
+                    if case .after(let cursor) = query.start, sd_journal_test_cursor(journal, cursor) > 0 { continue }
+                    try body(JournalEntry(currentIn: journal))
+                } else if follow {
+                    try check(sd_journal_wait(journal, 250_000))
+                } else {
+                    return
+                }
+            }
+            throw CancellationError()
+        }
+    }
+
+    private func seek(_ journal: OpaquePointer?) throws(SystemdError) {
+        switch self.start {
+        case .beginning: break
+        case .end:
+            // From systemd 254 on, a reader finds new entries only if it has first moved back to the last one. Do this before
+            // adding the fields, because no entry may match them yet.
+            try check(sd_journal_seek_tail(journal))
+            if try check(sd_journal_previous(journal)) == 0 { try check(sd_journal_seek_head(journal)) }
+        case .time(let time):
+            let seconds = time.timeIntervalSince1970
+            try check(
+                sd_journal_seek_realtime_usec(journal, seconds > 0 ? UInt64((min(seconds, 1e12) * 1e6).rounded()) : 0)
+            )
+        case .after(let cursor):
+            try check(sd_journal_seek_cursor(journal, cursor), remedy: "use the cursor of a JournalEntry")
+        }
+        for fields in self.alternatives {
+            for (name, value) in fields {
+                let match = Array("\(name)=\(value)".utf8)
+                try check(
+                    sd_journal_add_match(journal, match, match.count),
+                    remedy: "use only A-Z, 0-9 and _ in the name of a field"
+                )
+            }
+            try check(sd_journal_add_disjunction(journal))
+        }
+    }
+}
+
+extension JournalEntry {
+    fileprivate init(currentIn journal: OpaquePointer?) throws(SystemdError) {
+        var cursor: UnsafeMutablePointer<CChar>?
+        defer { free(cursor) }
+        var microseconds: UInt64 = 0
+        try check(sd_journal_get_cursor(journal, &cursor))
+        try check(sd_journal_get_realtime_usec(journal, &microseconds))
+        self.init(
+            cursor: cursor.map { String(cString: $0) } ?? "",
+            time: Date(timeIntervalSince1970: Double(microseconds) / 1e6),
+            fields: [:]
+        )
+        var (data, count): (UnsafeRawPointer?, Int) = (nil, 0)
+        while sd_journal_enumerate_available_data(journal, &data, &count) > 0 {
+            let bytes = UnsafeRawBufferPointer(start: data, count: min(count, 64 << 10))
+            let name = bytes.prefix { $0 != UInt8(ascii: "=") }
+            self.fields[String(decoding: name, as: UTF8.self), default: []].insert(
+                String(decoding: bytes.dropFirst(name.count + 1), as: UTF8.self)
+            )
+        }
+    }
+}
+
+/// Returns the result of a call to libsystemd, or throws if it is negative.
+@discardableResult
+private func check(_ result: Int32, remedy: String = "check it with 'journalctl --verify'") throws(SystemdError)
+    -> Int32
+{
+    guard result < 0 else { return result }
+    throw SystemdError("cannot read the journal (\(String(cString: strerror(-result)))): \(remedy)", code: -result)
+}

@@ -1,0 +1,78 @@
+public import FoundationEssentials
+import Logging
+
+/// One log line. It can be converted to fields for the systemd journal or to text for standard error.
+public struct LogLine: Sendable {
+    /// When the line was logged. The journal records its own time instead.
+    public internal(set) var time = Date()
+    var level: Logger.Level
+    /// The text of the line. It is all that `journalctl` shows by default.
+    public var message: String
+    var label: String
+    var file = #fileID
+    var line: UInt = 0
+    var function = ""
+    /// Further values. In the journal, the key `retry-in-ms` becomes the field `RETRY_IN_MS`.
+    public var metadata: [String: String]
+
+    /// The fields for the journal. Each metadata value gets its own field, unless `journalFieldName` returns `nil` for
+    /// its key.
+    func journalFields(identifier: String) -> [String] {
+        let fields = [
+            "MESSAGE=\(printable(self.message))", "PRIORITY=\(self.level.syslogPriority)",
+            "SYSLOG_IDENTIFIER=\(identifier)",
+            "LOGGER=\(self.label)", "CODE_FILE=\(self.file)", "CODE_LINE=\(self.line)", "CODE_FUNC=\(self.function)",
+        ]
+        return fields
+            + self.metadata.compactMap { key, value in journalFieldName(key).map { "\($0)=\(printable(value))" } }
+    }
+
+    /// The line as text for standard error. Line feeds in the message and the metadata are escaped.
+    var text: String {
+        let time = self.time.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
+        let metadata = self.metadata.sorted(by: <).map { " \($0.key)=\($0.value)" }.joined()
+        let line = "\(time) \(self.level.rawValue) \(self.label): \(self.message)\(metadata)"
+        return printable(line).replacing("\n", with: "\\n") + "\n"
+    }
+}
+
+/// Escapes all control characters except line feeds and tabs. `journalctl` shows a field with such characters as binary data.
+private func printable(_ text: String) -> String {
+    text.unicodeScalars.reduce(into: "") { result, scalar in
+        let isControl = scalar.properties.generalCategory == .control && scalar != "\n" && scalar != "\t"
+        result += isControl ? scalar.escaped(asASCII: true) : String(scalar)
+    }
+}
+
+/// Converts a metadata key to a name that the journal accepts: at most 64 capital letters, digits and underscores, with
+/// a letter first.
+///
+/// Returns `nil` if the key has no ASCII letter in its first 64 bytes, or if the name belongs to one of the fields that
+/// every line has, such as `MESSAGE`.
+func journalFieldName(_ key: String) -> String? {
+    let name = key.utf8.prefix(64)
+        .map { byte -> Character in
+            let character = Character(Unicode.Scalar(byte))
+            return character.isASCII && (character.isLetter || character.isNumber) ? character : "_"
+        }
+        .drop { !$0.isLetter }
+    let upperCase = String(name).uppercased()
+    return name.isEmpty || reservedFieldNames.contains(upperCase) ? nil : upperCase
+}
+
+private let reservedFieldNames: Set = [
+    "MESSAGE", "PRIORITY", "SYSLOG_IDENTIFIER", "LOGGER", "CODE_FILE", "CODE_LINE", "CODE_FUNC",
+]
+
+extension Logger.Level {
+    fileprivate var syslogPriority: Int {
+        switch self {
+        case .trace, .debug: 7
+        case .info: 6
+        case .notice: 5
+        case .warning: 4
+        case .error: 3
+        case .critical: 2
+        }
+    }
+}

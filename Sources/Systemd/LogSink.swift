@@ -1,0 +1,144 @@
+internal import CSystemd
+internal import Dispatch
+import Glibc
+public import Logging
+import Synchronization
+
+/// Writes log lines to the systemd journal, with their metadata as fields, or to standard error as text.
+///
+/// A separate thread writes the lines, because a slow journal or a full pipe must not block the thread that logs. At
+/// most 8,192 lines with 8 MiB of text are queued. Further lines are dropped, and so are lines that cannot be written. As soon
+/// as the log accepts lines again, a warning with the metadata `event=lines-dropped` reports their number.
+public final class LogSink: Sendable {
+    /// The place that a sink writes to.
+    public enum Destination: Sendable, Hashable {
+        /// The systemd journal. Lines that cannot be sent there are written to standard error.
+        case journal
+        /// The standard error of this process.
+        case standardError
+    }
+
+    /// The place that this sink writes to.
+    public let destination: Destination
+    private let identifier: String
+    private let queue = DispatchQueue(label: "holdfast.log")
+    private let prepareForJournal: @Sendable (inout LogLine) -> Void
+    private let queuedBytes = Atomic(0)
+    private let dropped = Atomic(0)
+    /// The value of `dropped` in the last warning. Only `queue` uses this and `isReportScheduled`.
+    private let reported = Atomic(0)
+    private let isReportScheduled = Atomic(false)
+    /// The index of `level` in `Logger.Level.allCases`, because an `Atomic` cannot store the level itself.
+    private let levelIndex: Atomic<Int>
+
+    /// Creates a sink for the program `identifier`.
+    ///
+    /// - Parameter prepareForJournal: can change each line before it is sent to the journal, for example to add the metadata
+    ///   `message-id`. It runs on the sink's thread.
+    public init(
+        identifier: String,
+        destination: Destination,
+        level: Logger.Level = .info,
+        prepareForJournal: @escaping @Sendable (inout LogLine) -> Void = { _ in }
+    ) {
+        self.prepareForJournal = prepareForJournal
+        self.identifier = identifier
+        self.destination = destination
+        self.levelIndex = Atomic(Self.index(of: level))
+    }
+
+    /// The lowest level that is logged. A `ServiceLogHandler` ignores this value if its own `logLevel` was set. Any
+    /// thread may change the value at any time.
+    public var level: Logger.Level {
+        get { Logger.Level.allCases[self.levelIndex.load(ordering: .relaxed)] }
+        set { self.levelIndex.store(Self.index(of: newValue), ordering: .relaxed) }
+    }
+
+    /// How many lines this sink has dropped.
+    public var droppedLines: Int { self.dropped.load(ordering: .relaxed) }
+
+    private static func index(of level: Logger.Level) -> Int { Logger.Level.allCases.firstIndex(of: level) ?? 0 }
+
+    /// Returns the journal if standard error is connected to it, as in a service of systemd. Otherwise returns standard
+    /// error.
+    public static func detect(environment: [String: String]) -> Destination {
+        var status = stat()
+        guard let stream = environment["JOURNAL_STREAM"], fstat(STDERR_FILENO, &status) == 0,
+            stream == "\(status.st_dev):\(status.st_ino)"
+        else { return .standardError }
+        return .journal
+    }
+
+    /// Blocks until all queued lines are written, but at most for two seconds. Call this before the program exits.
+    public func flush() {
+        let done = DispatchSemaphore(value: 0)
+        self.queue.async { done.signal() }
+        _ = done.wait(timeout: .now() + 2)
+    }
+
+    func write(_ line: LogLine) {
+        let size = max(line.metadata.values.reduce(line.message.utf8.count) { $0 + $1.utf8.count }, 1_024)
+        // An empty queue accepts a line of any size. So after each dropped line, there is a queued one that reports it.
+        let (before, after) = self.queuedBytes.add(size, ordering: .relaxed)
+        guard before == 0 || after <= 8 << 20 else {
+            self.dropped.add(1, ordering: .relaxed)
+            self.queuedBytes.subtract(size, ordering: .relaxed)
+            return
+        }
+        self.queue.async {
+            if !self.writeNow(line) { self.dropped.add(1, ordering: .relaxed) }
+            self.queuedBytes.subtract(size, ordering: .relaxed)
+            self.reportDroppedLines()
+        }
+    }
+
+    /// Writes at most one warning a second, so that the warnings do not delay a slow log even more.
+    private func reportDroppedLines() {
+        let total = self.droppedLines
+        let count = total - self.reported.load(ordering: .relaxed)
+        guard count > 0, !self.isReportScheduled.exchange(true, ordering: .relaxed) else { return }
+        let warning = LogLine(
+            level: .warning,
+            message: "\(count) log lines were dropped because the log did not accept them",
+            label: self.identifier,
+            metadata: ["event": "lines-dropped", "count": "\(count)"]
+        )
+        if self.writeNow(warning) { self.reported.store(total, ordering: .relaxed) }
+        self.queue.asyncAfter(deadline: .now() + 1) { [weak self] in
+            self?.isReportScheduled.store(false, ordering: .relaxed)
+            self?.reportDroppedLines()
+        }
+    }
+
+    /// Returns whether the line was written.
+    private func writeNow(_ line: LogLine) -> Bool {
+        if self.destination == .journal {
+            var line = line
+            self.prepareForJournal(&line)
+            if sendToJournal(line.journalFields(identifier: self.identifier)) { return true }
+        }
+        return writeToStandardError(line.text)
+    }
+}
+
+/// Returns whether the entry was sent.
+private func sendToJournal(_ fields: [String]) -> Bool {
+    // libsystemd reports success if the socket does not exist, for example in a container.
+    guard access("/run/systemd/journal/socket", F_OK) == 0 else { return false }
+    let buffers = fields.map { field in
+        let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: field.utf8.count, alignment: 1)
+        bytes.copyBytes(from: field.utf8)
+        return iovec(iov_base: bytes.baseAddress, iov_len: bytes.count)
+    }
+    defer { for buffer in buffers { buffer.iov_base?.deallocate() } }
+    return sd_journal_sendv(buffers, Int32(buffers.count)) >= 0
+}
+
+private func writeToStandardError(_ text: String) -> Bool {
+    var bytes = Array(text.utf8)[...]
+    while !bytes.isEmpty {
+        let count = bytes.withUnsafeBytes { Glibc.write(STDERR_FILENO, $0.baseAddress, $0.count) }
+        if count > 0 { bytes = bytes.dropFirst(count) } else if errno != EINTR { return false }
+    }
+    return true
+}
