@@ -22,14 +22,18 @@ import Testing
         try await withEngine([manifold], logger: self.logger(log)) { _, clock in
             await log.wait(
                 for: "warning x failed: broken (next attempt in 1000 ms) "
-                    + "{attempt=2 error=broken generation=1 manifold=x retry-in-ms=1000}"
+                    + "{attempt=2 error=broken event=backing-off generation=1 manifold=x retry-in-ms=1000}"
             )
             clock.advance(by: .seconds(1))
             await log.wait(for: "info mine {attempt=2 generation=2 manifold=x}")
         }
-        #expect(log.lines.contains { $0.hasPrefix("info x stopped: the engine shuts down {attempt=2 generation=2") })
+        #expect(
+            log.lines.contains {
+                $0.hasPrefix("info x stopped: the engine shuts down {attempt=2 event=stopped generation=2")
+            }
+        )
         #expect(log.lines.contains("info mine {attempt=1 generation=1 manifold=x}"))
-        #expect(log.lines.last == "info the engine is stopped {}")
+        #expect(log.lines.last == "info the engine is stopped {event=engine}")
         #expect(!log.lines.contains { $0.hasPrefix("error") })
     }
 
@@ -44,7 +48,9 @@ import Testing
             try await engine.ready(["database"])
             clock.advance(by: .seconds(10))
             let problem = "needs databse, which is not installed; did you mean database?"
-            await log.wait(for: "warning web \(problem) {attempt=1 generation=0 manifold=web reason=\(problem)}")
+            await log.wait(
+                for: "warning web \(problem) {attempt=1 event=warning generation=0 manifold=web reason=\(problem)}"
+            )
         }
     }
 

@@ -27,7 +27,7 @@ import Testing
             try await engine.fail("x", Broken())
             await log.wait(
                 for: "warning x failed: broken (next attempt in 1000 ms) "
-                    + "{attempt=2 error=broken generation=1 manifold=x retry-in-ms=1000}"
+                    + "{attempt=2 error=broken event=backing-off generation=1 manifold=x retry-in-ms=1000}"
             )
         }
         let labels = "attempt=1 before-failure-ms=2000 generation=1 manifold=x"
@@ -38,7 +38,7 @@ import Testing
                 "debug line 5 {\(labels) n=5 recorded-at-ms=0}",
                 "trace and a trace {\(labels) recorded-at-ms=0}",
                 "warning x failed: broken (next attempt in 1000 ms) "
-                    + "{attempt=2 error=broken generation=1 manifold=x retry-in-ms=1000}",
+                    + "{attempt=2 error=broken event=backing-off generation=1 manifold=x retry-in-ms=1000}",
             ]
         )
     }

@@ -117,7 +117,8 @@ import Testing
         try await withEngine(self.blocking(1, journal, condition), logger: logger) { _, _ in
             let problem = "has used a thread for some seconds without a pause; see \"Code that blocks\""
             await log.wait(
-                for: "warning blocking 1 \(problem) {attempt=1 generation=1 manifold=blocking 1 reason=\(problem)}"
+                for:
+                    "warning blocking 1 \(problem) {attempt=1 event=warning generation=1 manifold=blocking 1 reason=\(problem)}"
             )
             condition.open()
         }

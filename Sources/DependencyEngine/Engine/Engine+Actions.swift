@@ -1,3 +1,5 @@
+import Logging
+
 extension Engine {
     /// Carries out the actions that `EngineMachine` has returned. Does not wait until workers have started or ended.
     func perform(_ actions: [MachineAction]) {
@@ -98,8 +100,10 @@ extension Engine {
         let mayHaveLines =
             self.workerLog.recorderCapacity > 0 && !event.isRepeated
             && (event.kind == .failed || event.kind == .parked)
+        // A log handler can change its level at any time.
+        let isLogged = self.logger.logLevel <= event.logLevel
         // Return early if nothing would receive the event, because creating its texts takes time.
-        guard mayHaveLines || self.metrics != nil || self.events.hasListener(at: event.logLevel) else { return }
+        guard mayHaveLines || self.metrics != nil || isLogged || self.events.hasObservers else { return }
         let engineEvent = self.machine.engineEvent(from: event)
         var lines: [FlightLine] = []
         if mayHaveLines, event.kind == .failed || engineEvent.error != nil, let id = event.manifold {
@@ -108,7 +112,7 @@ extension Engine {
                 lines = handle.log.takeLines()
             }
         }
-        self.events.send(engineEvent, recorded: lines)
+        self.events.send(engineEvent, isLogged: isLogged, recorded: lines)
         self.count(engineEvent)
     }
 }

@@ -157,7 +157,7 @@ public actor Engine: Service {
 
     private func startLog(atEnd: @escaping @Sendable () -> Void) {
         let logger = self.logger
-        let entries = self.events.openLog(capacity: 4096, lowest: logger.logLevel)
+        let entries = self.events.openLog(capacity: 4096)
         Task.detached(name: "engine log", executorPreference: WorkerThreads.shared) {
             for await entry in entries { entry.write(to: logger) }
             atEnd()
@@ -263,7 +263,7 @@ extension Engine {
         self.warn("the engine's recording is full; later messages are not recorded")
     }
 
-    /// Reports a problem of the engine itself. The engine must not call the logger, because a log handler may block.
+    /// Reports a problem of the engine itself. The engine must not log directly, because a log handler may block.
     private func warn(_ problem: String, error: String? = nil) {
         self.events.send(
             EngineEvent(
@@ -273,7 +273,8 @@ extension Engine {
                 reason: problem,
                 error: error,
                 engineState: self.machine.state
-            )
+            ),
+            isLogged: true
         )
     }
 

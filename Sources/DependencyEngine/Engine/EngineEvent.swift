@@ -63,6 +63,8 @@ public struct EngineEvent: Sendable, Hashable {
     public var retryIn: Duration?
     /// The state of the engine when the event occurred. For an event of the engine, this is the new state.
     public var engineState: EngineState
+    /// Whether the worker has stopped because of `Engine.bounce` or a changed input.
+    var isBounce = false
 }
 
 // MARK: Logging
@@ -73,7 +75,7 @@ extension EngineEvent {
     }
 
     func log(to logger: Logger) {
-        var metadata: Logger.Metadata = [:]
+        var metadata: Logger.Metadata = ["event": "\(self.nameInLog)"]
         if !self.manifold.isEmpty {
             metadata["manifold"] = "\(self.manifold)"
             metadata["generation"] = "\(self.generation)"
@@ -93,6 +95,11 @@ extension EngineEvent {
             text += " (next attempt in \(retryIn) ms)"
         }
         logger.log(level: self.logLevel, "\(text)", metadata: metadata)
+    }
+
+    private var nameInLog: String {
+        if self.kind == .failed, self.retryIn != nil { return "backing-off" }
+        return (self.isBounce ? .bounced : self.kind).rawValue
     }
 
     private var subject: String {

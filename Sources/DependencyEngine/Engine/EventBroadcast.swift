@@ -8,30 +8,19 @@ final class EventBroadcast: Sendable {
         var observers: [UInt64: AsyncStream<EngineEvent>.Continuation] = [:]
         var lastObserver: UInt64 = 0
         var log: AsyncStream<LogEntry>.Continuation?
-        var lowestLogged = Logger.Level.critical
         var isFinished = false
-
-        /// The lowest level of the events that have a receiver. Observers receive all events. The log receives only
-        /// events with the level `lowestLogged` or a higher one.
-        var lowestLevel: UInt8 {
-            if !self.observers.isEmpty { return Logger.Level.trace.number }
-            return self.log == nil ? .max : self.lowestLogged.number
-        }
     }
 
     private let state = Locked(State())
-    /// A copy of `State.lowestLevel`, which `hasListener` can read without the lock.
-    private let lowestLevel = Atomic(UInt8.max)
+    /// Whether `State.observers` has any elements. This can be read without the lock.
+    private let isObserved = Atomic(false)
 
-    /// Whether events of this level have a receiver. This may still be true for a moment after the last receiver was
-    /// removed.
-    func hasListener(at level: Logger.Level) -> Bool {
-        level.number >= self.lowestLevel.load(ordering: .acquiring)
-    }
+    /// Whether there are observers. This may still be true for a moment after the last one was removed.
+    var hasObservers: Bool { self.isObserved.load(ordering: .acquiring) }
 
     private func change<Result>(_ body: (inout State) -> Result) -> Result {
         self.state.withLock { state in
-            defer { self.lowestLevel.store(state.lowestLevel, ordering: .releasing) }
+            defer { self.isObserved.store(!state.observers.isEmpty, ordering: .releasing) }
             return body(&state)
         }
     }
@@ -58,25 +47,22 @@ final class EventBroadcast: Sendable {
     }
 
     /// Returns a sequence of the events to write to the log. Call this only once.
-    func openLog(capacity: Int, lowest: Logger.Level) -> AsyncStream<LogEntry> {
+    func openLog(capacity: Int) -> AsyncStream<LogEntry> {
         let (stream, continuation) = AsyncStream.makeStream(
             of: LogEntry.self,
             bufferingPolicy: .bufferingNewest(capacity)
         )
-        self.change { state in
-            state.log = continuation
-            state.lowestLogged = lowest
-        }
+        self.change { $0.log = continuation }
         return stream
     }
 
-    /// Sends an event to all observers, and to the log if its level is high enough.
+    /// Sends an event to all observers, and to the log if `isLogged` is true.
     ///
     /// - Parameter recorded: If a worker has failed, these are its recent log lines below the log level. They are
     ///   written to the log before the event. Otherwise, this is empty.
-    func send(_ event: EngineEvent, recorded: [FlightLine] = []) {
+    func send(_ event: EngineEvent, isLogged: Bool, recorded: [FlightLine] = []) {
         let (observers, log) = self.state.withLock { state in
-            (Array(state.observers.values), state.lowestLogged <= event.logLevel ? state.log : nil)
+            (Array(state.observers.values), isLogged ? state.log : nil)
         }
         log?.yield(LogEntry(event: event, recorded: recorded))
         for observer in observers { observer.yield(event) }
@@ -89,20 +75,6 @@ final class EventBroadcast: Sendable {
         }
         log?.finish()
         for observer in observers { observer.finish() }
-    }
-}
-
-extension Logger.Level {
-    fileprivate var number: UInt8 {
-        switch self {
-        case .trace: 0
-        case .debug: 1
-        case .info: 2
-        case .notice: 3
-        case .warning: 4
-        case .error: 5
-        case .critical: 6
-        }
     }
 }
 

@@ -111,7 +111,13 @@ extension EngineMachine {
         }
         switch event.details {
         case .none: break
-        case .stop(let reason): engineEvent.reason = self.text(of: reason, includingCauses: includingCauses)
+        case .stop(let reason):
+            engineEvent.reason = self.text(of: reason, includingCauses: includingCauses)
+            switch reason {
+            case .bounceRequested, .inputStopped, .optionalInputsChanged:
+                engineEvent.isBounce = event.kind == .stopped && event.engineState == .running
+            default: break
+            }
         case .texts(let texts):
             engineEvent.reason = texts.reason
             engineEvent.error = texts.error

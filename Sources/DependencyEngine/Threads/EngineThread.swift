@@ -51,7 +51,7 @@ final class EngineThread: SerialExecutor {
     private let wakeUp = DispatchSemaphore(value: 0)
 
     private init() {
-        startThread { self.run() }
+        startThread(name: "engine") { self.run() }
     }
 
     func enqueue(_ job: consuming ExecutorJob) {

@@ -19,12 +19,23 @@ struct ThreadID: Equatable, @unchecked Sendable {
 /// The number of processor cores of this computer.
 let coreCount = max(Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))), 1)
 
-/// Runs `body` on a new thread.
+/// Runs `body` on a new thread. On Linux, tools such as `top` show its name.
 ///
 /// - Returns: False if the system cannot create another thread.
 @discardableResult
-func startThread(_ body: @escaping @Sendable () -> Void) -> Bool {
-    let start = Unmanaged.passRetained(ThreadStart(body: body))
+func startThread(name: String, _ body: @escaping @Sendable () -> Void) -> Bool {
+    let start = Unmanaged.passRetained(
+        ThreadStart {
+            #if os(Linux)
+                // Swift's module for the C library declares neither `pthread_setname_np` nor `prctl`.
+                if let file = fopen("/proc/thread-self/comm", "we") {
+                    fputs(name, file)
+                    fclose(file)
+                }
+            #endif
+            body()
+        }
+    )
     #if canImport(Darwin)
         var thread: pthread_t?
     #else

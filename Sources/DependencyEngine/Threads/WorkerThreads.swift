@@ -111,7 +111,7 @@ final class WorkerThreads: TaskExecutor {
     // MARK: Threads
 
     private func run(_ activity: Activity) {
-        let hasStarted = startThread {
+        let hasStarted = startThread(name: "workers") {
             while let job = self.nextJob(activity) {
                 if let part = job.part {
                     part.runSynchronously(on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor())
