@@ -1,10 +1,14 @@
 #define _GNU_SOURCE
 #include "CProcess.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <execinfo.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
@@ -40,7 +44,42 @@ int holdfast_child_events(void) {
 
 static void write_error(const char *text) { (void)!write(STDERR_FILENO, text, strlen(text)); }
 
-static void report_crash(int number) {
+/* The thread that has most recently finished writing its backtrace. */
+static atomic_int finished_thread;
+
+static void write_backtrace(int unused) {
+    (void)unused;
+    char name[16] = "";
+    prctl(PR_GET_NAME, name);
+    write_error("thread ");
+    write_error(name);
+    write_error(":\n");
+    void *frames[64];
+    /* Omit the frame of this function. */
+    backtrace_symbols_fd(frames + 1, backtrace(frames, 64) - 1, STDERR_FILENO);
+    finished_thread = gettid();
+}
+
+/* Makes up to 500 other threads write their backtraces, one at a time. Uses SIGSYS, because libdispatch blocks most signals. */
+static void write_other_backtraces(void) {
+    static _Alignas(struct dirent64) char entries[16384];
+    signal(SIGSYS, write_backtrace);
+    ssize_t size = getdents64(open("/proc/self/task", O_RDONLY), entries, sizeof entries);
+    for (ssize_t offset = 0; offset < size;) {
+        struct dirent64 *entry = (struct dirent64 *)(entries + offset);
+        offset += entry->d_reclen;
+        pid_t thread = atoi(entry->d_name);
+        if (thread == gettid() || tgkill(getpid(), thread, SIGSYS) != 0) continue;
+        for (int wait = 0; wait < 50 && finished_thread != thread; wait++) poll(NULL, 0, 1);
+        if (finished_thread == thread) continue;
+        write_error("no response from thread ");
+        write_error(entry->d_name);
+        write_error("\n");
+    }
+}
+
+static void report_crash(int number, siginfo_t *info, void *context) {
+    (void)context;
     /* Standard error can block. SIGALRM then ends the process. */
     sigset_t signals;
     sigemptyset(&signals);
@@ -51,8 +90,9 @@ static void report_crash(int number) {
     write_error("ended by SIG");
     write_error(sigabbrev_np(number));
     write_error(", backtrace:\n");
-    void *frames[64];
-    backtrace_symbols_fd(frames, backtrace(frames, 64), STDERR_FILENO);
+    write_backtrace(0);
+    /* A signal from another process, such as the watchdog, usually arrives in an idle thread. */
+    if (info->si_code <= 0 && info->si_pid != getpid()) write_other_backtraces();
     raise(number);
 }
 
@@ -61,7 +101,7 @@ void holdfast_handle_crashes(void) {
     void *frame;
     backtrace(&frame, 1);
     static const int crashes[] = {SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGQUIT, SIGSEGV, SIGTRAP};
-    struct sigaction action = {.sa_handler = report_crash, .sa_flags = SA_RESETHAND | SA_NODEFER | SA_ONSTACK};
+    struct sigaction action = {.sa_sigaction = report_crash, .sa_flags = SA_SIGINFO | SA_RESETHAND | SA_NODEFER | SA_ONSTACK};
     for (size_t i = 0; i < sizeof crashes / sizeof *crashes; i++) sigaction(crashes[i], &action, NULL);
 }
 

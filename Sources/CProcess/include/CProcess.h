@@ -15,6 +15,7 @@ void holdfast_report_signal(int number, int descriptor);
 
 /*
  * After a crash or SIGABRT, writes the backtrace of the affected thread to standard error, and ends the process within a second.
+ * After a signal from another process, writes the backtraces of all threads.
  * Swift's own handler takes many seconds, and does not end the process after a SIGABRT from another process.
  */
 void holdfast_handle_crashes(void);
