@@ -190,6 +190,7 @@ let package = Package(
         manifold("LeaseManager", ["Leases", deque, heap, nioConcurrency]),
         manifold("LeaseTransport", ["Leases", "PeerLink", nioConcurrency, nioCore]),
         manifold("Metrics", ["LeaseQueue", "Leases", "Prometheus", nioConcurrency]),
+        manifold("HealthMonitor", ["ClusterIdentity"]),
         manifold("ServiceNotifier", ["Systemd", nioCore]),
         manifold(
             "APIServer",
@@ -204,7 +205,8 @@ let package = Package(
             "HoldfastAgent",
             [
                 "AgentServices", "APIServerManifold", "ClusterIdentity", "DataDirectoryManifold", "DependencyEngine",
-                "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold", "HoldfastClient",
+                "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
+                "HoldfastClient",
                 "HoldfastResources", "Holding", "IdentityManifold", "LeaderFlagManifold", "LeaseManagerManifold",
                 "Leases",
                 "LeaseTransportManifold", "MetricsManifold", "OperationHubManifold", "PeerLink", "PeerLinksManifold",
@@ -232,9 +234,8 @@ let package = Package(
         executable(
             "holdfast",
             [
-                "CommandLineSupport", "CProcess", "HoldfastClient", "RPC", "Utilities", argumentParser, nioConcurrency,
-                nioCore,
-                nioPosix,
+                "CommandLineSupport", "CProcess", "HoldfastClient", "RPC", "Systemd", "Utilities", argumentParser,
+                nioConcurrency, nioCore, nioPosix,
             ]
         ),
         executable(
@@ -327,6 +328,8 @@ let package = Package(
                 argumentParser, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
+        // A program that IntegrationTests starts.
+        executable("SystemdProcess", ["Systemd", logging, systemd], path: "Tests/SystemdProcess"),
         tests("SystemdTests", ["Systemd", logging]),
         tests("ServiceNotifierManifoldTests", ["ServiceNotifierManifold", "HoldfastResources"]),
         tests(
@@ -339,7 +342,8 @@ let package = Package(
         tests(
             "ManifoldTests",
             [
-                "ClusterIdentity", "DependencyEngine", "GlobalClockUpdaterManifold", "HoldfastResources",
+                "ClusterIdentity", "DependencyEngine", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
+                "HoldfastResources",
                 "LeaderFlagManifold", "LeaseManagerManifold", "LeaseQueue", "Leases", "LeaseTransportManifold",
                 "MetricsClient", "MetricsManifold", "OperationHubManifold", "PeerLink", "PeerLinksManifold",
                 "PeerTesting", "Prometheus", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioPosix,

@@ -12,6 +12,8 @@ package struct ControllerIdentity: Sendable {
     /// The TLS context for connections that this controller opens to other controllers. It uses this controller's
     /// certificate and trusts only this cluster's authority.
     package let peerTLS: NIOSSLContext
+    /// When the certificate of the controller or of the authority expires, whichever is earlier.
+    package let expiry: Date
 
     package var clusterID: String { self.cluster.clusterID }
     package var id: UInt64 { self.cluster.controllerID }
@@ -75,6 +77,7 @@ package struct ControllerIdentity: Sendable {
         }
         self.cluster = cluster
         self.authority = authority
+        self.expiry = min(notAfter, authorityCertificate.notAfter)
         do {
             let chain: [NIOSSLCertificateSource] = try NIOSSLCertificate.fromPEMBytes(
                 Array(controller.certificate.utf8)

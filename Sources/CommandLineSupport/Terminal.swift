@@ -60,7 +60,8 @@ package enum Terminal {
 }
 
 extension String {
-    fileprivate var replacingControlCharacters: String {
+    /// The text with a space for each control character.
+    package var replacingControlCharacters: String {
         String(
             String.UnicodeScalarView(self.unicodeScalars.map { $0.properties.generalCategory == .control ? " " : $0 })
         )

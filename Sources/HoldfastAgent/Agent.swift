@@ -3,6 +3,7 @@ import DataDirectoryManifold
 package import DependencyEngine
 import EnginePlugins
 import GlobalClockUpdaterManifold
+import HealthMonitorManifold
 import HoldfastResources
 import IdentityManifold
 import LeaderFlagManifold
@@ -22,22 +23,23 @@ import Utilities
 
 /// One controller. It consists of an engine, which runs all workers, and a Unix socket for commands to the engine.
 package struct Agent: Service {
-    /// The version that clients see.
-    package static let version = "0.1.0"
-
     package let engine: Engine
     private let configuration: Watched<AgentConfiguration>
     private let setConfiguration: Watched<AgentConfiguration>.Setter
     private let setPluginSettings: Watched<PluginSettings>.Setter
+    private let setReloadError: Watched<String?>.Setter
     private let socket: EngineSocket
     private let group: MultiThreadedEventLoopGroup
 
     /// Installs the manifolds of all workers, and loads the plugins. The workers start when `run` is called.
     ///
-    /// - Parameter group: the event loops of the API server and the engine socket. Raft runs on its own event loop.
+    /// - Parameters:
+    ///   - droppedLogLines: returns how many lines the log has dropped, for a metric.
+    ///   - group: the event loops of the API server and the engine socket. Raft runs on its own event loop.
     package init(
         configuration: AgentConfiguration,
         logger: Logger,
+        droppedLogLines: @escaping @Sendable () -> Int = { 0 },
         group: MultiThreadedEventLoopGroup = .singleton
     ) async throws {
         guard PassedDescriptor.all.count <= 1, PassedDescriptor.all.allSatisfy(\.isTCPListener) else {
@@ -52,7 +54,16 @@ package struct Agent: Service {
         let plugins = AgentPlugins()
         let access = EngineOperator(engine: self.engine, faultInjection: configuration.faultInjection, plugins: plugins)
         self.socket = EngineSocket(path: "\(configuration.dataDirectory)/engine.socket", access: access, logger: logger)
-        var manifolds = Self.manifolds(self.configuration, engine: access, metrics: metrics, group: group)
+        let (reloadError, setReloadError) = Watched<String?>.make(nil)
+        self.setReloadError = setReloadError
+        var manifolds = Self.manifolds(
+            self.configuration,
+            reloadError: reloadError,
+            droppedLogLines: droppedLogLines,
+            engine: access,
+            metrics: metrics,
+            group: group
+        )
         if configuration.pluginDirectory != nil { manifolds += Manifold.pluginServices(metrics: metrics.factory) }
         let graph = Graph(manifolds)
         try await self.engine.install(graph)
@@ -64,6 +75,8 @@ package struct Agent: Service {
     /// Returns the agent's own manifolds, without those of plugins. docs/architecture.md describes how to add one.
     private static func manifolds(
         _ watched: Watched<AgentConfiguration>,
+        reloadError: Watched<String?>,
+        droppedLogLines: @escaping @Sendable () -> Int,
         engine: any EngineAccess,
         metrics: MetricRegistry,
         group: MultiThreadedEventLoopGroup
@@ -74,7 +87,7 @@ package struct Agent: Service {
             port: configuration.listen.port,
             group: group,
             engine: engine,
-            version: Agent.version
+            version: programVersion
         )
         api.faultInjection = configuration.faultInjection
         api.socket = PassedDescriptor.all.first?.descriptor
@@ -101,8 +114,9 @@ package struct Agent: Service {
             .leaseTransport(),
             .leaseManager(),
             .apiServer(api),
-            .metrics(registry: metrics, version: Agent.version),
-            .serviceNotifier(apiLoops: group),
+            .metrics(registry: metrics, version: programVersion),
+            .healthMonitor(droppedLogLines: droppedLogLines),
+            .serviceNotifier(apiLoops: group, reloadError: reloadError),
         ]
     }
 
@@ -124,8 +138,12 @@ package struct Agent: Service {
         let (configuration, needsRestart) = self.configuration.current.reloaded(from: file)
         self.setConfiguration.set(configuration)
         self.setPluginSettings.set(configuration.pluginSettings)
+        self.setReloadError.set(nil)
         return needsRestart
     }
+
+    /// Shows the error in the status of the service until the next successful reload.
+    func reloadFailed(_ error: ConfigurationError) { self.setReloadError.set(error.description) }
 
     /// Runs until the agent is shut down or the task is cancelled. Throws if an error ends the engine before that.
     package func run() async throws {
@@ -145,7 +163,7 @@ package struct Agent: Service {
     private func notifyServiceManagerOfStop() async {
         for await event in self.engine.observe() where event.engineState == .draining || event.engineState == .stopping
         {
-            ServiceNotifier().notify(.stopping)
+            ServiceNotifier().notify(.stopping, .status(""))
             return
         }
     }

@@ -58,6 +58,9 @@ package struct ConfigurationError: Error, Sendable, CustomStringConvertible {
 // MARK: The file
 
 extension AgentConfiguration {
+    /// The names of all settings, sorted.
+    package static var keys: [String] { Setting.all.map(\.name).sorted() }
+
     /// Reads and checks the file at `path`. Relative paths in the file are relative to the directory that contains the
     /// file.
     package static func load(path: String) throws(ConfigurationError) -> AgentConfiguration {
@@ -87,7 +90,7 @@ extension AgentConfiguration {
         }
         for member in values {
             guard let setting = Setting.all.first(where: { $0.name == member.key }) else {
-                let names = Setting.all.map(\.name).sorted().joined(separator: ", ")
+                let names = Self.keys.joined(separator: ", ")
                 throw ConfigurationError("unknown setting \"\(member.key)\": known settings are \(names)")
             }
             guard setting.read(member.value, &self) else {

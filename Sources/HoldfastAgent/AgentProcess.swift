@@ -6,6 +6,7 @@ import Logging
 import ServiceLifecycle
 import Systemd
 import UnixSignals
+import Utilities
 
 /// Runs the agent as the main task of a process. This also sets up the log, handles signals, and determines the exit
 /// status.
@@ -17,11 +18,6 @@ package enum AgentProcess {
     package static func run(configurationPath path: String) async -> Int32 {
         // Handle SIGHUP before reading the file, so that no change of the file is missed.
         let reloads = await UnixSignalsSequence(trapping: .sighup)
-        let configuration: AgentConfiguration
-        do throws(ConfigurationError) { configuration = try .load(path: path) } catch {
-            self.printError(error.description)
-            return EX_CONFIG
-        }
         self.keepMemory()
         self.raiseDescriptorLimit()
         // New files are readable only by the user that runs the agent, because they contain secrets and leases.
@@ -29,14 +25,21 @@ package enum AgentProcess {
         let sink = LogSink(
             identifier: "holdfastd",
             destination: LogSink.detect(environment: ProcessInfo.processInfo.environment),
-            level: configuration.logLevel
+            prepareForJournal: JournalEvents.prepare
         )
         // Write the last log lines before the process exits.
         defer { sink.flush() }
         LoggingSystem.bootstrap { ServiceLogHandler(label: $0, sink: sink) }
         let logger = Logger(label: "holdfastd")
         do {
-            let agent = try await Agent(configuration: configuration, logger: logger)
+            let configuration = try AgentConfiguration.load(path: path)
+            sink.level = configuration.logLevel
+            logger.notice("starting version \(programVersion) with \(path)", metadata: ["event": "agent-started"])
+            let agent = try await Agent(
+                configuration: configuration,
+                logger: logger,
+                droppedLogLines: { sink.droppedLines }
+            )
             // Do not set a time limit for the shutdown here. The engine already limits its own shutdown to 20 seconds.
             let host = ServiceGroup(
                 configuration: ServiceGroupConfiguration(
@@ -61,13 +64,12 @@ package enum AgentProcess {
                 )
             )
             try await host.run()
-            logger.info("stopped")
+            logger.notice("stopped", metadata: ["event": "agent-stopped"])
             return 0
-        } catch let error as ConfigurationError {
-            logger.critical("\(error)")
-            return EX_CONFIG
         } catch {
-            logger.critical("the agent failed: \(error)")
+            logger.critical("the agent failed: \(error)", metadata: ["event": "agent-failed"])
+            ServiceNotifier().notify(.status("failed: \(error)"))
+            if error is ConfigurationError { return EX_CONFIG }
             if case .fatal(_, let cause) = error as? EngineError, !(cause is any ExitStatusError) { return EX_CONFIG }
             return (error as? EngineError)?.exitStatus ?? 1
         }
@@ -119,14 +121,18 @@ private struct ConfigurationReloader: Service {
     private func reload() {
         let file: AgentConfiguration
         do throws(ConfigurationError) { file = try .load(path: self.path) } catch {
-            self.logger.error("failed to reload the configuration, keeping the current one: \(error)")
+            self.logger.error(
+                "failed to reload the configuration, keeping the current one: \(error)",
+                metadata: ["event": "reload-failed"]
+            )
+            self.agent.reloadFailed(error)
             return
         }
         let needsRestart = self.agent.reload(file)
         self.sink.level = file.logLevel
         self.logger.notice(
-            "reloaded the configuration",
-            metadata: ["lease-transport": "\(file.leaseTransport.rawValue)", "log-level": "\(file.logLevel)"]
+            "reloaded the configuration: log-level is \(file.logLevel), lease-transport is \(file.leaseTransport.rawValue)",
+            metadata: ["event": "reloaded"]
         )
         guard !needsRestart.isEmpty else { return }
         self.logger.warning(

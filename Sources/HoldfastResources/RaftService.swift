@@ -90,4 +90,6 @@ package protocol RaftService: Sendable {
     /// Proposes a log entry so that global time advances. Does nothing on a follower. Also does nothing while another
     /// log entry is being replicated, because that entry advances global time too.
     func tickClock()
+    /// Returns when Raft's event loop has responded and the current write to the disk has ended, or if Raft has stopped.
+    func ping() async
 }

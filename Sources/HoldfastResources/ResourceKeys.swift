@@ -47,3 +47,7 @@ extension Input where Self == Resource<any APIServer> {
 extension Input where Self == Resource<any MetricsPage> {
     package static var metrics: Self { .init("metrics") }
 }
+
+extension Input where Self == Resource<Watched<Health>> {
+    package static var health: Self { .init("health-monitor") }
+}

@@ -12,7 +12,8 @@ struct EngineCommand: AsyncParsableCommand {
         discussion: "By default, this is the leader. Use --controller or --socket to choose another one.",
         subcommands: [
             EngineReport.self, EnginePlugins.self, EngineWhy.self, EngineImpact.self, EngineGraph.self,
-            EngineTimeline.self, EngineBounce.self, EnginePark.self, EngineResume.self, EngineFail.self,
+            EngineTimeline.self, EngineHistory.self, EngineBounce.self, EnginePark.self, EngineResume.self,
+            EngineFail.self,
         ]
     )
 }

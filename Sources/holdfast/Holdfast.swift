@@ -3,6 +3,7 @@ import CommandLineSupport
 import Glibc
 import HoldfastClient
 import RPC
+import Utilities
 
 /// `holdfast` controls the leases and the workers of a cluster.
 @main
@@ -11,7 +12,8 @@ struct Holdfast: AsyncParsableCommand {
         commandName: "holdfast",
         abstract: "Claim leases, and see and control the controllers of a cluster.",
         discussion: "Set HOLDFAST_CONFIG to the path of the client.json that 'holdfastd bootstrap' has written.",
-        subcommands: [LeaseCommand.self, StatusCommand.self, EngineCommand.self]
+        version: programVersion,
+        subcommands: [LeaseCommand.self, StatusCommand.self, EngineCommand.self, LogsCommand.self]
     )
 
     static func main() async {
@@ -48,7 +50,7 @@ enum ExitStatus {
     }
 }
 
-/// A command that calls a controller.
+/// A command that calls a controller or reads its log.
 protocol ClusterCommand: AsyncParsableCommand {
     /// Executes the command and returns its exit status. Thrown errors are printed to standard error, except
     /// `ExitCode`.

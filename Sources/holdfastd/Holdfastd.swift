@@ -15,14 +15,23 @@ struct Holdfastd: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "holdfastd",
         abstract: "A controller that manages leadership leases with Raft.",
+        discussion: "operations.md, in /usr/share/doc/holdfast, describes the units, the settings and the alerts.",
+        version: programVersion,
         subcommands: [
             RunCommand.self, CheckCommand.self, BootstrapCommand.self, ManifoldsCommand.self, PluginStampCommand.self,
         ]
     )
 
     static func main() async {
-        // An early request to reload needs no action, because the configuration has not been read yet.
-        if CommandLine.arguments.dropFirst().first == "run" { signal(SIGHUP, SIG_IGN) }
+        if CommandLine.arguments.dropFirst().first == "run" {
+            // These handlers apply until the agent installs its own. There is nothing to reload or to shut down before that.
+            signal(SIGHUP, SIG_IGN)
+            for number in [SIGTERM, SIGINT] { signal(number) { _ in _exit(0) } }
+            // Standard error is closed if the journal stops.
+            signal(SIGPIPE, SIG_IGN)
+            // libdispatch logs with `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
+            setenv("LIBDISPATCH_LOG", "NO", 0)
+        }
         holdfast_handle_crashes()
         await Self.main(nil)
     }

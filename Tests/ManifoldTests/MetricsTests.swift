@@ -17,7 +17,8 @@ import Utilities
         raft: Deferred<any RaftService>.standalone().handle,
         leases: Deferred<any LeaseService>.standalone().handle,
         transport: Deferred<any LeaseTransport>.standalone().handle,
-        api: Deferred<any APIServer>.standalone().handle
+        api: Deferred<any APIServer>.standalone().handle,
+        health: Deferred<Watched<Health>>.standalone().handle
     )
 
     @Test func `docs/metrics.md lists exactly the metrics that exist`() throws {
@@ -56,12 +57,13 @@ import Utilities
         #expect(reported.subtracting(["holdfast_metrics_cut_series"]) == Set(bridged))
     }
 
-    @Test func `the alerts in docs/metrics.md use existing series`() throws {
+    @Test(arguments: ["alerts.yml", "dashboard.json"])
+    func `the alerts and the dashboard use existing series`(file: String) throws {
         let text = String(decoding: Exposition.text(of: self.sources.families), as: UTF8.self)
         let kinds = try ScrapedMetrics(text).kinds
-        let page = try Self.page
-        let section = try #require(page.split(separator: "\n## ").first { $0.hasPrefix("What to watch") })
-        let asked = section.matches(of: /holdfast_[a-z_]+/).map { String($0.output) }
+        let asked = try Self.text(of: "Packaging/monitoring/\(file)").matches(of: /(?:holdfast|process)_[a-z_]+/).map {
+            String($0.output)
+        }
         #expect(Set(asked).count >= 8)
         for name in asked {
             let family = name.replacing(/_(total|bucket|sum|count)$/, with: "")
@@ -69,7 +71,7 @@ import Utilities
             case .counter: #expect(name == "\(family)_total")
             case .histogram: #expect(name != family, "a histogram has no series \(name)")
             case .gauge: #expect(kinds[name] == .gauge, "\(name)")
-            case .info, nil: Issue.record("there is no \(name)")
+            case .info, nil: #expect(try Self.documented.contains(name))
             }
         }
     }
@@ -122,18 +124,17 @@ import Utilities
         RaftStatistics(status: FakeRaft(id: 1, leader: 1).status)
     }
 
-    private static var page: String {
-        get throws {
-            let file = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-                .deletingLastPathComponent().appendingPathComponent("docs/metrics.md")
-            return try String(contentsOf: file, encoding: .utf8)
-        }
+    private static func text(of file: String) throws -> String {
+        try String(
+            contentsOf: URL(filePath: #filePath).appending(path: "../../../\(file)").standardized,
+            encoding: .utf8
+        )
     }
 
     /// The names of all metrics in the tables of `docs/metrics.md`.
     private static var documented: [String] {
         get throws {
-            try Self.page.split(separator: "\n")
+            try Self.text(of: "docs/metrics.md").split(separator: "\n")
                 .compactMap { line in line.hasPrefix("| `") ? line.dropFirst(3).split(separator: "`").first : nil }
                 .map(String.init)
         }

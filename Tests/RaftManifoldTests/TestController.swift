@@ -134,6 +134,7 @@ private struct StoppedRaftService: RaftService {
     func statusChanges() -> AsyncStream<RaftStatus> { AsyncStream { nil } }
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value { try body(LeaseState()) }
     var globalTime: GlobalTime { .zero }
+    func ping() async {}
     func whenApplied(_ index: UInt64, deadline: Uptime, _ body: @escaping @Sendable (Bool) -> Void) { body(false) }
     func events() -> AsyncStream<LeaseEvents> { AsyncStream { nil } }
     func tickClock() {}

@@ -32,9 +32,9 @@ import Testing
     @Test("the status names the leader, or the worker that is not running")
     func statusLine() {
         var state = ServiceState()
-        #expect(state.nextReport()?.status == "the API server is not running: see 'why apiserver'")
+        #expect(state.nextReport()?.status == "the API server is not running: see 'holdfast logs apiserver'")
         state.apiAddress = "h:1"
-        #expect(state.nextReport()?.status == "serving on h:1; raft is not running: see 'why raft'")
+        #expect(state.nextReport()?.status == "serving on h:1; raft is not running: see 'holdfast logs raft'")
         state.raft = self.status(.follower, leader: Leader(id: 3, address: "h:3"))
         #expect(state.nextReport()?.status == "serving on h:1; following controller 3 in term 7")
     }

@@ -47,6 +47,11 @@ package struct APIServerWorker: Worker {
                 "other hosts cannot connect to the loopback address \(address): listen on 0.0.0.0 or on this host's IP address"
             )
         }
+        if options.port != 0, let port = server.localAddress.port, port != options.port {
+            logger.warning(
+                "the socket unit has port \(port), but \"listen\" has port \(options.port): change ListenStream= in the unit"
+            )
+        }
         self.server = server
         self.identity = services.currentIdentity
         self.gate = services.gate

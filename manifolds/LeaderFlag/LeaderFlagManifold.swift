@@ -1,6 +1,5 @@
 package import DependencyEngine
 import HoldfastResources
-import Logging
 
 extension Manifold {
     /// Provides a flag that is available only while this controller is the leader. Workers that require it run only on
@@ -37,7 +36,6 @@ struct LeaderFlagWorker: Worker {
             if !isReady, isServing {
                 isReady = true
                 self.flag.term = status.term
-                context.logger.info("this controller is the leader", metadata: ["term": "\(status.term)"])
                 context.ready()
             } else if isReady, !isServing {
                 throw Verdict.bounce("this controller is no longer the leader")

@@ -17,8 +17,9 @@ extension Manifold {
             .raft.deferred,
             .leaseManager.deferred,
             .leaseTransport.deferred,
-            .apiServer.deferred
-        ) { operations, raft, leases, transport, api in
+            .apiServer.deferred,
+            .health.deferred
+        ) { operations, raft, leases, transport, api, health in
             MetricsWorker(
                 registry: registry,
                 sources: MetricSources(
@@ -27,7 +28,8 @@ extension Manifold {
                     raft: raft,
                     leases: leases,
                     transport: transport,
-                    api: api
+                    api: api,
+                    health: health
                 )
             )
         } provides: {
@@ -44,6 +46,7 @@ struct MetricSources: Sendable {
     let leases: Deferred<any LeaseService>
     let transport: Deferred<any LeaseTransport>
     let api: Deferred<any APIServer>
+    let health: Deferred<Watched<Health>>
     let process = ProcessMetrics()
 
     var families: [MetricFamily] {
@@ -54,6 +57,7 @@ struct MetricSources: Sendable {
             samples: [MetricSample(["version": self.version], count: 1)]
         )
         return [build] + self.process.families
+            + HealthMetrics.families(self.health.current?.current)
             + RaftMetrics.families(self.raft.current?.statistics)
             + QueueMetrics.families(self.operations.current)
             + LeaseMetrics.families(self.leases.current?.statistics)

@@ -1,10 +1,27 @@
+import FoundationEssentials
 import HoldfastResources
 import LeaseQueue
 import Leases
 import Prometheus
 import Utilities
 
-// Metrics of the API server, the lease manager, the operation queue and the lease transport.
+// Metrics of the health monitor, the API server, the lease manager, the operation queue and the lease transport.
+
+enum HealthMetrics {
+    static func families(_ health: Health?) -> [MetricFamily] {
+        let build = FamilyBuilder(prefix: "holdfast_", statistics: health)
+        return [
+            build.family("disk_available_bytes", .gauge, "The space that is left for the data directory.") {
+                $0.availableBytes.map { [MetricSample(count: $0)] } ?? []
+            },
+            build.family("certificate_expiry_seconds", .gauge, "The expiry of the certificate, in seconds since 1970.")
+            {
+                $0.certificateExpiry.map { [MetricSample(real: $0.timeIntervalSince1970)] } ?? []
+            },
+            build.counter("log_dropped_lines", "Lines that the log did not accept.") { $0.droppedLogLines },
+        ]
+    }
+}
 
 enum APIMetrics {
     static func families(_ statistics: APIStatistics?) -> [MetricFamily] {

@@ -58,6 +58,9 @@ final class DiskQueue {
         if !isJoined { self.enqueue(.write([write], upTo: ticket)) }
     }
 
+    /// Calls `body` on any thread when the write in progress has ended. Does not wait for queued writes.
+    func afterCurrentWrite(_ body: @escaping @Sendable () -> Void) { self.pool.submit { _ in body() } }
+
     /// Closes the log after all queued writes have succeeded or failed. The future completes when the log is closed.
     func close() -> EventLoopFuture<Void> {
         let promise = self.eventLoop.makePromise(of: Void.self)

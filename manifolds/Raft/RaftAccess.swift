@@ -29,6 +29,12 @@ final class RaftAccess: RaftService {
     func tickClock() { self.mailbox.post { $0.tickClock() } }
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value { try self.replica.read(body) }
 
+    func ping() async {
+        await withCheckedContinuation { done in
+            if !self.mailbox.post({ $0.parts.disk.afterCurrentWrite { done.resume() } }) { done.resume() }
+        }
+    }
+
     func whenApplied(_ index: UInt64, deadline: Uptime, _ completion: @escaping @Sendable (Bool) -> Void) {
         guard self.status.appliedIndex < index else { return completion(true) }
         if !self.mailbox.post({ $0.whenApplied(index, deadline: deadline, completion) }) { completion(false) }

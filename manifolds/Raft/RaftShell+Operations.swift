@@ -125,13 +125,28 @@ extension RaftShell {
 
     // MARK: Status
 
+    private func logLeader(_ status: NodeStatus) {
+        let logger = self.parts.logger
+        logger.debug("\(status.role.rawValue) in term \(status.term)", metadata: ["serving": "\(status.isServing)"])
+        let previous = self.loggedLeader
+        self.loggedLeader = status.leader.map { ($0, status.term) }
+        if let leader = status.leader, leader != previous?.id || status.term != previous?.term {
+            logger.notice(
+                "controller \(leader)\(leader == status.id ? " (this one)" : "") is the leader of term \(status.term)",
+                metadata: ["event": "leader-changed", "leader": "\(leader)", "term": "\(status.term)"]
+            )
+        } else if status.leader == nil, let previous, !self.isDraining {
+            logger.warning(
+                "there is no leader: controller \(previous.id) was the leader of term \(previous.term)",
+                metadata: ["event": "leader-lost"]
+            )
+        }
+    }
+
     func statusChanged(_ status: NodeStatus) {
         self.visibleStatus = status
         self.isPublished = false
-        self.parts.logger.info(
-            "\(status.role.rawValue) in term \(status.term)",
-            metadata: ["leader": "\(status.leader.map { "\($0)" } ?? "none")", "serving": "\(status.isServing)"]
-        )
+        self.logLeader(status)
         self.parts.meter.leaderChanged(status.leader.flatMap { self.leader($0) }, term: status.term)
         if status.isServing {
             let globalTime = self.node.machine.replica.globalTime

@@ -44,6 +44,8 @@ final class RaftShell {
     /// The status that other workers receive. `node.status` can be newer. If the term or vote has changed, it is
     /// written to the disk before `visibleStatus` changes.
     var visibleStatus: NodeStatus
+    /// The leader according to the latest event in the log.
+    var loggedLeader: (id: ServerID, term: Term)?
     var inFlight: InFlightBatch?
     var lastTag: UInt64 = 0
     var clock = LeaderClock()

@@ -9,10 +9,18 @@ extension Manifold {
     /// Reports the agent's state to systemd. It requires no other worker, so it can also report that Raft or the API
     /// server is not running.
     ///
-    /// - Parameter apiLoops: the event loops of the API server, which the watchdog checks.
-    package static func serviceNotifier(apiLoops: any EventLoopGroup) -> Manifold {
+    /// - Parameters:
+    ///   - apiLoops: the event loops of the API server, which the watchdog checks.
+    ///   - reloadError: why the last reload has failed, or `nil`.
+    package static func serviceNotifier(apiLoops: any EventLoopGroup, reloadError: Watched<String?>) -> Manifold {
         Manifold("service-notifier", needs: .engine, .raft.deferred, .apiServer.deferred) { engine, raft, apiServer in
-            ServiceNotifierWorker(engine: engine, apiLoops: apiLoops, raft: raft, apiServer: apiServer)
+            ServiceNotifierWorker(
+                engine: engine,
+                apiLoops: apiLoops,
+                reloadError: reloadError,
+                raft: raft,
+                apiServer: apiServer
+            )
         }
     }
 }
@@ -21,6 +29,7 @@ struct ServiceNotifierWorker: Worker {
     let notifier = ServiceNotifier()
     let engine: Engine
     let apiLoops: any EventLoopGroup
+    let reloadError: Watched<String?>
     let raft: Deferred<any RaftService>
     let apiServer: Deferred<any APIServer>
 
@@ -28,6 +37,7 @@ struct ServiceNotifierWorker: Worker {
         case raft(RaftStatus?)
         case apiServer(address: String?)
         case workerFailed
+        case reload(error: String?)
     }
 
     func run(_ context: WorkerContext) async throws {
@@ -41,6 +51,9 @@ struct ServiceNotifierWorker: Worker {
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 for await event in events where event.kind == .failed { continuation.yield(.workerFailed) }
+            }
+            group.addTask {
+                for await error in self.reloadError.changes() { continuation.yield(.reload(error: error)) }
             }
             group.addTask { await self.followRaft(continuation) }
             group.addTask {
@@ -58,15 +71,16 @@ struct ServiceNotifierWorker: Worker {
                 case .raft(let status): state.raft = status
                 case .apiServer(let address): state.apiAddress = address
                 case .workerFailed: break
+                case .reload(let error): state.reloadError = error
                 }
                 state.problem = state.raft == nil || state.apiAddress == nil ? await self.problem() : nil
                 guard let report = state.nextReport(), !context.stop.isDraining else { continue }
                 if report.isReady {
                     self.notifier.notify(.ready, .status(report.status))
+                    context.logger.notice("ready: \(report.status)", metadata: ["event": "agent-ready"])
                 } else {
                     self.notifier.notify(.status(report.status))
                 }
-                context.logger.info("\(report.status)")
             }
             group.cancelAll()
         }
@@ -84,12 +98,7 @@ struct ServiceNotifierWorker: Worker {
     private func notifyWatchdog(every interval: Duration, _ context: WorkerContext) async throws {
         while true {
             for loop in self.apiLoops.makeIterator() { try await loop.submit {}.get() }
-            if let raft = self.raft.current {
-                // Raft answers on its event loop that the deadline has passed.
-                await withCheckedContinuation { answer in
-                    raft.whenApplied(.max, deadline: .zero) { _ in answer.resume() }
-                }
-            }
+            await self.raft.current?.ping()
             self.notifier.notify(.watchdog)
             // The engine's thread ends this sleep.
             try await context.clock.sleep(for: interval)
@@ -127,6 +136,8 @@ struct ServiceState {
     var apiAddress: String?
     /// Why Raft or the API server cannot start, if that is known.
     var problem: String?
+    /// Why the last reload has failed, or `nil` if it has not.
+    var reloadError: String?
     private var wasReady = false
     private var lastStatus: String?
 
@@ -135,7 +146,7 @@ struct ServiceState {
     /// `isReady` is true in the first report after both Raft and the API server have started. This report does not wait
     /// for a leader, because an election may need other controllers that are started later.
     mutating func nextReport() -> Report? {
-        let status = self.status
+        let status = self.status + (self.reloadError.map { "; the last reload failed: \($0)" } ?? "")
         let isReady = !self.wasReady && self.raft != nil && self.apiAddress != nil
         guard isReady || status != self.lastStatus else { return nil }
         self.wasReady = self.wasReady || isReady
@@ -145,8 +156,12 @@ struct ServiceState {
 
     private var status: String {
         if let problem = self.problem { return "waiting: \(problem)" }
-        guard let address = self.apiAddress else { return "the API server is not running: see 'why apiserver'" }
-        guard let raft = self.raft else { return "serving on \(address); raft is not running: see 'why raft'" }
+        guard let address = self.apiAddress else {
+            return "the API server is not running: see 'holdfast logs apiserver'"
+        }
+        guard let raft = self.raft else {
+            return "serving on \(address); raft is not running: see 'holdfast logs raft'"
+        }
         switch (raft.role, raft.leader) {
         case (.leader, _): return "serving on \(address); leader of term \(raft.term)"
         case (_, let leader?): return "serving on \(address); following controller \(leader.id) in term \(raft.term)"

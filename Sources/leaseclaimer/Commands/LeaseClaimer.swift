@@ -2,6 +2,7 @@ import ArgumentParser
 import CommandLineSupport
 import FoundationEssentials
 import LoadReport
+import Utilities
 
 /// `leaseclaimer` generates load on a cluster's leases, and checks the results, for example that no lease is lost.
 @main
@@ -9,6 +10,7 @@ struct LeaseClaimer: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "leaseclaimer",
         abstract: "Claim and extend leases with many contenders, and report problems.",
+        version: programVersion,
         subcommands: [RunCommand.self, ReportCommand.self],
         defaultSubcommand: RunCommand.self
     )

@@ -17,6 +17,7 @@ struct FakeRaftService: RaftService {
         _ = try? state.apply(entry: LeaseBatch(clock: self.globalTime, operations: []).encoded())
         return try body(state)
     }
+    func ping() async {}
     func whenApplied(_ index: UInt64, deadline: Uptime, _ body: @escaping @Sendable (Bool) -> Void) { body(true) }
     func events() -> AsyncStream<LeaseEvents> { AsyncStream { $0.finish() } }
     func tickClock() {}

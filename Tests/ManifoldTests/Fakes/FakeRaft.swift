@@ -118,6 +118,8 @@ final class FakeRaft: RaftService {
 
     /// Calls `body` with `true` when the entry with this index is applied, or with `false` when the test calls `stop`.
     /// Ignores the deadline.
+    func ping() async {}
+
     func whenApplied(_ index: UInt64, deadline: Uptime, _ body: @escaping @Sendable (Bool) -> Void) {
         let answer = self.state.withLockedValue { state -> Bool? in
             if state.status.appliedIndex >= index { return true }

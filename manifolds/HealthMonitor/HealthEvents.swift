@@ -1,0 +1,87 @@
+import FoundationEssentials
+import HoldfastResources
+import Logging
+import Utilities
+
+/// An event for the log. docs/operations.md lists the names.
+struct HealthEvent {
+    var name: String
+    var level = Logger.Level.warning
+    var message: String
+}
+
+/// Decides when to warn about the disk and the certificate. The alerts in Packaging/monitoring use the same thresholds.
+struct HealthWarnings {
+    private let path: String
+    private var nextDiskWarning = Uptime.zero
+    private var nextCertificateWarning = Uptime.zero
+
+    /// - Parameter path: the data directory.
+    init(path: String) { self.path = path }
+
+    mutating func events(for health: Health, date: Date, now: Uptime) -> [HealthEvent] {
+        var events: [HealthEvent] = []
+        if let bytes = health.availableBytes, bytes < 512 << 20, now >= self.nextDiskWarning {
+            self.nextDiskWarning = now + .seconds(3_600)
+            events.append(
+                HealthEvent(
+                    name: "disk-low",
+                    message: "only \(bytes >> 20) MiB are left for \(self.path): free space on this file system"
+                )
+            )
+        }
+        if let expiry = health.certificateExpiry, expiry < date + 30 * 86_400, now >= self.nextCertificateWarning {
+            self.nextCertificateWarning = now + .seconds(86_400)
+            let message =
+                "a certificate in \(self.path)/identity is valid only until \(expiry.formatted(.iso8601)): renew it"
+            events.append(HealthEvent(name: "certificate-due", message: message))
+        }
+        return events
+    }
+}
+
+/// Reports the total of rejected operations when an overload begins, then every minute, and after ten seconds without rejections.
+struct OverloadReports {
+    private struct Overload {
+        var start: Uptime
+        var lastRejection: Uptime
+        var nextReport: Uptime
+        var rejected: [LeaseStatistics.Kind: UInt64] = [:]
+
+        var summary: String {
+            let counts = self.rejected.map { "\($0): \($1)" }.sorted().joined(separator: ", ")
+            // The first rejection was in the second before `start`.
+            let seconds = (self.lastRejection - self.start).components.seconds + 1
+            return "rejected \(self.rejected.values.reduce(0, +)) operations in \(seconds) s (\(counts))"
+        }
+    }
+
+    private var previous: LeaseStatistics?
+    private var current: Overload?
+
+    mutating func event(for statistics: LeaseStatistics, now: Uptime) -> HealthEvent? {
+        defer { self.previous = statistics }
+        guard let previous = self.previous else { return nil }
+        var overload = self.current.take() ?? Overload(start: now, lastRejection: now, nextReport: now)
+        for kind in LeaseStatistics.Kind.allCases {
+            let (old, new) = (previous[kind, .shed], statistics[kind, .shed])
+            // The counters start at zero when the lease manager restarts.
+            let count = new >= old ? new - old : new
+            guard count > 0 else { continue }
+            overload.rejected[kind, default: 0] += count
+            overload.lastRejection = now
+        }
+        guard !overload.rejected.isEmpty else { return nil }
+        guard now < overload.lastRejection + .seconds(10) else {
+            return HealthEvent(
+                name: "overload-ended",
+                level: .notice,
+                message: "the overload has ended: \(overload.summary)"
+            )
+        }
+        self.current = overload
+        guard now >= overload.nextReport else { return nil }
+        self.current?.nextReport = now + .seconds(60)
+        return HealthEvent(name: "overload", message: "the cluster is overloaded: \(overload.summary)")
+    }
+}
