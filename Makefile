@@ -13,10 +13,10 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 COMPUTING := ^(ConsensusTests|LeasesTests|SimulationTests)[.]
 PROCESSES := ^IntegrationTests[.]
 
-.PHONY: plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju format
+.PHONY: deb image test-debian plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju format
 
 setup:
-	@Scripts/setup $(if $(filter test faults,$(MAKECMDGOALS)),tests)
+	@Scripts/setup $(filter test faults deb image test-debian,$(MAKECMDGOALS))
 
 clean-run:
 	rm -rf run
@@ -24,7 +24,7 @@ clean-run:
 ifeq ($(HOLDFAST_SETUP),print)
 
 # Only print what the setup would do.
-build run test simulate faults bench bench-juju docs examples plugin-sdk: setup
+build run test simulate faults bench bench-juju docs examples plugin-sdk deb image test-debian: setup
 
 else
 
@@ -36,6 +36,19 @@ run: setup
 build: setup
 	$(SWIFT_RELEASE) --target ClusterPrograms
 	$(SWIFT_RELEASE) --product leaseclaimer
+
+deb: setup
+	$(SWIFT_RELEASE) --target ClusterPrograms
+	$(SWIFT_RELEASE) --product generate-manual
+	Scripts/deb .build/release holdfast.deb
+
+image: deb
+	Scripts/image holdfast.deb holdfast-image.tar
+
+# Tests the package and the image on new installations of Debian. `make test` tests only a debug build, and only on this system.
+test-debian: image
+	swift build --build-tests
+	Scripts/test-debian holdfast.deb holdfast-image.tar
 
 plugin-sdk: build
 	@Scripts/plugin-sdk --build .build/release --output plugin-sdk
@@ -51,6 +64,8 @@ faults: build
 
 test: setup lint
 	swift build --build-tests
+	swift build --product generate-manual
+	@Scripts/test-alerts
 	@Scripts/test-compiler-messages
 	swift test --skip-build --filter '$(COMPUTING)'
 	swift test --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'

@@ -37,25 +37,25 @@ func runScheduler(client: LeaseClient, address: String) async throws {
         .enabled(if: canCreateNamespaces)
     )
     func service() async throws {
-        try await Shell.with { shell in
-            let unit = try shell.codeBlock("A systemd service with one active instance", in: "recipes")
-            for name in ["a", "b"] {
-                try unit.write(toFile: shell.path("\(name).service"), atomically: true, encoding: .utf8)
-            }
-            try shell.addProgram("scheduler", "echo $HOLDFAST_TOKEN >>\(shell.path("starts")); sleep 300")
-            try await shell.runWithSystemd(
-                """
-                systemctl --user start a
-                until [ -s starts ]; do sleep 0.05; done
-                systemctl --user start b
-                until holdfast lease check scheduler | grep '1 waiting'; do sleep 0.05; done
-                [ $(wc -l <starts) = 1 ]
-                systemctl --user stop a
-                [ $(systemctl --user is-active a) = inactive ]
-                until [ $(wc -l <starts) = 2 ]; do sleep 0.05; done
-                """
-            )
-        }
+        try await Container.run(
+            """
+            cluster 1
+            systemctl start holdfastd@1
+            tee /etc/systemd/system/{a,b}.service <<'END'
+            \(try Project.codeBlock("A systemd service with one active instance", in: "recipes"))
+            END
+            install -D -m 600 client.json /etc/holdfast/client.json
+            printf '#!/bin/sh\\necho $HOLDFAST_TOKEN >>/starts; sleep 300' | install /dev/stdin /usr/local/bin/scheduler
+            systemctl start a
+            await [ -s /starts ]
+            systemctl start b
+            await "holdfast lease check scheduler | grep '1 waiting'"
+            [ $(wc -l </starts) = 1 ]
+            systemctl stop a
+            [ $(show ActiveState a) = inactive ]
+            await '[ $(wc -l </starts) = 2 ]'
+            """
+        )
     }
 
     @Test("the steps of a script have one token, and those of two scripts do not alternate")

@@ -8,7 +8,6 @@ import Testing
 /// The scripts can use the program `work NAME`. It writes its process id to the file `NAME`, and runs until this file is
 /// removed.
 final class Shell {
-    private let root = URL(filePath: #filePath).appending(path: "../../..").standardized
     let cluster: TestCluster
     let client: LeaseClient
     private var processes: [Process] = []
@@ -59,27 +58,12 @@ final class Shell {
     /// Runs a script, and returns its exit status.
     func run(_ script: String) async throws -> Int32 { try await self.start(script).status() }
 
-    /// Runs a script next to a real systemd, which reads its units from this directory. Expects that each command succeeds.
-    func runWithSystemd(_ script: String) async throws {
-        try self.addProgram("steps", "set -ex\n\(script)")
-        let status = try await self.run("'\(self.root.path)/Scripts/with-systemd' $PWD timeout 170 steps")
-        #expect(status == 0, "\(self.text("output").suffix(3_000))")
-    }
-
     /// Returns the first code block after a heading in `docs/`. Its paths are changed to this directory.
     func codeBlock(_ heading: String, in page: String) throws -> String {
-        let lines = try String(contentsOf: self.root.appending(path: "docs/\(page).md"), encoding: .utf8).components(
-            separatedBy: "\n"
-        )
-        let block = lines.drop { $0 != "## \(heading)" }.drop { !$0.hasPrefix("```") }.dropFirst().prefix {
-            $0 != "```"
-        }
-        try #require(!block.isEmpty)
-        return block.joined(separator: "\n").replacing(
+        try Project.codeBlock(heading, in: page).replacing(
             /\/etc\/holdfast|\/usr\/local\/bin/,
             with: self.cluster.directory
         )
-        .replacing("/var/lib/holdfast", with: self.path("1"))
     }
 
     /// Starts an interactive shell in a terminal. Returns a function that types a text there.

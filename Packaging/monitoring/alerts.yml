@@ -1,0 +1,88 @@
+# Alerts for Prometheus. Use one job for each cluster, with a name that begins with "holdfast".
+# /usr/share/doc/holdfast/operations.md says what to do for each alert.
+groups:
+  - name: holdfast
+    rules:
+      - alert: HoldfastControllerDown
+        expr: up{job=~"holdfast.*"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "The controller does not answer."}
+      - alert: HoldfastNoLeader
+        expr: count by (job) (up{job=~"holdfast.*"}) unless max by (job) (holdfast_raft_serving) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "The cluster has no leader, so holders lose their leases."}
+      - alert: HoldfastControllerIsolated
+        expr: up{job=~"holdfast.*"} == 1 unless holdfast_raft_has_leader == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "The controller runs, but has no leader."}
+      - alert: HoldfastControllerRestarts
+        expr: changes(process_start_time_seconds{job=~"holdfast.*"}[15m]) > 3
+        labels: {severity: warning}
+        annotations: {summary: "The controller restarts repeatedly."}
+      - alert: HoldfastFrequentElections
+        expr: increase(holdfast_raft_leader_changes_total[15m]) > 5
+        labels: {severity: warning}
+        annotations: {summary: "The leader changes often."}
+      - alert: HoldfastWorkerFailing
+        expr: increase(holdfast_engine_failures_total[10m]) > 3
+        labels: {severity: warning}
+        annotations: {summary: "The worker {{ $labels.manifold }} fails repeatedly."}
+      - alert: HoldfastWorkerParked
+        expr: holdfast_engine_state{state="parked"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The worker {{ $labels.manifold }} is parked."}
+      - alert: HoldfastOverloaded
+        expr: increase(holdfast_operations_total{result="shed"}[2m]) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations: {summary: "Operations are rejected because of overload."}
+      - alert: HoldfastCriticalOperationsRejected
+        expr: increase(holdfast_shed_total{class="critical",reason!="abandoned"}[5m]) > 0
+        labels: {severity: critical}
+        annotations: {summary: "Revokes or pins are rejected."}
+      - alert: HoldfastLateExtensions
+        expr: histogram_quantile(0.01, sum by (job, le) (rate(holdfast_lease_slack_seconds_bucket[5m]))) < 3
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "1 % of the leases have less than 3 s left when they are extended."}
+      - alert: HoldfastUnknownOutcomes
+        expr: sum by (job) (rate(holdfast_operations_total{result="unknown"}[5m])) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Clients often do not learn the outcome of their operations."}
+      - alert: HoldfastClockLag
+        expr: holdfast_clock_lag_seconds > 2
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Global time is late, so leases expire late."}
+      - alert: HoldfastDiskSlow
+        expr: histogram_quantile(0.99, rate(holdfast_disk_write_seconds_bucket[5m])) > 0.25
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "1 % of the writes to the disk take more than 250 ms."}
+      - alert: HoldfastDiskLow
+        expr: holdfast_disk_available_bytes < 512 * 2^20
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Less than 512 MiB are left for the data directory."}
+      - alert: HoldfastCertificateDue
+        expr: holdfast_certificate_expiry_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations: {summary: "A certificate expires within 30 days."}
+      - alert: HoldfastManyOpenFiles
+        expr: process_open_fds{job=~"holdfast.*"} / process_max_fds > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "80 % of the allowed files are open."}
+      - alert: HoldfastLogLinesDropped
+        expr: increase(holdfast_log_dropped_lines_total[10m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "The journal does not accept all lines."}
+      - alert: HoldfastRaftWorkaround
+        expr: increase(holdfast_raft_guard_trips_total{guard!~"late_votes|pre_vote_term|sole_voter_term"}[10m]) > 0
+        labels: {severity: info}
+        annotations: {summary: "A workaround for a bug in the Raft library was applied."}

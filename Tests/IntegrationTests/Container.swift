@@ -1,0 +1,92 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// The files of the source tree.
+enum Project {
+    static let root = URL(filePath: #filePath).appending(path: "../../..").standardized
+
+    static func text(_ file: String) throws -> String {
+        try String(contentsOf: self.root.appending(path: file), encoding: .utf8)
+    }
+
+    /// Returns the first code block after a heading in `docs/`.
+    static func codeBlock(_ heading: String, in page: String) throws -> String {
+        let lines = try self.text("docs/\(page).md").components(separatedBy: "\n")
+        let block = lines.drop { $0 != "## \(heading)" }.drop { !$0.hasPrefix("```") }.dropFirst().prefix {
+            $0 != "```"
+        }
+        try #require(!block.isEmpty)
+        return block.joined(separator: "\n")
+    }
+}
+
+/// Runs shell scripts with the Debian package, under a real systemd and journald. Each script has its own network and ports.
+enum Container {
+    /// The package in `HOLDFAST_TEST_PACKAGE`, or a new one with the programs of this build.
+    private static let package = Task {
+        if let path = ProcessInfo.processInfo.environment["HOLDFAST_TEST_PACKAGE"] { return URL(filePath: path) }
+        let file = program("holdfast.deb")
+        let status = try await Self.start("deb", file.deletingLastPathComponent().path, file.path).status()
+        try #require(status == 0, "cannot create the package: 'make test' builds and installs what it needs")
+        return file
+    }
+
+    private static let functions = #"""
+        #!/bin/bash
+        trap 'echo "FAILED: $BASH_COMMAND"; journalctl -n 30; exit 1' ERR
+        set -Ex
+        export HOLDFAST_CONFIG=/var/lib/holdfast/client.json
+        # Repeats a command until it succeeds.
+        await() { local -; set +x; local end=$((SECONDS + 90)); until eval "$*"; do [ $SECONDS -lt $end ]; sleep 0.1; done; }
+        fails() { if "$@"; then false; fi; }
+        # Prints a property of the unit $2, by default of the first controller.
+        show() { systemctl show --value --property $1 ${2:-holdfastd@1}; }
+        # Waits for a message that matches $1, in an entry with the fields in the other arguments.
+        logged() { await "journalctl -o cat ${*:2} | grep -m 1 -- '$1'"; }
+        # Installs the package, and creates $1 controllers.
+        cluster() {
+            dpkg -i holdfast.deb
+            cd /var/lib/holdfast
+            holdfastd bootstrap --directory . --fault-injection $(for n in $(seq $1); do echo --controller $n=127.0.0.1:$((17069 + n)); done)
+        }
+        # Adds a setting to the first controller.
+        setting() { sed -i "s/}$/, $1}/" 1/holdfastd.json; }
+        # Adds settings to the service $1.
+        override() {
+            mkdir -p /etc/systemd/system/$1.service.d
+            printf '%s\n' [Service] "${@:2}" >/etc/systemd/system/$1.service.d/test.conf
+            systemctl daemon-reload
+        }
+        """#
+
+    /// Runs a script that can use `functions`, and expects that each command succeeds.
+    static func run(_ script: String, with programs: [String] = [], sourceLocation: SourceLocation = #_sourceLocation)
+        async throws
+    {
+        let directory = program("container-\(UUID())")
+        try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: false)
+        defer { try? FileManager.default.removeItem(at: directory) }
+        try await FileManager.default.copyItem(at: self.package.value, to: directory.appending(path: "holdfast.deb"))
+        for name in programs {
+            try FileManager.default.linkItem(at: program(name), to: directory.appending(path: name))
+        }
+        try "\(self.functions)\n\(script)\necho DONE\n".write(
+            to: directory.appending(path: "steps"),
+            atomically: true,
+            encoding: .utf8
+        )
+        chmod("\(directory.path)/steps", 0o755)
+        let process = try self.start("with-systemd", directory.path)
+        defer { if process.isRunning { kill(process.processIdentifier, SIGKILL) } }
+        let status = try? await process.status()
+        let output = String(decoding: try Data(contentsOf: directory.appending(path: "output")), as: UTF8.self)
+        let hasSucceeded = status == 0 && output.hasSuffix("DONE\n")
+        #expect(hasSucceeded, "\(output.suffix(7_000))", sourceLocation: sourceLocation)
+    }
+
+    private static func start(_ script: String, _ arguments: String...) throws -> Process {
+        let command = ["--default-signal", "DPKG_DEB_COMPRESSOR_TYPE=none", "\(Project.root.path)/Scripts/\(script)"]
+        return try Process.run(URL(filePath: "/usr/bin/env"), arguments: command + arguments)
+    }
+}
