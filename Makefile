@@ -66,6 +66,7 @@ test: setup lint
 	swift build --build-tests
 	swift build --product generate-manual
 	@Scripts/test-alerts
+	@Scripts/install-juju-clients
 	@Scripts/test-compiler-messages
 	swift test --skip-build --filter '$(COMPUTING)'
 	swift test --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'

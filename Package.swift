@@ -180,7 +180,7 @@ let package = Package(
         manifold("DataDirectory"),
         manifold("Identity", ["ClusterIdentity"]),
         manifold("OperationHub", ["LeaseQueue", "Leases", nioConcurrency]),
-        manifold("PeerLinks", ["PeerLink", nioPosix]),
+        manifold("PeerLinks", ["ClusterIdentity", "PeerLink", nioPosix]),
         manifold(
             "Raft",
             ["ClusterIdentity", "Consensus", "Leases", "LogStore", "PeerLink", nioConcurrency, nioCore, nioPosix]
@@ -195,7 +195,8 @@ let package = Package(
         manifold(
             "APIServer",
             [
-                "ClusterIdentity", "Leases", "PeerLink", "RPC", nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL,
+                "ClusterIdentity", "Leases", "PeerLink", "RPC", deque, nioConcurrency, nioCore, nioHTTP1, nioPosix,
+                nioSSL,
             ]
         ),
 
@@ -367,7 +368,8 @@ let package = Package(
         tests(
             "IntegrationTests",
             [
-                "AgentServices", "ClusterIdentity", "DependencyEngine", "EnginePlugins", "HoldfastAgent",
+                "AgentServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine", "EnginePlugins",
+                "HoldfastAgent",
                 "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "MetricsClient", "Prometheus", "RPC",
                 "Utilities", logging,
                 metrics, nioCore, nioHTTP1, nioPosix, nioSSL,

@@ -31,6 +31,8 @@ struct ClusterSettings: Sendable {
             throw BenchmarkError("a controller's configuration is not a JSON object")
         }
         file["lease-transport"] = .string(self.transport.rawValue)
+        // Thousands of Juju's units log in at once.
+        file["agent-ratelimit-max"] = 0
         if let milliseconds = self.appendMilliseconds {
             file["fault-injection"] = true
             file["fault-injection-append-ms"] = .int(Int64(milliseconds))
@@ -54,7 +56,8 @@ actor LocalCluster {
     /// Creates the files of a cluster, but does not start it.
     init(_ settings: ClusterSettings, children: ChildProcesses) async throws {
         self.children = children
-        self.ports = try LoopbackPorts.free(settings.controllers)
+        let ports = try LoopbackPorts.free(2 * settings.controllers)
+        self.ports = Array(ports.prefix(settings.controllers))
         let networks = settings.hasNetworks ? ControllerNetworks(children: children, count: settings.controllers) : nil
         self.networks = networks
         self.hosts = (1...settings.controllers).map { networks?.address(of: $0) ?? "127.0.0.1" }
@@ -62,7 +65,8 @@ actor LocalCluster {
         self.directory = try await children.makeDirectory()
         var command = [try Self.program("holdfastd"), "bootstrap", "--directory", "\(self.directory)/cluster"]
         for (index, port) in self.ports.enumerated() {
-            command += ["--controller", "\(index + 1)=\(self.hosts[index]):\(port)"]
+            let host = self.hosts[index]
+            command += ["--controller", "\(index + 1)=\(host):\(port),\(host):\(ports[settings.controllers + index])"]
         }
         let log = "\(self.directory)/bootstrap.log"
         guard await children.status(of: try await children.spawn(command, log: log)) == 0 else {
@@ -158,7 +162,12 @@ actor LocalCluster {
 
     nonisolated func metrics(of id: Int) async throws -> ScrapedMetrics {
         let tls = try self.configuration.makeTLSContext()
-        let get = HTTPGet(host: self.hosts[id - 1], port: self.ports[id - 1], tls: tls)
+        let get = HTTPGet(
+            host: self.hosts[id - 1],
+            port: self.ports[id - 1],
+            tls: tls,
+            credentials: "\(self.configuration.account):\(self.configuration.token)"
+        )
         let answer = try await get("/metrics", on: MultiThreadedEventLoopGroup.singleton)
         return try ScrapedMetrics(String(decoding: answer.body.readableBytesView, as: UTF8.self))
     }

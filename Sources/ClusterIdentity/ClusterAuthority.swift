@@ -24,7 +24,8 @@ package struct ClusterAuthority: Sendable {
         self.clusterID = clusterID
         let key = try PrivateKey()
         let certificate = try Certificate(
-            name: "Holdfast cluster \(clusterID)",
+            // Each authority needs its own name, because TLS finds the issuer of a certificate by name.
+            name: "Holdfast cluster \(clusterID) \(UInt32.random(in: .min ... .max))",
             key: key,
             validity: now - 60...now + 20 * Self.year,
             issuer: nil,
@@ -50,7 +51,7 @@ package struct ClusterAuthority: Sendable {
     package func issue(
         to controller: ClusterController,
         now: Date = Date(),
-        validFor lifetime: TimeInterval = 10 * year
+        validFor lifetime: TimeInterval = year
     ) throws -> CertificateAndKey {
         let host = try HostAndPort(controller.address).host
         // The host is added to a comma-separated list below. A comma in it would start another name.
@@ -59,12 +60,13 @@ package struct ClusterAuthority: Sendable {
         }
         let uri = ControllerURI(clusterID: self.clusterID, controllerID: controller.id)
         let key = try PrivateKey()
+        let issuer = try Certificate(pem: self.pem.certificate)
         let certificate = try Certificate(
             name: "controller-\(controller.id)",
             key: key,
-            // Start the validity one minute ago, because another machine's clock can be behind this machine's clock.
-            validity: now - 60...now + lifetime,
-            issuer: try Certificate(pem: self.pem.certificate),
+            // Start the validity with that of the authority, because this machine's clock can be ahead of the others.
+            validity: min(issuer.notBefore, now)...now + lifetime,
+            issuer: issuer,
             issuerKey: try PrivateKey(pem: self.pem.privateKey),
             extensions: [
                 "basicConstraints": "critical,CA:FALSE", "keyUsage": "critical,digitalSignature",
@@ -76,7 +78,7 @@ package struct ClusterAuthority: Sendable {
         return CertificateAndKey(certificate: try certificate.pem(), privateKey: try key.pem())
     }
 
-    private static let year: TimeInterval = 365 * 86_400
+    package static let year: TimeInterval = 365 * 86_400
 }
 
 /// Identifies a controller in its certificate: `holdfast://CLUSTER/controller/ID`.

@@ -1,4 +1,3 @@
-import COpenSSL
 import FoundationEssentials
 import Utilities
 
@@ -7,14 +6,22 @@ package struct ClusterController: Sendable, Hashable, Codable {
     package var id: UInt64
     /// The address of the controller's API server, as `host:port`.
     package var address: String
+    /// The address to which the other controllers connect. If it is `nil`, they use `address`.
+    package var peerAddress: String?
 
-    package init(id: UInt64, address: String) {
+    package init(id: UInt64, address: String, peerAddress: String? = nil) {
         self.id = id
         self.address = address
+        self.peerAddress = peerAddress
+    }
+
+    private enum CodingKeys: String, CodingKey {
+        case id, address
+        case peerAddress = "peer-address"
     }
 }
 
-/// An account for clients. The cluster stores only a hash of its token.
+/// An administrator's account in `cluster.json`. The cluster stores only a hash of its token.
 package struct Account: Sendable, Hashable, Codable {
     /// The name of the account, for example `user-admin`.
     package var name: String
@@ -32,24 +39,16 @@ package struct Account: Sendable, Hashable, Codable {
     }
 
     /// A new token with 256 random bits.
-    static func randomToken() -> String {
+    package static func randomToken() -> String {
         var generator = SystemRandomNumberGenerator()
         return hexadecimal((0..<32).map { _ in UInt8.random(in: .min ... .max, using: &generator) })
     }
 
     /// Returns the SHA-256 hash of a token. A fast hash is sufficient, because tokens are random and cannot be guessed.
-    static func hash(of token: String) -> String { hexadecimal(sha256(token)) }
-
-    /// Whether `token` is the token of this account. The comparison takes the same time for right and wrong tokens, so
-    /// an attacker cannot learn anything from the time.
-    func accepts(_ token: String) -> Bool {
-        let hash = Array(Self.hash(of: token).utf8)
-        let expected = Array(self.tokenHash.utf8)
-        return hash.count == expected.count && CRYPTO_memcmp(hash, expected, hash.count) == 0
-    }
+    package static func hash(of token: String) -> String { hexadecimal(sha256(token)) }
 }
 
-private func hexadecimal(_ bytes: [UInt8]) -> String {
+func hexadecimal(_ bytes: [UInt8]) -> String {
     bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
 }
 
@@ -109,18 +108,29 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
         else {
             throw IdentityError(.invalidCluster, "controller ids must be different and greater than 0")
         }
-        guard Set(self.controllers.map(\.address)).count == self.controllers.count else {
-            throw IdentityError(.invalidCluster, "controllers must have different addresses")
+        let addresses = self.controllers.map(\.address) + self.controllers.compactMap(\.peerAddress)
+        guard Set(addresses).count == addresses.count else {
+            throw IdentityError(
+                .invalidCluster,
+                "controllers must have different addresses, including their peer addresses"
+            )
         }
-        for controller in self.controllers {
+        for address in addresses {
             let port: Int
-            do { port = try HostAndPort(controller.address).port } catch { throw IdentityError(.malformed, "\(error)") }
+            do { port = try HostAndPort(address).port } catch { throw IdentityError(.malformed, "\(error)") }
             guard port > 0 else {
                 throw IdentityError(
                     .invalidCluster,
-                    "\(controller.address) has port 0: specify the port for peers and clients"
+                    "\(address) has port 0: specify the port for peers and clients"
                 )
             }
+        }
+        for account in self.accounts
+        where !account.name.contains("-") || account.tokenHash.wholeMatch(of: /[0-9a-f]{64}/) == nil {
+            throw IdentityError(
+                .malformed,
+                "the account \(account.name) in cluster.json needs a name such as user-rescue, and a hash of 64 hexadecimal digits"
+            )
         }
         guard self.controllers.contains(where: { $0.id == self.controllerID }) else {
             throw IdentityError(.invalidCluster, "controller \(self.controllerID) is not a member of the cluster")

@@ -1,4 +1,5 @@
 package import FoundationEssentials
+import Glibc
 
 /// The files of one controller's identity. `holdfastd bootstrap` writes them, and the agent reads them.
 package struct IdentityFiles: Sendable, Hashable {
@@ -10,6 +11,10 @@ package struct IdentityFiles: Sendable, Hashable {
     package var authority: String { "\(self.directory)/ca.pem" }
     package var certificate: String { "\(self.directory)/controller.pem" }
     package var privateKey: String { "\(self.directory)/controller.key" }
+    /// The key with which the controller renews its certificate. This file is optional.
+    package var authorityKey: String { "\(self.directory)/ca.key" }
+    /// The key of the authority that will replace the current one. This file is usually missing or empty.
+    var nextAuthorityKey: String { "\(self.directory)/next-ca.key" }
 
     /// Writes a new identity. Throws if the directory already contains one.
     package func write(
@@ -39,22 +44,17 @@ package struct IdentityFiles: Sendable, Hashable {
         }
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-        do {
+        try self.writing {
             try writePrivate(controller.privateKey, to: self.privateKey)
             try writePrivate(controller.certificate, to: self.certificate)
             try writePrivate(authority, to: self.authority)
             try writePrivate(String(decoding: encoder.encode(cluster), as: UTF8.self) + "\n", to: self.description)
-        } catch {
-            throw IdentityError(
-                .inaccessible,
-                "cannot write to \(self.directory): check its permissions and the free space",
-                cause: error
-            )
         }
     }
 
-    /// Reads and checks the identity.
+    /// Reads and checks the identity. Renews the certificate if it has expired while the controller was stopped.
     package func load(now: Date = Date()) throws(IdentityError) -> ControllerIdentity {
+        try self.finishReplacing()
         let cluster: ClusterDescription
         do {
             cluster = try JSONDecoder().decode(
@@ -71,6 +71,12 @@ package struct IdentityFiles: Sendable, Hashable {
             )
         }
         try cluster.validate()
+        if let old = try? Certificate(pem: self.read(self.certificate)), old.notAfter < now,
+            (try? ControllerURI(of: old))?.controllerID == cluster.controllerID,
+            let renewed = try? self.issue(to: cluster, by: self.signer(of: cluster), now: now)
+        {
+            try self.replace(renewed)
+        }
         return try ControllerIdentity(
             cluster: cluster,
             authority: self.read(self.authority),
@@ -78,11 +84,81 @@ package struct IdentityFiles: Sendable, Hashable {
                 certificate: self.read(self.certificate),
                 privateKey: self.read(self.privateKey)
             ),
-            now: now
+            now: now,
+            files: self
         )
     }
 
-    private func read(_ path: String) throws(IdentityError) -> String {
+    // MARK: Renewing
+
+    /// Whether a certificate with this expiry should be renewed, which is in the last third of its time.
+    static func isDue(_ expiry: Date, now: Date) -> Bool { expiry < now + ClusterAuthority.year / 3 }
+
+    /// Returns the trusted authority whose key is in the file `key`, by default in `authorityKey`.
+    func signer(of cluster: ClusterDescription, key: String? = nil) throws -> ClusterAuthority {
+        let path = key ?? self.authorityKey
+        guard let text = try? self.read(path), let key = try? PrivateKey(pem: text),
+            let certificate = try Certificate.all(in: self.read(self.authority)).first(where: { $0.belongs(to: key) })
+        else {
+            throw IdentityError(
+                .missing,
+                "\(path) does not contain the key of a trusted authority: copy it from another controller"
+            )
+        }
+        return try ClusterAuthority(
+            clusterID: cluster.clusterID,
+            pem: .init(certificate: certificate.pem(), privateKey: text)
+        )
+    }
+
+    /// Creates a new key and certificate for the controller. Returns the contents of their files, by path.
+    func issue(to cluster: ClusterDescription, by authority: ClusterAuthority, now: Date) throws -> [String: String] {
+        guard let controller = cluster.controllers.first(where: { $0.id == cluster.controllerID }) else { return [:] }
+        let issued = try authority.issue(to: controller, now: now)
+        return [self.certificate: issued.certificate, self.privateKey: issued.privateKey]
+    }
+
+    /// The directory with complete new files that have not been moved into place yet.
+    private var replacements: String { "\(self.directory)/replacements" }
+
+    /// Replaces several files. After a crash, `finishReplacing` ensures that either all or none of them have changed.
+    func replace(_ contents: [String: String]) throws(IdentityError) {
+        let incomplete = self.replacements + ".tmp"
+        try self.writing {
+            try? FileManager.default.removeItem(atPath: incomplete)
+            try FileManager.default.createDirectory(atPath: incomplete, withIntermediateDirectories: false)
+            for (path, text) in contents {
+                try writePrivate(text, to: incomplete + path.dropFirst(self.directory.count))
+            }
+            try synchronize(incomplete)
+            try FileManager.default.moveItem(atPath: incomplete, toPath: self.replacements)
+            try synchronize(self.directory)
+        }
+        try self.finishReplacing()
+    }
+
+    func finishReplacing() throws(IdentityError) {
+        guard let names = try? FileManager.default.contentsOfDirectory(atPath: self.replacements) else { return }
+        try self.writing {
+            for name in names where rename("\(self.replacements)/\(name)", "\(self.directory)/\(name)") != 0 {
+                throw CocoaError(.fileWriteUnknown)
+            }
+            try synchronize(self.directory)
+            try FileManager.default.removeItem(atPath: self.replacements)
+        }
+    }
+
+    private func writing(_ body: () throws -> Void) throws(IdentityError) {
+        do { try body() } catch {
+            throw IdentityError(
+                .inaccessible,
+                "cannot write to \(self.directory): check its permissions and the free space",
+                cause: error
+            )
+        }
+    }
+
+    func read(_ path: String) throws(IdentityError) -> String {
         guard FileManager.default.fileExists(atPath: path) else {
             throw IdentityError(
                 .missing,
@@ -102,4 +178,12 @@ package struct IdentityFiles: Sendable, Hashable {
 package func writePrivate(_ text: String, to path: String) throws {
     try Data(text.utf8).write(to: URL(filePath: path), options: .atomic)
     try FileManager.default.setAttributes([.posixPermissions: 0o600], ofItemAtPath: path)
+    try synchronize(path)
+}
+
+/// Waits until the contents of a file or directory are on the disk.
+private func synchronize(_ path: String) throws {
+    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
+    defer { close(descriptor) }
+    guard fsync(descriptor) == 0 else { throw CocoaError(.fileWriteUnknown) }
 }

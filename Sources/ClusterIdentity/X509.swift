@@ -99,11 +99,30 @@ final class Certificate {
 
     func pem() throws(OpenSSLError) -> String { try text { PEM_write_bio_X509($0, self.pointer) } }
 
-    func isSigned(by authority: Certificate) -> Bool {
-        X509_verify(self.pointer, X509_get0_pubkey(authority.pointer)) == 1
+    /// Reads all certificates in a PEM text. There must be at least one.
+    static func all(in pem: String) throws(OpenSSLError) -> [Certificate] {
+        let begin = "-----BEGIN CERTIFICATE-----"
+        let parts = ("\n" + pem).split(separator: begin, omittingEmptySubsequences: false).dropFirst()
+        guard !parts.isEmpty else { throw OpenSSLError() }
+        return try parts.map { part throws(OpenSSLError) in try Certificate(pem: begin + part) }
     }
 
-    func belongs(to key: PrivateKey) -> Bool { X509_check_private_key(self.pointer, key.pointer) == 1 }
+    /// The SHA-256 hash of the certificate, in hexadecimal digits.
+    var fingerprint: String {
+        var digest = [UInt8](repeating: 0, count: 32)
+        X509_digest(self.pointer, EVP_sha256(), &digest, nil)
+        return hexadecimal(digest)
+    }
+
+    func isSigned(by authority: Certificate) -> Bool {
+        defer { ERR_clear_error() }
+        return X509_verify(self.pointer, X509_get0_pubkey(authority.pointer)) == 1
+    }
+
+    func belongs(to key: PrivateKey) -> Bool {
+        defer { ERR_clear_error() }
+        return X509_check_private_key(self.pointer, key.pointer) == 1
+    }
 
     var notBefore: Date { Self.date(X509_get0_notBefore(self.pointer)) }
     var notAfter: Date { Self.date(X509_get0_notAfter(self.pointer)) }

@@ -2,6 +2,7 @@ import APIServerManifold
 import DataDirectoryManifold
 package import DependencyEngine
 import EnginePlugins
+import Glibc
 import GlobalClockUpdaterManifold
 import HealthMonitorManifold
 import HoldfastResources
@@ -11,6 +12,7 @@ import LeaseManagerManifold
 import LeaseTransportManifold
 package import Logging
 import MetricsManifold
+import NIOCore
 package import NIOPosix
 import OperationHubManifold
 import PeerLinksManifold
@@ -90,6 +92,15 @@ package struct Agent: Service {
             version: programVersion
         )
         api.faultInjection = configuration.faultInjection
+        api.limits = configuration.limits
+        var openFiles = rlimit()
+        if getrlimit(Int32(RLIMIT_NOFILE.rawValue), &openFiles) == 0 {
+            api.limits.reserveFiles(of: Int(clamping: openFiles.rlim_cur))
+        }
+        api.peerListen = configuration.peerListen
+        api.metricsListen = configuration.metricsListen
+        api.hasPublicMetrics = configuration.hasPublicMetrics
+        api.accountsFile = "\(configuration.dataDirectory)/accounts.json"
         api.socket = PassedDescriptor.all.first?.descriptor
         let raft = RaftOptions(
             electionTimeout: .milliseconds(configuration.electionTimeoutMilliseconds),
@@ -116,7 +127,7 @@ package struct Agent: Service {
             .apiServer(api),
             .metrics(registry: metrics, version: programVersion),
             .healthMonitor(droppedLogLines: droppedLogLines),
-            .serviceNotifier(apiLoops: group, reloadError: reloadError),
+            .serviceNotifier(apiLoops: [group, APIServerOptions.peerLoop], reloadError: reloadError),
         ]
     }
 

@@ -1,7 +1,9 @@
+package import APIServerManifold
 package import EnginePlugins
 import FoundationEssentials
 package import HoldfastResources
 package import Logging
+import NIOCore
 import RPC
 package import Utilities
 
@@ -11,6 +13,13 @@ package struct AgentConfiguration: Sendable, Hashable {
     package var dataDirectory: String
     /// The address on which the API server listens.
     package var listen: HostAndPort
+    /// The address for other controllers. `nil` if they use `listen` too.
+    package var peerListen: HostAndPort?
+    /// The address for metrics. `nil` if they are served on `listen`.
+    package var metricsListen: HostAndPort?
+    /// Whether clients can read the metrics without a log-in.
+    package var hasPublicMetrics = false
+    package var limits = APILimits()
     package var logLevel = Logger.Level.info
     /// How followers forward operations to the leader.
     package var leaseTransport = LeaseTransportKind.direct
@@ -81,12 +90,15 @@ extension AgentConfiguration {
 
     private init(_ settings: JSONObject, parent: URL) throws(ConfigurationError) {
         self.init(dataDirectory: "", listen: HostAndPort(host: "", port: 0))
-        // Add the settings from the object "raft" with a prefix. For example, "heartbeat-ms" in this object becomes
+        // Add the settings from the objects "raft" and "limits" with a prefix. For example, "heartbeat-ms" becomes
         // "raft.heartbeat-ms".
-        var values = settings.filter { $0.key != "raft" }
-        if let raft = settings["raft"] {
-            guard let raft = raft.object else { throw ConfigurationError("\"raft\" must be an object") }
-            values += raft.map { .init(key: "raft.\($0.key)", value: $0.value) }
+        let groups = ["raft", "limits"]
+        var values = settings.filter { !groups.contains($0.key) }
+        for group in groups {
+            guard let object = (settings[group] ?? [:]).object else {
+                throw ConfigurationError("\"\(group)\" must be an object")
+            }
+            values += object.map { .init(key: "\(group).\($0.key)", value: $0.value) }
         }
         for member in values {
             guard let setting = Setting.all.first(where: { $0.name == member.key }) else {
@@ -113,6 +125,10 @@ extension AgentConfiguration {
                 "\"raft.election-timeout-ms\" must be at least three times \"raft.heartbeat-ms\", which is "
                     + "\(self.heartbeatMilliseconds)"
             )
+        }
+        let addresses = [self.listen, self.peerListen, self.metricsListen].compactMap { $0 }.filter { $0.port != 0 }
+        guard Set(addresses).count == addresses.count else {
+            throw ConfigurationError("\"listen\", \"peer-listen\" and \"metrics-listen\" must be different")
         }
         func absolute(_ path: String) -> String { URL(filePath: path, relativeTo: parent).standardizedFileURL.path }
         self.dataDirectory = absolute(self.dataDirectory)
@@ -142,29 +158,76 @@ private struct Setting: Sendable {
     let read: @Sendable (JSONValue, inout AgentConfiguration) -> Bool
     let isEqual: @Sendable (AgentConfiguration, AgentConfiguration) -> Bool
 
-    static let all = [
-        Setting("data-directory", \.dataDirectory, "the path of a directory", Self.path),
-        Setting("listen", \.listen, "an address such as 0.0.0.0:17070") { try? HostAndPort($0.string ?? "") },
-        Setting("log-level", \.logLevel, "one of \(Self.names(Logger.Level.allCases))") {
-            Logger.Level(rawValue: $0.string ?? "")
-        },
-        Setting("lease-transport", \.leaseTransport, "one of \(Self.names(LeaseTransportKind.allCases))") {
-            LeaseTransportKind(rawValue: $0.string ?? "")
-        },
-        Setting("fault-injection", \.faultInjection, "true or false", \.bool),
-        Setting("fault-injection-append-ms", \.faultInjectionAppendMilliseconds, 0...10_000),
-        Setting("batch-operations", \.batchOperations, 1...65_536),
-        Setting("batch-bytes", \.batchBytes, 4_096...(4 << 20) - 65_536),
-        Setting("raft.election-timeout-ms", \.electionTimeoutMilliseconds, 50...60_000),
-        Setting("raft.heartbeat-ms", \.heartbeatMilliseconds, 10...5_000),
-        Setting("raft.snapshot-threshold", \.snapshotThreshold, 16...10_000_000),
-        Setting("raft.trailing-entries", \.trailingEntries, 0...10_000_000),
-        Setting("plugin-directory", \.pluginDirectory, "the path of a directory") { Self.path($0).map(Optional.some) },
-        Setting("require-plugins", \.requiresPlugins, "true or false", \.bool),
-        Setting("plugins", \.pluginSettings.plugins, "an object that contains an object for each plugin") { value in
-            guard let plugins = value.object, plugins.allSatisfy({ $0.value.object != nil }) else { return nil }
-            return Dictionary(uniqueKeysWithValues: plugins.map { ($0.key, $0.value.serialized) })
-        },
+    static let all: [Setting] =
+        [
+            Setting("data-directory", \.dataDirectory, "the path of a directory", Self.path),
+            Setting("listen", \.listen, "an address such as 0.0.0.0:17070") { try? HostAndPort($0.string ?? "") },
+            Setting("peer-listen", \.peerListen, "an address such as 0.0.0.0:17170") {
+                (try? HostAndPort($0.string ?? "")).map(Optional.some)
+            },
+            Setting("metrics-listen", \.metricsListen, "an address such as 127.0.0.1:17270") {
+                (try? HostAndPort($0.string ?? "")).map(Optional.some)
+            },
+            Setting("metrics-public", \.hasPublicMetrics, "true or false", \.bool),
+            Setting("agent-ratelimit-max", \.limits.loginBurst, 0...1_000_000),
+            Setting(
+                "agent-ratelimit-rate",
+                \.limits.loginIntervalMilliseconds,
+                "a duration from 1ms to 60s, such as \"250ms\""
+            ) { value in
+                guard let match = value.string?.wholeMatch(of: /(\d{1,5})(ms|s)/), let number = Int(match.1) else {
+                    return nil
+                }
+                let milliseconds = match.2 == "s" ? 1_000 * number : number
+                return (1...60_000).contains(milliseconds) ? milliseconds : nil
+            },
+            Setting("log-level", \.logLevel, "one of \(Self.names(Logger.Level.allCases))") {
+                Logger.Level(rawValue: $0.string ?? "")
+            },
+            Setting("lease-transport", \.leaseTransport, "one of \(Self.names(LeaseTransportKind.allCases))") {
+                LeaseTransportKind(rawValue: $0.string ?? "")
+            },
+            Setting("fault-injection", \.faultInjection, "true or false", \.bool),
+            Setting("fault-injection-append-ms", \.faultInjectionAppendMilliseconds, 0...10_000),
+            Setting("batch-operations", \.batchOperations, 1...65_536),
+            Setting("batch-bytes", \.batchBytes, 4_096...(4 << 20) - 65_536),
+            Setting("raft.election-timeout-ms", \.electionTimeoutMilliseconds, 50...60_000),
+            Setting("raft.heartbeat-ms", \.heartbeatMilliseconds, 10...5_000),
+            Setting("raft.snapshot-threshold", \.snapshotThreshold, 16...10_000_000),
+            Setting("raft.trailing-entries", \.trailingEntries, 0...10_000_000),
+            Setting("plugin-directory", \.pluginDirectory, "the path of a directory") {
+                Self.path($0).map(Optional.some)
+            },
+            Setting("require-plugins", \.requiresPlugins, "true or false", \.bool),
+            Setting("plugins", \.pluginSettings.plugins, "an object that contains an object for each plugin") { value in
+                guard let plugins = value.object, plugins.allSatisfy({ $0.value.object != nil }) else { return nil }
+                return Dictionary(uniqueKeysWithValues: plugins.map { ($0.key, $0.value.serialized) })
+            },
+        ] + Self.limits
+
+    private static let limits = [
+        Setting("limits.connections", \.limits.server.connections, 1...1_000_000),
+        Setting("limits.peer-connections", \.limits.peerConnections, 8...10_000),
+        Setting("limits.anonymous-connections", \.limits.server.anonymousConnections, 1...100_000),
+        Setting("limits.address-connections", \.limits.server.anonymousConnectionsPerAddress, 1...100_000),
+        Setting("limits.address-bytes-per-second", \.limits.server.anonymousBytesPerSecond, 16 << 10...1 << 30),
+        Setting("limits.handshake-timeout-ms", \.limits.server.firstRequestTimeout.wholeMilliseconds, 100...600_000),
+        Setting("limits.login-timeout-ms", \.limits.sessions.loginTimeout.wholeMilliseconds, 100...600_000),
+        Setting("limits.failed-logins", \.limits.sessions.failedLogins, 1...1_000),
+        Setting("limits.anonymous-message-bytes", \.limits.server.anonymousMessageBytes, 1 << 10...1 << 20),
+        Setting("limits.http-header-bytes", \.limits.server.requestHeadBytes, 1 << 10...64 << 10),
+        Setting("limits.http-body-bytes", \.limits.server.requestBodyBytes, 1 << 10...16 << 10),
+        Setting("limits.message-bytes", \.limits.server.messageBytes, 8 << 10...16 << 20),
+        Setting("limits.connection-requests", \.limits.server.concurrentRequests, 1...65_536),
+        Setting("limits.connection-waits", \.limits.server.concurrentWaits, 1...1_000_000),
+        Setting("limits.slow-reader-timeout-ms", \.limits.server.slowReaderTimeout.wholeMilliseconds, 100...600_000),
+        Setting("limits.account-connections", \.limits.accountConnections, 1...1_000_000),
+        Setting("limits.account-bytes-per-second", \.limits.accountBytesPerSecond, 16 << 10...1 << 30),
+        Setting("limits.account-scan-bytes-per-second", \.limits.accountScanBytesPerSecond, 64 << 10...1 << 30),
+        Setting("limits.account-memory-bytes", \.limits.accountMemoryBytes, 16 << 20...1 << 40),
+        Setting("limits.account-waits", \.limits.accountWaits, 1...1_000_000),
+        Setting("limits.account-leases", \.limits.accountLeases, 1...2_000_000),
+        Setting("limits.account-pins", \.limits.accountPins, 1...100_000),
     ]
 
     private init<Value: Equatable & SendableMetatype>(

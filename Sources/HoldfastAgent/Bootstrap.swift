@@ -38,7 +38,7 @@ package struct Bootstrap: Sendable {
         let cluster = try ClusterBootstrap(controllers: self.controllers)
         let lastToken = FencingToken(max(self.tokensAbove, Self.microsecondsSince1970))
         for (description, certificate) in cluster.controllers {
-            try self.writeController(description, certificate, cluster.authority.certificate, lastToken)
+            try self.writeController(description, certificate, cluster.authority, lastToken)
         }
         try self.makeDirectory(self.authorityDirectory)
         try writePrivate(cluster.authority.certificate, to: "\(self.authorityDirectory)/ca.pem")
@@ -56,20 +56,22 @@ package struct Bootstrap: Sendable {
     private func writeController(
         _ description: ClusterDescription,
         _ certificate: CertificateAndKey,
-        _ authority: String,
+        _ authority: CertificateAndKey,
         _ lastToken: FencingToken
     ) throws {
         let controller = "\(self.directory)/\(description.controllerID)"
         try self.makeDirectory("\(controller)/data")
-        try IdentityFiles(directory: "\(controller)/data/identity")
-            .write(description, authority: authority, controller: certificate)
+        let files = IdentityFiles(directory: "\(controller)/data/identity")
+        try files.write(description, authority: authority.certificate, controller: certificate)
+        try writePrivate(authority.privateKey, to: files.authorityKey)
         try RaftLogFile.create(
             in: DataDirectory(path: "\(controller)/data"),
             cluster: description,
             lastToken: lastToken
         )
-        let address = self.controllers.first { $0.id == description.controllerID }?.address ?? ""
-        var configuration = #"{"data-directory": "data", "listen": "\#(address)""#
+        let own = self.controllers.first { $0.id == description.controllerID }
+        var configuration = #"{"data-directory": "data", "listen": "\#(own?.address ?? "")""#
+        if let address = own?.peerAddress { configuration += #", "peer-listen": "\#(address)""# }
         if self.faultInjection { configuration += #", "fault-injection": true"# }
         try writePrivate(configuration + "}\n", to: "\(controller)/holdfastd.json")
     }

@@ -98,6 +98,12 @@ struct EngineSocket: Sendable {
             guard request["type"]?.string == "Engine", let method = request["request"]?.string else {
                 throw EngineAccessError(code: "not implemented", message: "only the facade Engine is available here")
             }
+            if engineChanges.contains(method), let name = request["params"]?["name"]?.string {
+                self.logger.notice(
+                    "a client of the engine's socket requested to \(method.lowercased()) the worker \(name.prefix(200))",
+                    metadata: ["event": "worker-changed"]
+                )
+            }
             let answer = try await self.access.call(method, parameters: (request["params"] ?? [:]).serialized)
             return JSONValue.object([
                 "request-id": .int(id), "response": try JSONValue.parse(answer, limits: Self.responseLimits),

@@ -27,6 +27,16 @@ package enum JournalEvents {
         "certificate-due": "8955d65433b94314bce6d549fb334b41",
         "disk-low": "0369961381aa44a990ef8a5f06868665",
         "lines-dropped": "eb3703ce367c4257b9e968008836d08f",
+        "login": "c5a363a0b2bf4769af7a6072ef9fa776",
+        "login-failed": "5e104e227ad24e879a512721201e92d5",
+        "request-rejected": "435ee36e74154836a3c621e2e3ddb76c",
+        "account-throttled": "cbf1705975ce46009916c5b7edbd7410",
+        "lease-changed": "c8788171332f4525b4d1ecf2e683534a",
+        "worker-changed": "98ac1c16d97546da89638db2f8acf2d4",
+        "account-changed": "920202883d5641bb84f1480ea5109e78",
+        "certificates-requested": "5b89beffcb0a4f0593985e8987ef297c",
+        "certificate-changed": "6210aeefafee403aa3b673c8b23933e7",
+        "identity-invalid": "541aab3e3d2a4bb082c1fa217dd3620b",
     ]
 
     /// Adds the id to an event. Adds the metadata to the message of any other line, because `journalctl` shows no other fields.

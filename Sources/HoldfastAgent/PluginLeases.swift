@@ -55,8 +55,8 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
         guard records.count <= Self.longestList else {
             throw AgentServiceError(.notValid, "more than \(Self.longestList) leases match: use a longer prefix")
         }
-        return records.map {
-            LeaseStatus(name: $0.key.name, holder: $0.grant.holder.name, token: $0.grant.token.rawValue)
+        return records.compactMap { record in
+            record.grant.map { LeaseStatus(name: record.key.name, holder: $0.holder.name, token: $0.token.rawValue) }
         }
     }
 

@@ -66,6 +66,16 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         return configuration
     }
 
+    /// Replaces the file at `path` with this configuration. Only the file's owner can read it.
+    package func write(to path: String) throws {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
+        let mask = umask(0o077)
+        defer { umask(mask) }
+        try (encoder.encode(self) + [10]).write(to: URL(filePath: path), options: .atomic)
+        chmod(path, 0o600)
+    }
+
     /// Reads and checks the file that the environment variable `HOLDFAST_CONFIG` names.
     ///
     /// - Throws: `LeaseClientError` with the code `configuration`.
@@ -132,6 +142,11 @@ extension ClientConfiguration: CustomStringConvertible {
 extension ClientConfiguration {
     /// The URL path of the API for the leases of `model`. It is the same on every controller.
     package var apiPath: String { self.model.isEmpty ? "/api" : "/model/\(self.model)/api" }
+
+    /// Puts the account's name in front of `Contender.defaultHolder`. Returns all other names unchanged.
+    package func resolving(holder: String) -> String {
+        holder == Contender.defaultHolder ? "\(self.account.trimmingPrefix("user-"))/\(holder)" : holder
+    }
 
     /// Creates TLS settings that accept only certificates that the cluster's CA has issued.
     package func makeTLSContext() throws(LeaseClientError) -> NIOSSLContext {

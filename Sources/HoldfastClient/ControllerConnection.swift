@@ -57,7 +57,7 @@ public final class ControllerConnection: Sendable {
         do {
             let login = try await Self.logIn(rpc, settings.configuration)
             if let time = login["global-time-ms"]?.int { connector.globalTime.update(time) }
-            let version = login["server-version"]?.string
+            let version = (login["holdfast-version"] ?? login["server-version"])?.string
             return ControllerConnection(
                 address: address,
                 serverVersion: version,

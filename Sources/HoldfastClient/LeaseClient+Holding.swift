@@ -4,6 +4,9 @@ import Holding
 /// A program that wants to hold a lease, with the settings for its claim.
 public struct Contender: Sendable, Hashable {
     /// A name that no other process uses. It consists of the host name, the process id and a random part.
+    ///
+    /// The client puts the name of its account in front, as in `alice/host-12-x4k9`, because users can hold leases only under their
+    /// own name.
     public static let defaultHolder =
         "\(ProcessInfo.processInfo.hostName)-\(ProcessInfo.processInfo.processIdentifier)-\(newInstance().suffix(4))"
 
@@ -113,6 +116,8 @@ extension LeaseClient {
         waiting: Duration?,
         onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
     ) async throws -> HeldLease {
+        var claim = claim
+        claim.holder = self.configuration.resolving(holder: claim.holder)
         let operations = ControllerOperations(client: self)
         return try await HoldingRunner(claim, terms, waiting: waiting, operations, self.monitor, onWait: onWait).hold()
     }

@@ -112,7 +112,7 @@ extension LeaseClient {
             }
             let lease = Lease(name, namespace: namespace, model: entry["model"]?.string)
             var status = try LeaseStatus(entry, of: lease, cursor: response["cursor"]?.string)
-            status.matches = true
+            status.matches = status.holder != nil
             return status
         }
         return (leases, response["more"]?.bool ?? false, response["cursor"]?.string)

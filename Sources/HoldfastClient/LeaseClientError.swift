@@ -73,8 +73,11 @@ extension LeaseClientError {
         LeaseClientError(.unknownReply, "unexpected response from the controller: \(problem)")
     }
 
+    /// Whether the account has reached its limit of leases or pins.
+    package var isOverQuota: Bool { self.protocolCode == "quota limit exceeded" }
+
     /// Whether another attempt can succeed, at this controller or at another one.
-    var isTransient: Bool {
+    package var isTransient: Bool {
         switch self.code {
         case .unreachable, .timedOut: true
         case .refused: self.protocolCode == "try again" || self.protocolCode == "not leader"

@@ -39,7 +39,8 @@ package struct APIStatistics: Sendable, Hashable {
 
     /// The client connections to one endpoint.
     package struct Connections: Sendable, Hashable {
-        /// `controller` for connections to the path `/api`, `model` for connections to `/model/<uuid>/api`.
+        /// `controller` for connections to the path `/api`, `model` for connections to `/model/<uuid>/api`, and `http` for
+        /// plain requests.
         package var endpoint: String
         /// The number of connections that are open at present.
         package var open: Int
@@ -58,6 +59,8 @@ package struct APIStatistics: Sendable, Hashable {
     package var connections: [Connections] = []
     /// The number of calls in progress at present.
     package var callsInFlight = 0
+    /// The number of audit events, by name.
+    package var auditEvents: [String: UInt64] = [:]
 
     package init() {}
 }

@@ -28,16 +28,17 @@ package struct LeaseCall: Sendable {
     }
 }
 
-/// A lease that has a holder, as `LeaseService.check` and `LeaseService.list` return it.
+/// A lease that has a holder or a pin, as `LeaseService.check` and `LeaseService.list` return it.
 package struct LeaseRecord: Sendable, Hashable {
     package var key: LeaseKey
-    package var grant: Grant
+    /// `nil` if the lease is free.
+    package var grant: Grant?
     /// Whether the lease is pinned. A pinned lease does not expire.
     package var isPinned: Bool
     /// How many clients wait for the lease as candidates. `LeaseService.list` does not count them.
     package var candidates: Int
 
-    package init(key: LeaseKey, grant: Grant, isPinned: Bool, candidates: Int = 0) {
+    package init(key: LeaseKey, grant: Grant?, isPinned: Bool, candidates: Int = 0) {
         self.key = key
         self.grant = grant
         self.isPinned = isPinned
@@ -100,10 +101,10 @@ package protocol LeaseService: Sendable {
     ///
     /// An operation that is sent twice with the same id and time limit (`notAfter`) is applied only once.
     func perform(_ call: LeaseCall)
-    /// Returns the current holder of each lease, or `nil` for a free lease. Linearizable: the result includes all
+    /// Returns the current holder of each lease, or `nil` for a free lease without pins. Linearizable: the result includes all
     /// changes that were complete before the call.
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?]
-    /// Returns up to `query.limit` held leases, sorted by key. The result is linearizable, like that of `check`.
+    /// Returns up to `query.limit` held or pinned leases, sorted by key. The result is linearizable, like that of `check`.
     func list(_ query: LeaseQuery, timeout: Duration) async throws -> [LeaseRecord]
     /// Returns the latest tenures of a lease, oldest first. The result is linearizable, like that of `check`.
     func history(_ key: LeaseKey, timeout: Duration) async throws -> [Tenure]

@@ -2,7 +2,7 @@
 /// the lease manager started.
 package struct LeaseStatistics: Sendable, Hashable {
     package enum Kind: Int, Sendable, Hashable, CaseIterable {
-        case claim, extend, revoke, pin, unpin, resolve
+        case claim, extend, revoke, pin, unpin, resolve, account
     }
 
     package enum Outcome: Int, Sendable, Hashable, CaseIterable {

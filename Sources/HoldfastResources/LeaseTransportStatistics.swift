@@ -5,7 +5,7 @@ import Utilities
 package struct LeaseTransportStatistics: Sendable, Hashable {
     /// The kinds of operations that are counted separately.
     package enum Operation: Int, Sendable, Hashable, CaseIterable {
-        case claim, extend, revoke, pin, unpin, resolve, read
+        case claim, extend, revoke, pin, unpin, resolve, account, read
 
         package init(_ operation: LeaseOperation?) {
             switch operation?.command {
@@ -15,6 +15,7 @@ package struct LeaseTransportStatistics: Sendable, Hashable {
             case .pin: self = .pin
             case .unpin: self = .unpin
             case .resolve: self = .resolve
+            case .account: self = .account
             case nil: self = .read
             }
         }

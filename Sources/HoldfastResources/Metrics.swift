@@ -1,7 +1,7 @@
+package import Utilities
+
 /// The metrics of this controller as text. Thread-safe.
 package protocol MetricsPage: Sendable {
-    /// The HTTP content type.
-    var contentType: String { get }
-    /// The text with all metrics. It can be up to 100 ms old, because frequent requests receive the same text.
-    var bytes: [UInt8] { get }
+    /// Returns the text with all metrics. It can be up to 100 ms old, because frequent requests receive the same text.
+    func bytes(_ format: MetricsFormat) -> [UInt8]
 }

@@ -18,6 +18,8 @@ package struct RaftStatus: Sendable, Hashable {
     /// Whether this controller is the leader and ready to accept operations. A new leader is ready when it has applied
     /// all log entries of earlier leaders.
     package var isServing: Bool
+    /// The `AccountTable.version` in this controller's replica.
+    package var accountsVersion: UInt64 = 0
 
     package init(
         id: UInt64,
@@ -60,8 +62,8 @@ package protocol RaftService: Sendable {
     var status: RaftStatus { get }
     /// The current statistics. Cheap to read.
     var statistics: RaftStatistics { get }
-    /// Returns a stream of the current status, followed by a new status after each change of the role, term, leader or
-    /// `isServing`. A slow reader receives only the latest status.
+    /// Returns a stream of the current status, followed by a new status after each change of the role, term, leader,
+    /// `isServing` or accounts. A slow reader receives only the latest status.
     func statusChanges() -> AsyncStream<RaftStatus>
     /// Runs `body` with the lease state of this controller's replica, on the caller's thread.
     ///

@@ -42,6 +42,13 @@ package struct Holder: Hashable, Sendable {
         }
     }
 
+    /// Returns the user to which the name of a holder or of a pin's entity belongs. This is `alice` for `alice`, `user-alice`
+    /// and `alice/backup`.
+    package static func owner(of name: some Collection<UInt8>) -> String {
+        let owner = name.prefix { $0 != UInt8(ascii: "/") && !Self.isSeparator($0) }
+        return String(decoding: owner.dropFirst(owner.starts(with: "user-".utf8) ? 5 : 0), as: UTF8.self)
+    }
+
     /// Returns the bytes of a holder's `text` without the value.
     static func identity(in text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
         text.firstIndex(of: Self.valueSeparator).map { UnsafeRawBufferPointer(rebasing: text[..<$0]) } ?? text

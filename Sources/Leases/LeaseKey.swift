@@ -46,6 +46,11 @@ extension LeaseKey {
         self.model.hasSameBytes(as: other.model) && self.namespace.hasSameBytes(as: other.namespace)
     }
 
+    /// Whether the key has this namespace and model. `nil` matches all.
+    func isIn(namespace: String?, model: String?) -> Bool {
+        (namespace.map(self.namespace.hasSameBytes) ?? true) && (model.map(self.model.hasSameBytes) ?? true)
+    }
+
     /// Whether this lease belongs to the controllers themselves. All operations on such a lease are critical, so they
     /// are the last ones to be rejected during an overload. Its extensions never get more than the requested duration.
     package var isSingularController: Bool { self.namespace.hasSameBytes(as: LeaseNamespace.singularController) }
@@ -83,6 +88,8 @@ extension LeaseKey {
 package enum LeaseNamespace {
     /// The namespace of the leases that belong to the controllers themselves.
     package static let singularController = "singular-controller"
+    /// The namespace of the leases that Juju's units claim.
+    package static let applicationLeadership = "application-leadership"
     /// The namespace of sessions. A session is a lease whose name is the instance of its holder. Other leases with the
     /// same model and the same instance can last as long as the session. So a client can hold many leases, and needs to
     /// extend only its session.

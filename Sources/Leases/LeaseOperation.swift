@@ -71,11 +71,13 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// If the client has sent the operation several times with different values of `notAfter`, pass the latest value.
     /// Otherwise, a copy with a later `notAfter` could still be applied.
     case resolve(LeaseKey, OperationID, notAfter: GlobalTime)
+    /// Sets or removes the record of the account with the key's name; see `AccountTable.operation`.
+    case account(LeaseKey, record: String?)
 
     package var key: LeaseKey {
         switch self {
         case .claim(let key, _, _), .candidate(let key, _, _, _, _), .extend(let key, _, _), .revoke(let key, _, _),
-            .pin(let key, _), .unpin(let key, _), .resolve(let key, _, _):
+            .pin(let key, _), .unpin(let key, _), .resolve(let key, _, _), .account(let key, _):
             key
         }
     }
@@ -88,7 +90,7 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     package var isClaim: Bool {
         switch self {
         case .claim, .candidate: true
-        case .extend, .revoke, .pin, .unpin, .resolve: false
+        case .extend, .revoke, .pin, .unpin, .resolve, .account: false
         }
     }
 
@@ -103,7 +105,7 @@ package indirect enum LeaseCommand: Hashable, Sendable {
         switch self {
         case .claim(_, _, let milliseconds), .candidate(_, _, let milliseconds, _, _), .extend(_, _, let milliseconds):
             milliseconds
-        case .revoke, .pin, .unpin, .resolve: nil
+        case .revoke, .pin, .unpin, .resolve, .account: nil
         }
     }
 }

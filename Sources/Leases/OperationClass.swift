@@ -1,7 +1,8 @@
 /// Determines which operations are rejected first when the cluster is overloaded. Claims are rejected first, then
 /// extensions, and critical operations last.
 package enum OperationClass: Int, Hashable, Comparable, CaseIterable, Sendable {
-    /// All operations on the controllers' own leases. For other leases, only revokes, pins and unpins.
+    /// All operations on the controllers' own leases. For other leases, only revokes, pins and unpins. Also changes of
+    /// accounts.
     case critical
     /// Extensions and `resolve` commands. They are more important than claims, because each lease that is lost leads to
     /// new claims.
@@ -16,7 +17,7 @@ package enum OperationClass: Int, Hashable, Comparable, CaseIterable, Sendable {
 extension LeaseOperation {
     package var operationClass: OperationClass {
         switch self.command {
-        case .revoke, .pin, .unpin: .critical
+        case .revoke, .pin, .unpin, .account: .critical
         case .claim(let key, _, _), .candidate(let key, _, _, _, _): key.isSingularController ? .critical : .claim
         // A `resolve` is as important as an extension, because a client that gets no answer sends more operations.
         case .extend(let key, _, _), .resolve(let key, _, _): key.isSingularController ? .critical : .extend
@@ -39,7 +40,7 @@ extension LeaseOperation {
             64 + covers + texts + holder.text.utf8.count
         case .revoke(_, let holder, _): 64 + covers + texts + (holder?.text.utf8.count ?? 0)
         case .pin(_, let entity): 64 + covers + texts + entity.utf8.count
-        case .unpin(_, let entity): 64 + covers + texts + (entity?.utf8.count ?? 0)
+        case .unpin(_, let entity), .account(_, let entity): 64 + covers + texts + (entity?.utf8.count ?? 0)
         case .resolve: 96 + covers + texts
         }
     }

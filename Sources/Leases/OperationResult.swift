@@ -38,6 +38,7 @@ package enum OperationResult: Hashable, Sendable {
     case revoking(remainingMilliseconds: UInt64)
     /// A pin or unpin was applied. The value is true if the lease had at least one pin afterwards.
     case pinned(Bool)
+    case accountChanged
     /// The operation was not applied and never will be. Either its time limit `notAfter` has passed, or an earlier
     /// `resolve` has reported that it will never be applied.
     case expired

@@ -146,7 +146,7 @@ final class Link: Sendable {
     }
 
     private var metadata: Logger.Metadata {
-        ["peer": "\(self.controller.id)", "address": "\(self.controller.address)"]
+        ["peer": "\(self.controller.id)", "address": "\(self.controller.peerAddress ?? self.controller.address)"]
     }
 
     // MARK: Sending

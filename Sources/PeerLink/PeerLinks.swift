@@ -115,6 +115,9 @@ package final class PeerLinks: Sendable {
     /// The event loop that writes messages for `peer`. Sending a message on this event loop avoids a thread switch.
     package func eventLoop(for peer: UInt64) -> any EventLoop { self.links[peer]?.channel?.eventLoop ?? self.eventLoop }
 
+    /// Closes the current connections. The controllers then connect again, and check each other's certificates.
+    package func reconnect() { for link in self.links.values { link.channel?.close(promise: nil) } }
+
     /// Closes all connections and prevents new ones. Returns when all are closed.
     package func close() async {
         for closed in self.links.values.map({ $0.close() }) { try? await closed.get() }
@@ -146,7 +149,7 @@ extension ControllerIdentity {
     ) -> EventLoopFuture<any Channel> {
         let address: HostAndPort
         do {
-            address = try HostAndPort(controller.address)
+            address = try HostAndPort(controller.peerAddress ?? controller.address)
         } catch {
             return eventLoop.makeFailedFuture(error)
         }
@@ -175,7 +178,7 @@ private struct WrongPeer: Error, CustomStringConvertible {
     var controller: ClusterController
 
     var description: String {
-        "the controller at \(self.controller.address) is not controller \(self.controller.id): check the "
+        "the controller at \(self.controller.peerAddress ?? self.controller.address) is not controller \(self.controller.id): check the "
             + "addresses of the cluster"
     }
 }

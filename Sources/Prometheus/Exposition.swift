@@ -1,18 +1,18 @@
-import Utilities
+package import Utilities
 
-/// Writes metrics in the OpenMetrics text format, which Prometheus reads.
+/// Writes metrics in one of the text formats that Prometheus reads.
 package struct Exposition: Sendable {
-    /// The value of the HTTP header `Content-Type`.
-    package static let contentType = "application/openmetrics-text; version=1.0.0; charset=utf-8"
     /// The name of the metric that says how many lines with values were omitted from the page.
     package static let omittedSeriesName = "holdfast_metrics_cut_series"
 
+    private let format: MetricsFormat
     private let seriesLimit: Int
     private var bytes: [UInt8] = []
     private var series = 0
     private var cut = 0
 
-    private init(seriesLimit: Int) {
+    private init(format: MetricsFormat, seriesLimit: Int) {
+        self.format = format
         self.seriesLimit = seriesLimit
         self.bytes.reserveCapacity(64 * 1024)
     }
@@ -22,8 +22,12 @@ package struct Exposition: Sendable {
     ///
     /// The page has at most `seriesLimit` lines with values. Metrics that do not fit are omitted. The metric
     /// `omittedSeriesName` at the end of the page says how many lines they would have needed.
-    package static func text(of families: [MetricFamily], seriesLimit: Int = 5_000) -> [UInt8] {
-        var page = Exposition(seriesLimit: seriesLimit)
+    package static func text(
+        of families: [MetricFamily],
+        format: MetricsFormat = .openMetrics,
+        seriesLimit: Int = 5_000
+    ) -> [UInt8] {
+        var page = Exposition(format: format, seriesLimit: seriesLimit)
         for family in Self.merged(families) { page.append(family) }
         let cut = page.cut
         page.series = 0
@@ -35,7 +39,7 @@ package struct Exposition: Sendable {
                 samples: [MetricSample(count: cut)]
             )
         )
-        page.write("# EOF\n")
+        if format == .openMetrics { page.write("# EOF\n") }
         return page.bytes
     }
 
@@ -58,10 +62,14 @@ package struct Exposition: Sendable {
     // MARK: Families
 
     private mutating func append(_ family: MetricFamily) {
-        self.write("# HELP ", family.name, " ")
-        self.writeEscaped(family.help)
-        self.write("\n# TYPE ", family.name, " ", family.kind.rawValue, "\n")
-        if let unit = family.unit { self.write("# UNIT ", family.name, " ", unit.rawValue, "\n") }
+        // The older format names a family after its samples, and has neither units nor the kind `info`.
+        let isOpenMetrics = self.format == .openMetrics
+        let name = isOpenMetrics ? family.name : family.name + family.kind.ending
+        let kind = family.kind == .info && !isOpenMetrics ? .gauge : family.kind
+        self.write("# HELP ", name, " ")
+        self.writeEscaped(family.help, escapesQuotes: isOpenMetrics)
+        self.write("\n# TYPE ", name, " ", kind.rawValue, "\n")
+        if isOpenMetrics, let unit = family.unit { self.write("# UNIT ", family.name, " ", unit.rawValue, "\n") }
         for sample in family.samples {
             let size = sample.size
             guard self.series + size <= self.seriesLimit else {
@@ -110,12 +118,12 @@ package struct Exposition: Sendable {
         for part in parts { self.bytes.append(contentsOf: part.utf8) }
     }
 
-    private mutating func writeEscaped(_ text: String) {
+    private mutating func writeEscaped(_ text: String, escapesQuotes: Bool = true) {
         for byte in text.utf8 {
             switch byte {
             case UInt8(ascii: "\\"): self.write("\\\\")
             case UInt8(ascii: "\n"): self.write("\\n")
-            case UInt8(ascii: "\""): self.write("\\\"")
+            case UInt8(ascii: "\"") where escapesQuotes: self.write("\\\"")
             default: self.bytes.append(byte)
             }
         }

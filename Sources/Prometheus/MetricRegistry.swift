@@ -1,6 +1,6 @@
 package import CoreMetrics
 import Synchronization
-import Utilities
+package import Utilities
 
 /// All metrics of this process. Some are reported through swift-metrics, and the others are returned by functions of
 /// the type `Collector`. Can be used from any thread.
@@ -48,12 +48,12 @@ package final class MetricRegistry: Sendable {
         self.state.withLock { state in state.collectors.removeAll { $0.id == id } }
     }
 
-    /// Returns the page with the metrics, in the OpenMetrics text format.
-    package func text() -> [UInt8] {
+    /// Returns the page with the metrics.
+    package func text(format: MetricsFormat = .openMetrics) -> [UInt8] {
         // Call the collectors without holding the lock, because they acquire locks of their own.
         let collectors = self.state.withLock { $0.collectors }
         let families = collectors.flatMap { $0.collect() } + self.reported.families
-        return Exposition.text(of: families, seriesLimit: self.seriesLimit)
+        return Exposition.text(of: families, format: format, seriesLimit: self.seriesLimit)
     }
 }
 

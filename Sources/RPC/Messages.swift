@@ -69,7 +69,7 @@ package struct RPCFailure: Error, Sendable, Hashable, CustomStringConvertible {
 
     static let tooManyWaits = RPCFailure(
         code: "try again",
-        message: "this connection has too many waits and watches; open another connection",
+        message: "this connection has too many waits, watches and lists; open another connection",
         info: ["retry-after-ms": 5_000]
     )
 }
@@ -77,20 +77,27 @@ package struct RPCFailure: Error, Sendable, Hashable, CustomStringConvertible {
 /// The result of a successful call. It is always a JSON object.
 package enum RPCResult: Sendable {
     case value(JSONValue)
+    case text(ByteBuffer)
     /// A closure that appends the result to a buffer as JSON text. The server calls it on the connection's event loop.
     /// So the thread that answers the call does not have to encode the result.
     case writing(@Sendable (inout ByteBuffer) -> Void)
 
+    /// The result as JSON text.
+    package var text: ByteBuffer {
+        var text = ByteBuffer()
+        switch self {
+        case .value(let value): text.writeJSON(value)
+        case .text(let encoded): return encoded
+        case .writing(let write): write(&text)
+        }
+        return text
+    }
+
     /// The result as a `JSONValue`. For `writing`, this calls the closure and parses the text that it has written.
     package var value: JSONValue {
         get throws(JSONError) {
-            switch self {
-            case .value(let value): return value
-            case .writing(let write):
-                var text = ByteBuffer()
-                write(&text)
-                return try JSONValue.parse(text, limits: JSONLimits(maximumBytes: .max))
-            }
+            if case .value(let value) = self { return value }
+            return try JSONValue.parse(self.text, limits: JSONLimits(maximumBytes: .max))
         }
     }
 }
@@ -306,6 +313,7 @@ extension ByteBuffer {
             self.writeStaticString(isKebab ? ",\"response\":" : ",\"Response\":")
             switch answer {
             case .value(let value): self.writeJSON(value.isNull ? [:] : value)
+            case .text(let text): self.writeImmutableBuffer(text)
             case .writing(let write): write(&self)
             }
         case .failure(let failure):

@@ -75,7 +75,7 @@ package struct WebSocketReader {
     }
 
     private let role: Role
-    private let limits: Limits
+    var limits: Limits
     /// The bytes that were received but not processed yet.
     private var buffer = ByteBuffer()
     /// The start of a message whose last frame has not arrived yet.
@@ -89,6 +89,9 @@ package struct WebSocketReader {
         self.role = role
         self.limits = limits
     }
+
+    /// The size of the received data that has not been returned yet.
+    var bufferedBytes: Int { self.buffer.readableBytes + (self.partialMessage?.readableBytes ?? 0) }
 
     /// Adds received bytes, which can begin and end anywhere in a frame. Call `next()` afterwards until it returns
     /// `nil`.

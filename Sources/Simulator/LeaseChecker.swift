@@ -331,7 +331,7 @@ struct LeaseChecker {
             if let entity { self.pins[key]?.remove(entity) } else { self.pins[key] = nil }
             let isPinned = self.pins[key]?.isEmpty == false
             guard result == .pinned(isPinned) else { throw Violation("guarantee 4: an unpin had the result \(result)") }
-        case .resolve: break
+        case .resolve, .account: break
         }
     }
 
@@ -444,7 +444,7 @@ struct LeaseChecker {
             guard let lease, lease.isRevoking, lease.holder == holder else {
                 throw Violation("\(key) is not being revoked")
             }
-        case .revoked, .pinned, .expired, .invalid, .refused, .resolved:
+        case .revoked, .pinned, .accountChanged, .expired, .invalid, .refused, .resolved:
             throw Violation("a claim of \(holder) had the result \(result)")
         }
     }
@@ -497,7 +497,7 @@ struct LeaseChecker {
             guard lease == nil || (holder != nil && holder != lease?.holder) else {
                 throw Violation("\(key) is held, but the result says it is not")
             }
-        case .granted, .held, .noSession, .pinned, .expired, .invalid, .refused, .resolved:
+        case .granted, .held, .noSession, .pinned, .accountChanged, .expired, .invalid, .refused, .resolved:
             throw Violation("a revoke had the result \(result)")
         }
     }

@@ -13,7 +13,10 @@ struct Holdfast: AsyncParsableCommand {
         abstract: "Claim leases, and see and control the controllers of a cluster.",
         discussion: "Set HOLDFAST_CONFIG to the path of the client.json that 'holdfastd bootstrap' has written.",
         version: programVersion,
-        subcommands: [LeaseCommand.self, StatusCommand.self, EngineCommand.self, LogsCommand.self]
+        subcommands: [
+            LeaseCommand.self, StatusCommand.self, AccountCommand.self, ClusterGroup.self, EngineCommand.self,
+            LogsCommand.self,
+        ]
     )
 
     static func main() async {
@@ -42,7 +45,8 @@ enum ExitStatus {
 
     /// Returns the status with which a command ends after an error.
     static func after(_ error: any Error) -> Int32 {
-        switch (error as? LeaseClientError)?.code {
+        if (error as? LeaseClientError)?.isOverQuota == true { return Self.refused }
+        return switch (error as? LeaseClientError)?.code {
         case .notValid: Self.usage
         case .leaseHeld: Self.held
         default: Self.failure
@@ -142,4 +146,10 @@ extension JSONValue {
         for (key, value) in members { if let value { object.append(key, value) } }
         return .object(object)
     }
+}
+
+/// Throws unless a file can be created or replaced at `path`. Commands call this before they change the cluster.
+func checkWritable(_ path: String) throws {
+    let directory = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
+    guard access(directory, W_OK) == 0 else { throw CommandError("cannot write \(path)", errno: errno) }
 }

@@ -86,7 +86,8 @@ struct LeaseOptions: ParsableArguments {
 struct ClaimOptions: ParsableArguments {
     @Option(
         name: .customLong("holder"),
-        help: "The name under which the lease is held. (default: the host name, the process id and a random part)"
+        help:
+            "The name under which the lease is held. (default: the account, the host name, the process id and a random part)"
     )
     var chosenHolder: String?
 
@@ -162,7 +163,10 @@ struct Claim: ClusterCommand {
             operation: self.retry.operation
         )
         request.value = self.claim.value
-        var result = try await withClient { try await $0.claim(request, timeout: LeaseClient.defaultTimeout) }
+        var result = try await withClient { client in
+            request.holder = client.configuration.resolving(holder: request.holder)
+            return try await client.claim(request, timeout: LeaseClient.defaultTimeout)
+        }
         // The user needs the name to repeat the claim.
         if result.outcome == .unknown { result.holder = request.holder }
         return try self.options.print(result, done: "granted to")
@@ -316,7 +320,7 @@ struct Check: ClusterCommand {
                 token: self.token
             )
         }
-        var text = "\(status.lease): free"
+        var text = "\(status.lease): free\(status.isPinned ? ", pinned" : "")"
         if let holder = status.holder {
             text = "\(status.lease): held by \(holder)" + (status.token.map { ", token \($0)" } ?? "")
             if !status.remaining.isEmpty { text += ", \(status.remaining)\(status.isPinned ? "" : " left")" }
@@ -330,7 +334,9 @@ struct Check: ClusterCommand {
 }
 
 struct List: ClusterCommand {
-    static let configuration = CommandConfiguration(abstract: "List the leases that are held, one page at a time.")
+    static let configuration = CommandConfiguration(
+        abstract: "List the leases that are held or pinned, one page at a time."
+    )
 
     @Option(help: "The namespace. (default: all)")
     var namespace: String?
@@ -364,7 +370,7 @@ struct List: ClusterCommand {
         let page = try await withClient { try await $0.list(query) }
         let rows = page.leases.map { status in
             [
-                status.lease.namespace, status.lease.name, status.holder ?? "", status.token.map { "\($0)" } ?? "",
+                status.lease.namespace, status.lease.name, status.holder ?? "-", status.token.map { "\($0)" } ?? "-",
                 status.remaining,
             ]
         }

@@ -79,7 +79,7 @@ struct BootstrapCommand: AsyncParsableCommand {
         discussion: """
             Writes DIRECTORY/ID for each controller. Copy it to the controller's host and run 'holdfastd run --config
             DIRECTORY/ID/holdfastd.json' there. Administrators set HOLDFAST_CONFIG to DIRECTORY/client.json.
-            DIRECTORY/authority can sign certificates: keep it in a safe place.
+            Other clients, such as curl, must trust DIRECTORY/authority/ca.pem. Keep ca.key in a safe place.
             """
     )
 
@@ -88,7 +88,11 @@ struct BootstrapCommand: AsyncParsableCommand {
 
     @Option(
         name: .customLong("controller"),
-        help: ArgumentHelp("The id (1, 2 …) and address of a controller. Repeat for each.", valueName: "ID=HOST:PORT")
+        help: ArgumentHelp(
+            "The id (1, 2 …) and address of a controller. Repeat for each.",
+            discussion: "The other controllers connect to PORT + 100. For another address, append ,HOST:PORT.",
+            valueName: "ID=HOST:PORT"
+        )
     )
     var controllers: [ControllerArgument]
 
@@ -126,14 +130,20 @@ struct BootstrapCommand: AsyncParsableCommand {
     }
 }
 
-/// An argument of the form `ID=HOST:PORT`.
+/// An argument of the form `ID=HOST:PORT`, optionally followed by a comma and the address for other controllers.
 struct ControllerArgument: ExpressibleByArgument {
     var controller: ClusterController
 
     init?(argument: String) {
         let parts = argument.split(separator: "=", maxSplits: 1)
         guard parts.count == 2, let id = UInt64(parts[0]), id > 0 else { return nil }
-        self.controller = ClusterController(id: id, address: String(parts[1]))
+        let addresses = parts[1].split(separator: ",", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+        let usual = (try? HostAndPort(addresses[0])).map { HostAndPort(host: $0.host, port: $0.port + 100).description }
+        self.controller = ClusterController(
+            id: id,
+            address: addresses[0],
+            peerAddress: addresses.dropFirst().first ?? usual
+        )
     }
 }
 

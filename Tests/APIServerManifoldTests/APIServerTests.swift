@@ -51,7 +51,6 @@ import Utilities
     func badInput() async throws {
         let server = try await RunningServer(TestServices(leases: FakeLeases()))
         let client = try await server.client("/model/\(server.agent.identity.model)/api")
-        await #expect(throws: RPCFailure.self) { _ = try await client.lease("Claim", [:]) }
         await #expect(throws: RPCFailure.wrongCredentials) { _ = try await client.logIn("wrong") }
         _ = try await client.logIn(server.agent.token)
         let bad: [(facade: String, version: Int, method: String, parameters: JSONValue, code: String)] = [

@@ -23,8 +23,8 @@ import Testing
     func renewal() async throws {
         let server = try await RunningServer(TestServices(leases: FakeLeases()))
         let old = server.agent
-        let early = try await server.client()
-        let client = try await server.loggedIn()
+        let client = try await server.client()
+        _ = try await client.logIn(old.setAccount("user-a", .admin), as: "user-a")
         // The new identity is from another cluster, with other certificates and accounts. So the server must reject the
         // old token and the old certificates on new connections.
         let new = try TestServices()
@@ -41,9 +41,8 @@ import Testing
         }
 
         _ = try await client.lease("Claim", ["leases": [["lease": "db", "holder": "a", "duration-ms": 30_000]]])
-        _ = try await early.logIn(old.token)
         #expect(client.isOpen)
-        for client in [early, client, next] { await client.close() }
+        for client in [client, next] { await client.close() }
         try await server.end()
     }
 
@@ -53,15 +52,13 @@ import Testing
         let client = try await server.loggedIn()
         server.agent.setIdentity(nil)
         let next = try await server.loggedIn()
+        #expect(client.isOpen)
         let new = try TestServices()
         await server.use(new.identity)
         server.agent.setIdentity(nil)
         let last = try await server.client(trusting: new.bootstrap)
         _ = try await last.logIn(new.token)
-        for client in [client, next, last] {
-            #expect(client.isOpen)
-            await client.close()
-        }
+        for client in [client, next, last] { await client.close() }
         try await server.end()
     }
 }

@@ -235,7 +235,7 @@ import Testing
     @Test("agents cannot call the Lease facade")
     func agents() async throws {
         let session = try await TestServices(leases: FakeLeases()).loggedIn(as: "unit-mysql-0")
-        #expect(await failure { try await session.lease("Claim", ["leases": []]) } == .permissionDenied)
+        #expect(await failure { try await session.lease("Claim", ["leases": []]) }?.code == "unauthorized access")
     }
 
     // MARK: Reads

@@ -12,7 +12,7 @@ import Testing
         let answer = try await agent.session().logIn("user-admin", agent.token)
         #expect(answer["controller-tag"] == .string("controller-\(agent.identity.clusterID)"))
         #expect(answer["model-tag"] == nil)
-        #expect(answer["server-version"] == "0.1.0")
+        #expect(answer["holdfast-version"] == "0.1.0")
         #expect(answer["user-info"]?["identity"] == "user-admin")
         #expect(answer["servers"]?.array?.count == 3)
         #expect(
@@ -20,7 +20,7 @@ import Testing
                 == [["value": "127.0.0.1", "type": "ipv4", "scope": "local-cloud", "port": 17070]]
         )
         let facades = answer["facades"]?.array?.compactMap { $0["name"]?.string } ?? []
-        #expect(facades == ["Admin", "Pinger", "Lease", "Cluster", "Engine"])
+        #expect(facades.contains("Lease") && !facades.contains("Singular") && facades.count == Set(facades).count)
     }
 
     @Test("a login to the cluster's model returns the model's tag")
@@ -71,11 +71,15 @@ import Testing
         _ = try await session.logIn("user-admin", agent.token)
     }
 
-    @Test("before login, all other calls are rejected", arguments: ["Lease", "Pinger", "Nonsense"])
+    @Test(
+        "before login, all other calls are rejected and close the connection",
+        arguments: ["Lease", "Pinger", "Nonsense"]
+    )
     func beforeLogin(facade: String) async throws {
         let session = try TestServices().session()
         let rejection = await failure { try await session.call(facade, 1, "Ping") }
         #expect(rejection?.code == "unauthorized access")
+        #expect(await session.closed.first { _ in true } == "the first request must be a log-in")
     }
 
     @Test("a second login is rejected, and the first one stays valid")

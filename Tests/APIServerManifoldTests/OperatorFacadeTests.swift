@@ -86,6 +86,6 @@ import Testing
     @Test("agents cannot call the Engine facade")
     func agents() async throws {
         let session = try await TestServices().loggedIn(as: "machine-0")
-        #expect(await failure { try await session.call("Engine", 1, "Report") } == .permissionDenied)
+        #expect(await failure { try await session.call("Engine", 1, "Report") }?.code == "unauthorized access")
     }
 }

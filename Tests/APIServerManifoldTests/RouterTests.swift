@@ -22,7 +22,7 @@ import Testing
             registry: .all,
             peerAcceptor: self.peerAcceptor,
             limits: SessionLimits()
-        ).route(HTTPRequestSummary(path: path, peerCertificate: certificate))
+        ).route(HTTPRequest(path: path, peerCertificate: certificate))
     }
 
     private func answer(_ path: String, _ certificate: NIOSSLCertificate? = nil) -> (status: UInt, text: String)? {
@@ -55,20 +55,6 @@ import Testing
     )
     func notFound(path: String) {
         #expect(self.answer(path)?.status == 404)
-    }
-
-    @Test("metrics are served without a login, and return 503 while they are unavailable")
-    func metrics() {
-        struct Page: MetricsPage {
-            let contentType = "text/x"
-            let bytes = Array("seen 1".utf8)
-        }
-        #expect(self.answer("/metrics")?.status == 503)
-        self.agent.setMetrics(Page())
-        #expect(self.answer("/metrics")?.status == 200)
-        #expect(self.answer("/metrics")?.text == "seen 1")
-        guard case .respond(let answer) = self.route("/metrics") else { return }
-        #expect(answer.contentType == "text/x")
     }
 
     @Test("the root path returns the product name and version")
@@ -113,7 +99,7 @@ import Testing
     func acceptor() throws {
         let certificate = try self.certificate(of: 2, in: self.agent.bootstrap)
         #expect(self.answer(PeerLinks.path, certificate)?.status == 503)
-        let server = ListeningAPIServer(address: "", peerAcceptor: self.peerAcceptor, meter: self.agent.services.meter)
+        let server = ListeningAPIServer(address: "", peerAcceptor: self.peerAcceptor, services: self.agent.services)
         server.acceptPeers { channel, _ in channel.eventLoop.makeSucceededVoidFuture() }
         guard case .detach(let name, _) = self.route(PeerLinks.path, certificate) else {
             Issue.record("the peer was not accepted")

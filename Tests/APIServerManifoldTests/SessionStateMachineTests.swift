@@ -10,24 +10,28 @@ import Testing
         APISession.StateMachine(limits: SessionLimits(), now: self.start)
     }
 
-    @Test("a connection without a login is closed after 30 seconds")
+    private func client(_ tag: String) throws -> APIClient {
+        APIClient(tag: try #require(EntityTag(tag)), account: nil, quota: nil, address: "")
+    }
+
+    @Test("a connection without a login is closed after 10 seconds")
     func noLogin() {
         let machine = self.machine()
-        #expect(machine.checkTimeout(now: self.start) == .checkAgain(at: self.start + .seconds(30)))
-        #expect(machine.checkTimeout(now: self.start + .seconds(30)) == .closeConnection("no login in time"))
+        #expect(machine.checkTimeout(now: self.start) == .checkAgain(at: self.start + .seconds(10)))
+        #expect(machine.checkTimeout(now: self.start + .seconds(10)) == .closeConnection("no login in time"))
     }
 
     @Test("a user's connection has no ping timeout")
     func silentUser() throws {
         var machine = self.machine()
-        machine.loggedIn(as: try #require(EntityTag("user-admin")), now: self.start)
+        machine.loggedIn(as: try self.client("user-admin"), now: self.start)
         #expect(machine.checkTimeout(now: self.start + .hours(100)) == .none)
     }
 
     @Test("an agent's connection is closed three minutes after its last ping")
     func silentAgent() throws {
         var machine = self.machine()
-        machine.loggedIn(as: try #require(EntityTag("unit-mysql-0")), now: self.start)
+        machine.loggedIn(as: try self.client("unit-mysql-0"), now: self.start)
         #expect(machine.checkTimeout(now: self.start + .seconds(179)) == .checkAgain(at: self.start + .minutes(3)))
         machine.pinged(now: self.start + .seconds(179))
         #expect(machine.checkTimeout(now: self.start + .minutes(3)) == .checkAgain(at: self.start + .seconds(359)))
@@ -37,8 +41,8 @@ import Testing
     @Test("a ping before login does not extend the login timeout")
     func earlyPing() {
         var machine = self.machine()
-        machine.pinged(now: self.start + .seconds(29))
-        #expect(machine.checkTimeout(now: self.start + .seconds(30)) == .closeConnection("no login in time"))
+        machine.pinged(now: self.start + .seconds(9))
+        #expect(machine.checkTimeout(now: self.start + .seconds(10)) == .closeConnection("no login in time"))
     }
 
     @Test("the tenth failed login exceeds the limit")
@@ -51,9 +55,9 @@ import Testing
     @Test("a second login does not change the session's caller")
     func secondLogin() throws {
         var machine = self.machine()
-        machine.loggedIn(as: try #require(EntityTag("user-admin")), now: self.start)
-        machine.loggedIn(as: try #require(EntityTag("user-other")), now: self.start)
-        #expect(machine.caller == EntityTag("user-admin"))
+        machine.loggedIn(as: try self.client("user-admin"), now: self.start)
+        machine.loggedIn(as: try self.client("user-other"), now: self.start)
+        #expect(machine.client?.tag == EntityTag("user-admin"))
     }
 
     @Test("closing the connection returns the running calls for cancellation and rejects new ones")
@@ -70,7 +74,7 @@ import Testing
         #expect(cancelled.map(\.task) == [task])
         let late = (machine.callStarted(numbers[2], .cancel(task)), machine.beginCall(isWait: false))
         #expect(late == (false, nil))
-        #expect(machine.caller == nil)
+        #expect(machine.client == nil)
         #expect(machine.callCount == 0)
     }
 

@@ -35,15 +35,6 @@ import Utilities
         #expect(try identity.peerID(of: peer) == 2)
     }
 
-    @Test("an account accepts only its own token")
-    func token() throws {
-        let bootstrap = try ClusterBootstrap(controllers: Self.controllers)
-        let identity = try #require(try bootstrap.identities().first)
-        #expect(identity.account(name: "user-admin", token: bootstrap.administratorToken) != nil)
-        #expect(identity.account(name: "user-admin", token: "wrong") == nil)
-        #expect(identity.account(name: "user-other", token: bootstrap.administratorToken) == nil)
-    }
-
     @Test("a peer of another cluster with the same id is rejected")
     func foreignPeer() throws {
         let ours = try #require(try ClusterBootstrap(controllers: Self.controllers).identities().first)
@@ -92,6 +83,82 @@ import Utilities
         mixed.privateKey = ours.controllers[1].certificate.privateKey
         #expect(code(mixed) == .mismatched)
         #expect(code(ours.controllers[0].certificate) == nil)
+    }
+
+    /// Runs `body` with the files of a controller that has the authority's key.
+    private func withRenewableFiles(_ body: (IdentityFiles) throws -> Void) throws {
+        let bootstrap = try ClusterBootstrap(controllers: Self.controllers)
+        let files = try self.written(bootstrap)
+        defer { try? FileManager.default.removeItem(atPath: files.directory) }
+        try writePrivate(bootstrap.authority.privateKey, to: files.authorityKey)
+        try body(files)
+    }
+
+    @Test("a certificate is renewed in the last third of its time, and is valid even if the clock was ahead")
+    func renewal() throws {
+        try self.withRenewableFiles { files in
+            let store = try files.load().certificates
+            let first = store.current.own
+            try store.refresh(now: Date() + 240 * 86_400)
+            #expect(store.current.own == first)
+            try store.refresh(now: Date() + 245 * 86_400)
+            #expect(store.current.expiry > first.expiry)
+            #expect(try files.load().certificates.current.own == store.current.own)
+        }
+    }
+
+    @Test(
+        "a certificate that has expired while the controller was stopped is renewed, but only with the authority's key"
+    )
+    func renewalAtStart() throws {
+        try self.withRenewableFiles { files in
+            _ = try files.load(now: Date() + 400 * 86_400)
+            try FileManager.default.removeItem(atPath: files.authorityKey)
+            let error = #expect(throws: IdentityError.self) { try files.load(now: Date() + 800 * 86_400) }
+            #expect(error?.message.contains("check the clock") == true)
+        }
+    }
+
+    @Test("a peer whose connection began before its authority was removed is rejected")
+    func removedAuthority() throws {
+        try self.withRenewableFiles { files in
+            let identity = try files.load()
+            let old = try #require(try NIOSSLCertificate.fromPEMFile(files.certificate).first)
+            try identity.certificates.trust(ClusterAuthority(clusterID: identity.clusterID).pem, now: Date())
+            try identity.certificates.useNextAuthority(now: Date())
+            _ = try identity.peerID(of: old)
+            try identity.certificates.removeOtherAuthorities(now: Date())
+            #expect(throws: IdentityError.self) { try identity.peerID(of: old) }
+        }
+    }
+
+    @Test("the current certificates stay in use if a file becomes invalid")
+    func invalidFile() throws {
+        try self.withRenewableFiles { files in
+            let identity = try files.load()
+            let tls = identity.serverTLS
+            try writePrivate("garbage", to: files.certificate)
+            #expect(throws: IdentityError.self) { try identity.certificates.refresh(now: Date()) }
+            #expect(identity.serverTLS === tls)
+        }
+    }
+
+    @Test("a replacement of the key and the certificate is completed after a crash between the two")
+    func interruptedReplacement() throws {
+        try self.withRenewableFiles { files in
+            let oldKey = try String(contentsOfFile: files.privateKey, encoding: .utf8)
+            try files.load().certificates.replaceKey(now: Date())
+            try FileManager.default.createDirectory(
+                atPath: "\(files.directory)/replacements",
+                withIntermediateDirectories: false
+            )
+            try FileManager.default.moveItem(
+                atPath: files.privateKey,
+                toPath: "\(files.directory)/replacements/controller.key"
+            )
+            try writePrivate(oldKey, to: files.privateKey)
+            _ = try files.load()
+        }
     }
 
     @Test("an existing identity is not overwritten")

@@ -61,19 +61,16 @@ import Testing
     @Test("an agent waits while its certificate has expired or is not valid yet", arguments: [-7_200.0, 864_000])
     func invalidCertificate(offset: TimeInterval) async throws {
         let cluster = try TestCluster(size: 1, start: false)
-        let authority = CertificateAndKey(
-            certificate: try String(contentsOfFile: cluster.directory + "/authority/ca.pem", encoding: .utf8),
-            privateKey: try String(contentsOfFile: cluster.directory + "/authority/ca.key", encoding: .utf8)
-        )
         let files = IdentityFiles(directory: cluster.dataDirectory(1) + "/identity")
-        let issuer = try ClusterAuthority(clusterID: files.load().clusterID, pem: authority)
+        let issuer = try ClusterAuthority(clusterID: files.load().clusterID, now: Date() + offset)
         let invalid = try issuer.issue(to: cluster.controllers[0], now: Date() + offset, validFor: 3_600)
         let valid = cluster.directory + "/valid"
         try FileManager.default.copyItem(atPath: cluster.dataDirectory(1) + "/identity", toPath: valid)
+        try writePrivate(issuer.pem.certificate, to: files.authority)
         try writePrivate(invalid.certificate, to: files.certificate)
         try writePrivate(invalid.privateKey, to: files.privateKey)
         try cluster.start(1)
-        try await eventually { cluster.log(1).contains("waiting: ") }
+        try await eventually { cluster.log(1).contains("check the clock") }
         // Park the worker, so that it does not read the files while they are replaced.
         let socket = cluster.dataDirectory(1) + "/engine.socket"
         try await eventually { try cluster.holdfast("engine", "park", "identity", "--socket", socket).status == 0 }

@@ -1,3 +1,4 @@
+import APIServerManifold
 import ClusterIdentity
 import EnginePlugins
 import Foundation
@@ -50,6 +51,8 @@ import Utilities
         file.trailingEntries = 1
         file.pluginDirectory = "/p"
         file.requiresPlugins = true
+        (file.peerListen, file.metricsListen, file.hasPublicMetrics) = (file.listen, file.listen, true)
+        file.limits.accountPins = 1
         file.pluginSettings.plugins = ["Report": Array("{}".utf8)]
         let settings = Mirror(reflecting: file).children.count
         let named = try self.running().reloaded(from: file).needsRestart

@@ -32,14 +32,18 @@ enum Container {
         return file
     }
 
-    private static let functions = #"""
-        #!/bin/bash
-        trap 'echo "FAILED: $BASH_COMMAND"; journalctl -n 30; exit 1' ERR
+    static let assertions = #"""
         set -Ex
-        export HOLDFAST_CONFIG=/var/lib/holdfast/client.json
         # Repeats a command until it succeeds.
         await() { local -; set +x; local end=$((SECONDS + 90)); until eval "$*"; do [ $SECONDS -lt $end ]; sleep 0.1; done; }
         fails() { if "$@"; then false; fi; }
+        """#
+
+    private static let functions = #"""
+        #!/bin/bash
+        trap 'echo "FAILED: $BASH_COMMAND"; journalctl -n 30; exit 1' ERR
+        \#(Self.assertions)
+        export HOLDFAST_CONFIG=/var/lib/holdfast/client.json
         # Prints a property of the unit $2, by default of the first controller.
         show() { systemctl show --value --property $1 ${2:-holdfastd@1}; }
         # Waits for a message that matches $1, in an entry with the fields in the other arguments.

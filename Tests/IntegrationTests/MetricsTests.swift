@@ -1,13 +1,13 @@
 import MetricsClient
 import NIOCore
 import NIOHTTP1
-import Prometheus
 import RPC
 import TestSupport
 import Testing
+import Utilities
 
 @Suite struct MetricsTests {
-    @Test("metrics need no login and have a valid format")
+    @Test("metrics have a valid format")
     func wellFormed() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.leader()
@@ -28,7 +28,7 @@ import Testing
             return others == 1 ? scraped : nil
         }
         #expect(counted.sum(of: "holdfast_api_calls_total", ["method": "Claim", "error_code": ""]) == 1)
-        #expect(counted.sum(of: "holdfast_api_connections") == 1)
+        #expect(counted.sum(of: "holdfast_api_connections", ["endpoint": "controller"]) == 1)
         #expect(!counted.series.contains { $0.labels.values.contains { $0.lowercased().contains("metered") } })
         await client.close()
         #expect(scraped.sum(of: "holdfast_metrics_cut_series") == 0)
@@ -77,7 +77,7 @@ extension TestCluster {
     func metrics(_ id: UInt64) async throws -> ScrapedMetrics {
         let answer = try await self.get("/metrics", of: id)
         #expect(answer.status == .ok)
-        #expect(answer.headers.first(name: "content-type") == Exposition.contentType)
+        #expect(answer.headers.first(name: "content-type") == MetricsFormat.openMetrics.rawValue)
         return try ScrapedMetrics(String(buffer: answer.body))
     }
 }

@@ -77,7 +77,10 @@ import Testing
             #"""
             cluster 1
             certificate=1/data/identity/controller.pem
-            \#(try self.documented("Renew a certificate").replacing("3650", with: "29").replacing("restart", with: "stop"))
+            openssl x509 -x509toreq -in $certificate -key ${certificate%.pem}.key -copy_extensions copy |
+                openssl x509 -req -CA authority/ca.pem -CAkey authority/ca.key -copy_extensions copy -days 29 -out due.pem
+            cat due.pem >$certificate
+            rm 1/data/identity/ca.key
             mount --mkdir -t tmpfs -o size=100M none /disk
             mv 1/data/* /disk
             chown -R holdfast: /disk
@@ -91,8 +94,8 @@ import Testing
             [ $(show NRestarts) = 0 ]
             logged 'only 9. MiB are left' EVENT=disk-low
             logged 'valid only until' EVENT=certificate-due
-            \#(try self.documented("Renew a certificate"))
-            openssl x509 -in $certificate -checkend 300000000
+            \#(try self.documented("Certificates"))
+            await openssl x509 -in $certificate -checkend 30000000
             holdfast lease run db -- true
             """#
         )
@@ -167,6 +170,7 @@ import Testing
         try await Container.run(
             #"""
             cluster 1
+            setting '"metrics-public": true'
             systemctl start holdfastd@1
             systemctl stop 'systemd-journald*'
             await holdfast engine bounce raft

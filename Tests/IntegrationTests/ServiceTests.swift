@@ -9,7 +9,7 @@ import Testing
 @Suite(.serialized, .timeLimit(.minutes(5))) struct ServiceTests {
     private let agent = "holdfastd run --config 1/holdfastd.json"
 
-    @Test("each event is in the catalogue, and each event, setting and alert is in docs/operations.md")
+    @Test("each event is in the catalogue, and each event, setting and alert is in the documentation")
     func documentation() async throws {
         let catalogue = try Project.text("Packaging/systemd/holdfast.catalog").matches(of: /\n-- (\w+)/).map {
             String($0.1)
@@ -18,28 +18,29 @@ import Testing
         let alerts = try Project.text("Packaging/monitoring/alerts.yml").matches(of: /alert: (\w+)/).map {
             String($0.1)
         }
-        let page = try Project.text("docs/operations.md")
+        let page = try Project.text("docs/operations.md") + Project.text("docs/api.md")
         #expect(
             (alerts + JournalEvents.messageIDs.keys + AgentConfiguration.keys).filter { !page.contains("`\($0)`") }
                 == []
         )
     }
 
-    @Test("the limit of open files is raised, and reaching it causes one warning and no lasting failure")
+    @Test("the limit of open files is raised, and clients that only connect can use up neither the files nor the port")
     func openFiles() async throws {
         try await Shell.with { shell in
             shell.cluster.kill9(1)
-            let limit = 100 + 4 * ProcessInfo.processInfo.processorCount
-            let agent = try shell.start("exec prlimit --nofile=\(limit - 1):\(limit) \(self.agent)")
+            let agent = try shell.start("exec prlimit --nofile=299:300 \(self.agent)")
             _ = try await shell.holder()
-            #expect(try await shell.run("grep 'open files *\(limit) ' /proc/\(agent.processIdentifier)/limits") == 0)
+            #expect(try await shell.run("grep 'open files *300 ' /proc/\(agent.processIdentifier)/limits") == 0)
             let port = shell.cluster.controllers[0].address.replacing(":", with: "/")
-            try shell.start("for n in $(seq \(limit)); do exec {socket}</dev/tcp/\(port); done; work clients")
-            try await shell.waitForOutput("Too many open files")
-            try await shell.process("clients")
-            try shell.remove("clients")
-            #expect(try await shell.run("holdfast lease run db -- true") == 0)
-            #expect(shell.text("output").ranges(of: "Too many open files").count == 1)
+            try await shell.expect(
+                """
+                for n in $(seq 400); do exec {socket}</dev/tcp/\(port); done 2>/dev/null
+                holdfast lease run db -- true
+                holdfast engine report --socket 1/data/engine.socket
+                [ $(ls /proc/\(agent.processIdentifier)/fd | wc -l) -lt 250 ]
+                """
+            )
         }
     }
 

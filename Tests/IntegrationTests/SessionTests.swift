@@ -11,8 +11,8 @@ import Testing
         try await TestCluster.withClient { client, _ in
             let leases = (0..<1_200).map { Lease("partition-\($0)") }
             try await client.withSession(holder: "worker", for: .seconds(3_600)) { session in
-                let held = try await session.claim(leases)
-                #expect(held.count == leases.count)
+                let held = try await session.claim(leases, timeout: .seconds(60))
+                try #require(held.count == leases.count)
                 #expect(Set(held.map(\.token)).count == leases.count)
                 let (lost, kept) = (held[7], held[8])
                 _ = try await client.revoke(lost.lease, force: true)

@@ -3,7 +3,7 @@ import HoldfastClient
 import TestSupport
 import Testing
 
-/// Runs shell scripts that use `holdfast`, in the directory of a cluster with one controller.
+/// Runs shell scripts that use `holdfast`, in the directory of a cluster.
 ///
 /// The scripts can use the program `work NAME`. It writes its process id to the file `NAME`, and runs until this file is
 /// removed.
@@ -17,8 +17,8 @@ final class Shell {
         self.client = client
     }
 
-    static func with(_ body: (Shell) async throws -> Void) async throws {
-        try await TestCluster.withClient(size: 1) { client, cluster in
+    static func with(size: Int = 1, _ body: (Shell) async throws -> Void) async throws {
+        try await TestCluster.withClient(size: size) { client, cluster in
             let shell = Shell(cluster, client)
             defer {
                 for process in shell.processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
@@ -57,6 +57,14 @@ final class Shell {
 
     /// Runs a script, and returns its exit status.
     func run(_ script: String) async throws -> Int32 { try await self.start(script).status() }
+
+    /// Runs a script, and expects that each of its commands succeeds. It can use `Container.assertions`.
+    func expect(_ script: String, sourceLocation: SourceLocation = #_sourceLocation) async throws {
+        let status = try await self.run(
+            "trap 'echo \"FAILED: $BASH_COMMAND\"; exit 1' ERR\n\(Container.assertions)\n\(script)"
+        )
+        #expect(status == 0, "\(self.text("output").suffix(4_000))", sourceLocation: sourceLocation)
+    }
 
     /// Returns the first code block after a heading in `docs/`. Its paths are changed to this directory.
     func codeBlock(_ heading: String, in page: String) throws -> String {

@@ -22,8 +22,9 @@ final class TestCluster {
     /// Creates the files of the cluster. Also starts all controllers, unless `start` is `false`.
     init(size: Int = 3, start: Bool = true) throws {
         let directory = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString)"
-        self.controllers = try freePorts(size).enumerated().map { index, port in
-            ClusterController(id: UInt64(index + 1), address: "127.0.0.1:\(port)")
+        let addresses = try freePorts(2 * size).map { "127.0.0.1:\($0)" }
+        self.controllers = (0..<size).map {
+            ClusterController(id: UInt64($0 + 1), address: addresses[$0], peerAddress: addresses[size + $0])
         }
         self.directory = directory
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
@@ -147,7 +148,7 @@ final class TestCluster {
     func get(_ path: String, of id: UInt64) async throws -> HTTPGet.Response {
         let controller = try #require(self.controllers.first { $0.id == id })
         let address = try HostAndPort(controller.address)
-        let get = HTTPGet(host: address.host, port: address.port, tls: self.tls)
+        let get = HTTPGet(host: address.host, port: address.port, tls: self.tls, credentials: "admin:\(self.token)")
         return try await get(path, on: MultiThreadedEventLoopGroup.singleton)
     }
 
@@ -206,7 +207,7 @@ final class TestCluster {
 
 /// Returns the numbers of free ports. `Bootstrap` writes the addresses of all controllers to files, so the ports must
 /// be known before the controllers start.
-private func freePorts(_ count: Int) throws -> [Int] {
+func freePorts(_ count: Int) throws -> [Int] {
     var sockets: [Int32] = []
     defer { for socket in sockets { close(socket) } }
     return try (0..<count).map { _ in

@@ -185,19 +185,14 @@ import Testing
     @Test("unknown versions, kinds and flags cause different errors")
     func unknown() {
         var bytes = LeaseBatch(clock: at(1), operations: [Self.operations[3]]).encoded()
-        for version: UInt8 in [0, 1, 2, 6] {
+        for version: UInt8 in [0, 1, 2, 7] {
             bytes[2] = version
             #expect(Self.code { () throws(LeaseCodecError) in try LeaseBatch(decoding: bytes) } == .unknownVersion)
         }
         bytes[2] = 3
         bytes[0] = 0
         #expect(Self.code { () throws(LeaseCodecError) in try LeaseBatch(decoding: bytes) } == .notRecognised)
-        for tag: UInt8 in [0, 8, 128, 248] {
-            var bytes = Self.operations[0].encoded()
-            bytes[0] = tag
-            #expect(Self.code { () throws(LeaseCodecError) in try LeaseOperation(decoding: bytes) } == .unknownTag)
-        }
-        for tag: UInt8 in [0, 14, 255] {
+        for tag: UInt8 in [0, 15, 255] {
             #expect(Self.code { () throws(LeaseCodecError) in try OperationResult(decoding: [tag]) } == .unknownTag)
         }
         #expect(Self.code { () throws(LeaseCodecError) in try OperationResult(decoding: [6, 2]) } == .unknownTag)

@@ -142,6 +142,7 @@ struct ReferenceModel {
         case .pin(_, let entity):
             self.pins[key, default: []].insert(entity)
             return .pinned(true)
+        case .account: preconditionFailure("the model has no accounts")
         case .unpin(_, let entity):
             if let entity { self.pins[key]?.remove(entity) } else { self.pins[key] = nil }
             return .pinned(!self.pins[key, default: []].isEmpty)

@@ -97,7 +97,7 @@ import Testing
     @Test("unknown versions and other files cause different errors")
     func version() {
         var bytes = Self.full().encodedSnapshot()
-        for version: UInt8 in [0, 1, 2, 5] {
+        for version: UInt8 in [0, 1, 2, 6] {
             bytes[4] = version
             #expect(Self.code(bytes) == .unknownVersion)
         }
@@ -206,7 +206,7 @@ import Testing
         #expect(Self.code(results(first, result(notHeld, 9, intervals: 0))) == .inconsistent)
         #expect(Self.code(results(result(notHeld | follows, nil, intervals: 3))) == .inconsistent)
         #expect(Self.code(results(result(notHeld, 1, intervals: 1 << 20))) == .tooLarge)
-        for kind: UInt8 in [0, 14, 15, 0x43, 0x83] {
+        for kind: UInt8 in [0, 15, 0x43, 0x83] {
             #expect(Self.code(results(result(kind, 1, intervals: 3))) == .inconsistent)
         }
         #expect(Self.code(results(result(granted, 1, intervals: 3, token: 5))) == nil)

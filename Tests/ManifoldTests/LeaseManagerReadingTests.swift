@@ -17,7 +17,7 @@ import Testing
         test.raft.apply(clock: 10_000)
         test.raft.apply([operation(claim("db"))])
         let records = try await call.value
-        #expect(records.map { $0?.grant.holder } == ["a", nil])
+        #expect(records.map { $0?.grant?.holder } == ["a", nil])
         #expect(records[0]?.key == key("db") && records[0]?.isPinned == false)
         try await test.stop()
     }
@@ -49,7 +49,7 @@ import Testing
         next.apply([operation(claim("db", by: "b"))])
         test.setRaft(next)
         try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
-        #expect(try await call.value[0]?.grant.holder == "b")
+        #expect(try await call.value[0]?.grant?.holder == "b")
         try await test.stop()
     }
 

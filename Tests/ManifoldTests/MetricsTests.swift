@@ -154,11 +154,11 @@ import Utilities
 
     @Test func `a page is created at most ten times a second`() {
         let clock = VirtualClock()
-        let page = CachedPage(clock: clock) { Array("\(clock.now)".utf8) }
-        let first = page.bytes
+        let page = CachedPage(clock: clock) { _ in Array("\(clock.now)".utf8) }
+        let first = page.bytes(.openMetrics)
         clock.advance(by: .milliseconds(99))
-        #expect(page.bytes == first)
+        #expect(page.bytes(.openMetrics) == first)
         clock.advance(by: .milliseconds(1))
-        #expect(page.bytes != first)
+        #expect(page.bytes(.openMetrics) != first)
     }
 }

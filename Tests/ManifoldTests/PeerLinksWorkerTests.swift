@@ -1,3 +1,4 @@
+import ClusterIdentity
 import DependencyEngine
 import HoldfastResources
 import NIOPosix
@@ -18,7 +19,9 @@ import Testing
             eventLoop: MultiThreadedEventLoopGroup.singleton.next(),
             logger: .silent
         )
-        let worker = RunningWorker(PeerLinksWorker(links: first, apiServer: apiServer))
+        let worker = RunningWorker(
+            PeerLinksWorker(links: first, certificates: controllers.identities[0].certificates, apiServer: apiServer)
+        )
         let second = controllers.links(1)
         try await eventually { first.isConnected(to: 2) && second.isConnected(to: 1) }
         setAPIServer(nil)

@@ -1,3 +1,4 @@
+import FoundationEssentials
 package import NIOCore
 package import NIOHTTP1
 import NIOPosix
@@ -17,8 +18,14 @@ package struct HTTPGet: Sendable {
     private let host: String
     private let port: Int
     private let tls: NIOSSLContext
+    private let headers: HTTPHeaders
 
-    package init(host: String, port: Int, tls: NIOSSLContext) {
+    /// - Parameter credentials: the account and its token, separated by a colon.
+    package init(host: String, port: Int, tls: NIOSSLContext, credentials: String) {
+        self.headers = [
+            "host": host, "connection": "close", "accept": "application/openmetrics-text",
+            "authorization": "Basic \(Data(credentials.utf8).base64EncodedString())",
+        ]
         self.host = host
         self.port = port
         self.tls = tls
@@ -27,13 +34,13 @@ package struct HTTPGet: Sendable {
     package func callAsFunction(_ path: String, on group: any EventLoopGroup) async throws -> Response {
         let response = group.next().makePromise(of: Response.self)
         let channel = try await ClientBootstrap(group: response.futureResult.eventLoop)
-            .channelInitializer { [host, tls] channel in
+            .channelInitializer { [headers, tls] channel in
                 channel.eventLoop.makeCompletedFuture {
                     let pipeline = channel.pipeline.syncOperations
                     // The certificates of all controllers contain this name, whatever their addresses are.
                     try pipeline.addHandler(NIOSSLClientHandler(context: tls, serverHostname: "juju-apiserver"))
                     try pipeline.addHTTPClientHandlers()
-                    try pipeline.addHandler(ResponseCollector(path: path, host: host, response: response))
+                    try pipeline.addHandler(ResponseCollector(path: path, headers: headers, response: response))
                 }
             }
             .connect(host: self.host, port: self.port)
@@ -52,19 +59,18 @@ private final class ResponseCollector: ChannelInboundHandler {
     typealias OutboundOut = HTTPClientRequestPart
 
     private let path: String
-    private let host: String
+    private let headers: HTTPHeaders
     private let promise: EventLoopPromise<HTTPGet.Response>
     private var response: HTTPGet.Response?
 
-    init(path: String, host: String, response: EventLoopPromise<HTTPGet.Response>) {
+    init(path: String, headers: HTTPHeaders, response: EventLoopPromise<HTTPGet.Response>) {
         self.path = path
-        self.host = host
+        self.headers = headers
         self.promise = response
     }
 
     func channelActive(context: ChannelHandlerContext) {
-        let headers: HTTPHeaders = ["host": self.host, "connection": "close"]
-        let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: self.path, headers: headers)
+        let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: self.path, headers: self.headers)
         context.write(Self.wrapOutboundOut(.head(head)), promise: nil)
         context.writeAndFlush(Self.wrapOutboundOut(.end(nil)), promise: nil)
         context.fireChannelActive()

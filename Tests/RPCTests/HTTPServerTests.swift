@@ -13,7 +13,7 @@ import Utilities
 
 @Suite("The server with valid and invalid clients", .timeLimit(.minutes(10)))
 struct HTTPServerTests {
-    private static func request(_ id: Int, method: String = "M", params: String = "{}") -> String {
+    static func request(_ id: Int, method: String = "M", params: String = "{}") -> String {
         #"{"request-id":\#(id),"type":"F","version":1,"request":"\#(method)","params":\#(params)}"#
     }
 
@@ -70,7 +70,6 @@ struct HTTPServerTests {
     @Test("a message that cannot be answered closes the connection with a code and a reason")
     func closes() async throws {
         var limits = HTTPServerLimits()
-        limits.frameBytes = 1_000
         limits.messageBytes = 1_500
         try await ServerFixture.with(limits: limits) { fixture in
             func frame(_ kind: WebSocketFrameKind, _ text: String, mask: UInt32? = 7) -> ByteBuffer {
@@ -87,7 +86,7 @@ struct HTTPServerTests {
                 (frame(.text, #"{"request-id":1,"response":{}}"#), 1002),
                 (frame(.binary, Self.request(1)), 1003),
                 (frame(.text, Self.request(1), mask: nil), 1002),
-                (frame(.text, String(repeating: "x", count: 1_001)), 1009),
+                (frame(.text, String(repeating: "x", count: 1_501)), 1009),
                 (tooLong, 1009),
                 (cutPing, 1002),
             ]
@@ -167,10 +166,14 @@ struct HTTPServerTests {
         struct Handler: RPCHandler {
             let waits = NIOLockedValueBox<[RPCReply]>([])
 
-            func isWait(_ request: RPCRequest) -> Bool { request.method == "Wait" }
+            func kind(of request: RPCRequest) -> RPCCallKind { request.method == "Wait" ? .wait : .ordinary }
             func connectionClosed() {}
             func handle(_ request: RPCRequest, reply: RPCReply) {
-                if self.isWait(request) { self.waits.withLockedValue { $0.append(reply) } } else { reply.succeed() }
+                if self.kind(of: request) == .wait {
+                    self.waits.withLockedValue { $0.append(reply) }
+                } else {
+                    reply.succeed()
+                }
             }
         }
         let handler = Handler()
@@ -341,7 +344,7 @@ struct HTTPServerTests {
             ) { $0.eventLoop.makeSucceededVoidFuture() }.get()
             try await peer.close()
             await clients[0].close()
-            try await eventually("two connections are closed") { fixture.server.connectionCount == 1 }
+            try await eventually("two connections are closed") { fixture.server.loggedInCount == 1 }
             let another = try await fixture.client()
             #expect(try await another.call(facade: "F", version: 1, method: "M") == [:])
             await clients[1].close()

@@ -88,11 +88,20 @@ struct ServerFixture {
     }
 
     /// Returns a router that accepts RPC connections on `/api` and answers `/health`. It calls `handler` for each RPC
-    /// connection.
-    static func serving(_ handler: @escaping @Sendable (RPCConnectionInfo) -> any RPCHandler) -> HTTPRouter {
+    /// connection. Clients on `/api` are logged in with `budget`, but those on `/anonymous` are not.
+    static func serving(
+        budget: ClientBudget? = nil,
+        _ handler: @escaping @Sendable (RPCConnectionInfo) -> any RPCHandler
+    ) -> HTTPRouter {
         { request in
             switch request.path {
-            case "/api": .rpc(handler)
+            case "/api":
+                .rpc { info in
+                    info.logIn(budget)
+                    return handler(info)
+                }
+            case "/anonymous": .rpc(handler)
+            case "/call": .http(handler)
             case "/health": .respond(HTTPResponse(.ok, "running"))
             default: .respond(HTTPResponse(.notFound, "nothing here"))
             }

@@ -39,6 +39,7 @@ final class APIMeter: Sendable {
     private let other = Method(RPCCallName(facade: "other", version: 0, method: "other"))
     private let controller = Endpoint()
     private let model = Endpoint()
+    private let http = Endpoint()
     private let inFlight = Atomic<Int>(0)
 
     init(_ registry: FacadeRegistry) {
@@ -62,6 +63,7 @@ final class APIMeter: Sendable {
         switch route {
         case .controller: self.controller
         case .model: self.model
+        case .http: self.http
         }
     }
 
@@ -82,7 +84,9 @@ final class APIMeter: Sendable {
 
     var statistics: APIStatistics {
         var statistics = APIStatistics()
-        statistics.connections = [("controller", self.controller), ("model", self.model)].map { name, endpoint in
+        statistics.connections = [("controller", self.controller), ("model", self.model), ("http", self.http)].map {
+            name,
+            endpoint in
             .init(
                 endpoint: name,
                 open: endpoint.open.load(ordering: .relaxed),

@@ -16,6 +16,8 @@ enum APIRoute: Sendable, Hashable {
     case controller
     /// The path `/model/<uuid>/api`, for one model. The log-in fails if the model does not exist.
     case model(String)
+    /// Plain HTTP requests, without a WebSocket.
+    case http
 
     init?(path: String) {
         if path == "/api" {
@@ -36,35 +38,53 @@ struct APIRouter: Sendable {
     let registry: FacadeRegistry
     let peerAcceptor: NIOLockedValueBox<PeerAcceptor?>
     let limits: SessionLimits
+    /// False if the metrics have a port of their own.
+    var servesMetrics = true
 
-    func route(_ request: HTTPRequestSummary) -> RouteDecision {
-        if let route = APIRoute(path: request.path) { return self.api(route) }
+    /// Routes a request on the port for clients. It also accepts other controllers, because older clusters have no peer addresses.
+    func route(_ request: HTTPRequest) -> RouteDecision {
+        if let route = APIRoute(path: request.path) { return self.session(route, RouteDecision.rpc) }
         switch request.path {
         case "/": return .respond(HTTPResponse(.ok, "Holdfast \(self.services.version)"))
-        case "/health": return .respond(self.health)
-        case "/metrics": return .respond(self.metrics)
-        case PeerLinks.path: return self.acceptPeer(request)
-        default: return .respond(HTTPResponse(.notFound, "not found"))
+        case "/metrics" where !self.servesMetrics:
+            return .respond(HTTPResponse(.notFound, "the metrics have their own port"))
+        case PeerLinks.path: return self.routePeer(request)
+        case _ where HTTPCall.methods[request.path] != nil: return self.session(.http, RouteDecision.http)
+        default: return self.routeMonitoring(request)
         }
     }
 
-    private func api(_ route: APIRoute) -> RouteDecision {
+    /// Routes a request on the port for metrics.
+    func routeMonitoring(_ request: HTTPRequest) -> RouteDecision {
+        switch request.path {
+        case "/health": .respond(self.health)
+        case "/metrics": self.session(.http, RouteDecision.http)
+        default: .respond(HTTPResponse(.notFound, "not found"))
+        }
+    }
+
+    private func session(
+        _ route: APIRoute,
+        _ decision: (@escaping @Sendable (RPCConnectionInfo) -> any RPCHandler) -> RouteDecision
+    ) -> RouteDecision {
         guard self.services.gate.isOpen else { return .respond(.shuttingDown) }
-        let (services, registry, limits) = (self.services, self.registry, self.limits)
-        return .rpc { connection in
+        return decision {
             APISession(
-                connection: connection,
+                connection: $0,
                 route: route,
-                services: services,
-                registry: registry,
-                limits: limits
+                services: self.services,
+                registry: self.registry,
+                limits: self.limits
             )
         }
     }
 
-    /// Accepts a connection from another controller. Its certificate must contain the id of that controller. TLS has
+    /// Routes a request on the port for other controllers. The client's certificate must contain the id of a controller. TLS has
     /// already checked that this cluster has issued the certificate.
-    private func acceptPeer(_ request: HTTPRequestSummary) -> RouteDecision {
+    func routePeer(_ request: HTTPRequest) -> RouteDecision {
+        guard request.path == PeerLinks.path else {
+            return .respond(HTTPResponse(.notFound, "this port is only for controllers"))
+        }
         guard let certificate = request.peerCertificate else {
             return .respond(
                 HTTPResponse(.forbidden, "\(PeerLinks.path) is for controllers: use a controller's certificate")
@@ -92,15 +112,6 @@ struct APIRouter: Sendable {
             )
         }
         return .detach(protocolName: PeerLinks.protocolName) { channel, _ in acceptor(channel, peer) }
-    }
-
-    /// The response to a request for metrics. Clients do not have to log in, because metrics contain no names of
-    /// leases, models or holders.
-    private var metrics: HTTPResponse {
-        guard let page = self.services.metrics.current else {
-            return HTTPResponse(.serviceUnavailable, "metrics are temporarily unavailable, try again")
-        }
-        return HTTPResponse(.ok, contentType: page.contentType, body: ByteBuffer(bytes: page.bytes))
     }
 
     /// The response to a health check. The check succeeds while Raft runs and has a leader, unless the API server is

@@ -1,8 +1,10 @@
+import ClusterIdentity
 package import DependencyEngine
 package import HoldfastResources
 import Logging
 package import NIOCore
-package import RPC
+import NIOPosix
+package import Utilities
 
 /// The settings of the API server.
 package struct APIServerOptions: Sendable {
@@ -19,10 +21,19 @@ package struct APIServerOptions: Sendable {
     package var version: String
     /// Whether operators may make workers fail on purpose. Not for production.
     package var faultInjection = false
-    package var limits = HTTPServerLimits()
-    package var sessions = SessionLimits()
+    package var limits = APILimits()
+    /// The address for other controllers, if they have their own port.
+    package var peerListen: HostAndPort?
+    /// The address for metrics, if they have their own port.
+    package var metricsListen: HostAndPort?
+    package var hasPublicMetrics = false
+    /// The file in which the server saves the accounts.
+    package var accountsFile: String?
     /// How long calls may take to finish when the server stops. After this time, their connections are closed.
     package var grace = Duration.seconds(2)
+
+    /// The event loop of the port for other controllers. Clients do not use it, so they cannot delay Raft's messages.
+    package static let peerLoop: any EventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
     package init(host: String, port: Int, group: any EventLoopGroup, engine: any EngineAccess, version: String) {
         self.host = host
@@ -48,17 +59,21 @@ extension Manifold {
             .operations.deferred,
             .metrics.deferred
         ) { identity, leases, raft, operations, metrics in
-            try await APIServerWorker(
+            let identity = try CurrentIdentity(from: identity)
+            return try await APIServerWorker(
                 options,
                 services: APIServices(
-                    currentIdentity: CurrentIdentity(from: identity),
+                    currentIdentity: identity,
                     leases: leases,
                     raft: raft,
                     operations: operations,
                     metrics: metrics,
                     engine: options.engine,
                     faultInjection: options.faultInjection,
-                    version: options.version
+                    version: options.version,
+                    accounts: AccountDirectory(initial: identity.value.accounts, limits: options.limits),
+                    audit: AuditLog(logger: .current),
+                    hasPublicMetrics: options.hasPublicMetrics
                 ),
                 logger: .current
             )

@@ -1,65 +1,118 @@
 import ClusterIdentity
 package import DependencyEngine
+import Glibc
 package import HoldfastResources
+import Leases
 import Logging
 import NIOConcurrencyHelpers
 import NIOCore
 import RPC
 import Utilities
 
-/// Serves the agent's port: JSON-RPC for clients, connections of other controllers, the health check and metrics.
+/// Serves the agent's ports: JSON-RPC for clients, connections of other controllers, the health check and metrics.
 ///
 /// Connections stay open while Raft or the lease manager are not running. Most calls that need these workers wait for
 /// them until the time-out of the call.
 package struct APIServerWorker: Worker {
     /// The server that listens on the port. This is not private, because tests close the port.
     let server: HTTPServer
-    private let identity: CurrentIdentity
-    private let gate: ServiceGate
-    private let grace: Duration
+    /// `server`, and the servers for other controllers and for metrics if they have their own ports.
+    private let servers: [HTTPServer]
+    private let services: APIServices
+    private let options: APIServerOptions
     /// The interface for other workers.
     package let output: any APIServer
 
-    /// Binds the port and accepts connections.
+    /// Binds the ports and accepts connections.
     init(_ options: APIServerOptions, services: APIServices, logger: Logger) async throws {
+        if let file = options.accountsFile { try services.accounts.load(from: file) }
         let peerAcceptor = NIOLockedValueBox<PeerAcceptor?>(nil)
         let router = APIRouter(
             services: services,
             registry: .all,
             peerAcceptor: peerAcceptor,
-            limits: options.sessions
+            limits: options.limits.sessions,
+            servesMetrics: options.metricsListen == nil
         )
-        let server = try await HTTPServer.bind(
-            host: options.host,
-            port: options.port,
-            socket: options.socket,
-            group: options.group,
-            tls: { services.identity.serverTLS },
-            limits: options.limits,
-            logger: logger,
-            router: { router.route($0) }
+        var servers: [HTTPServer] = []
+        @discardableResult
+        func bind(
+            _ address: HostAndPort,
+            socket: Int32? = nil,
+            on group: any EventLoopGroup,
+            connections: Int,
+            _ route: @escaping HTTPRouter
         )
-        // Debian resolves a machine's own name to 127.0.1.1.
-        let hosts = services.identity.controllers.compactMap { try? HostAndPort($0.address).host }
-        if isLoopback(server.localAddress.ipAddress ?? ""), !hosts.allSatisfy(isLoopback) {
-            let address = server.localAddress.hostAndPort
-            logger.warning(
-                "other hosts cannot connect to the loopback address \(address): listen on 0.0.0.0 or on this host's IP address"
+            async throws -> HTTPServer
+        {
+            var limits = options.limits.server
+            limits.connections = connections
+            let server = try await HTTPServer.bind(
+                host: address.host,
+                port: address.port,
+                socket: socket,
+                group: group,
+                tls: { services.identity.serverTLS },
+                limits: limits,
+                logger: logger,
+                router: route
             )
+            servers.append(server)
+            return server
         }
-        if options.port != 0, let port = server.localAddress.port, port != options.port {
+        do {
+            if let address = options.peerListen {
+                try await bind(
+                    address,
+                    on: APIServerOptions.peerLoop,
+                    connections: options.limits.peerConnections,
+                    router.routePeer
+                )
+            }
+            let address = HostAndPort(host: options.host, port: options.port)
+            self.server = try await bind(
+                address,
+                socket: options.socket,
+                on: options.group,
+                connections: options.limits.server.connections,
+                router.route
+            )
+            // Debian resolves a machine's own name to 127.0.1.1.
+            let hosts = services.identity.controllers.compactMap { try? HostAndPort($0.address).host }
+            for server in servers where isLoopback(server.localAddress.ipAddress ?? "") && !hosts.allSatisfy(isLoopback)
+            {
+                let address = server.localAddress.hostAndPort
+                logger.warning(
+                    "other hosts cannot connect to the loopback address \(address): listen on 0.0.0.0 or on this host's IP address"
+                )
+            }
+            if let address = options.metricsListen {
+                try await bind(address, on: options.group, connections: 32, router.routeMonitoring)
+            }
+        } catch {
+            for server in servers { await server.close(grace: .zero) }
+            throw error
+        }
+        if options.port != 0, let port = self.server.localAddress.port, port != options.port {
             logger.warning(
                 "the socket unit has port \(port), but \"listen\" has port \(options.port): change ListenStream= in the unit"
             )
         }
-        self.server = server
-        self.identity = services.currentIdentity
-        self.gate = services.gate
-        self.grace = options.grace
+        let identity = services.identity
+        if options.peerListen == nil,
+            let address = identity.controllers.first(where: { $0.id == identity.id })?.peerAddress
+        {
+            logger.warning(
+                "the other controllers connect to \(address), but \"peer-listen\" is missing in the configuration"
+            )
+        }
+        self.servers = servers
+        self.services = services
+        self.options = options
         self.output = ListeningAPIServer(
-            address: server.localAddress.hostAndPort,
+            address: self.server.localAddress.hostAndPort,
             peerAcceptor: peerAcceptor,
-            meter: services.meter
+            services: services
         )
     }
 
@@ -73,35 +126,50 @@ package struct APIServerWorker: Worker {
     package func run(_ context: WorkerContext) async throws {
         context.logger.info("listening for API connections", metadata: ["address": "\(self.output.address)"])
         let end = await self.serve(context)
-        self.gate.close()
+        self.services.gate.close()
         if end == .listenerLost {
             // Close the connections too. The engine restarts the worker after this error, and the new API server cannot
             // take over existing connections.
-            await self.server.close(grace: self.grace)
+            await self.close()
             throw HTTPServerError(listenerLostAt: self.output.address)
         }
         await self.server.stopAccepting()
         context.finishedDraining()
         await context.stop.wait()
-        await self.server.close(grace: self.grace)
+        await self.close()
+    }
+
+    private func close() async {
+        await withDiscardingTaskGroup { group in
+            for server in self.servers { group.addTask { await server.close(grace: self.options.grace) } }
+        }
+        self.services.audit.summarize()
     }
 
     private enum End { case requested, listenerLost }
 
     /// Returns when the worker has to drain or stop, or when the port is closed unexpectedly.
     private func serve(_ context: WorkerContext) async -> End {
-        let (server, identity) = (self.server, self.identity)
+        let services = self.services
         return await withTaskGroup(of: End?.self) { group in
             group.addTask {
                 await context.stop.drainRequested()
                 return .requested
             }
-            group.addTask {
-                await server.listenerClosed()
-                return .listenerLost
+            for server in self.servers {
+                group.addTask {
+                    await server.listenerClosed()
+                    return .listenerLost
+                }
             }
             group.addTask {
-                await identity.follow(context.logger)
+                async let _ = services.currentIdentity.follow(updating: services.accounts, context.logger)
+                async let _ = services.accounts.follow(
+                    services.raft,
+                    savingTo: self.options.accountsFile,
+                    logger: context.logger
+                )
+                try? await self.maintain(context)
                 return nil
             }
             defer { group.cancelAll() }
@@ -112,6 +180,52 @@ package struct APIServerWorker: Worker {
             }
             return .requested
         }
+    }
+
+    /// Does the periodic work, until the task is cancelled.
+    private func maintain(_ context: WorkerContext) async throws {
+        var certificates = self.services.identity.certificates.current
+        var mostConnections = 0
+        while true {
+            for _ in 1...5 {
+                try await context.clock.sleep(for: .seconds(1))
+                mostConnections = max(mostConnections, self.server.connectionCount)
+                let current = self.services.identity.certificates.current
+                if current.hasRemovedAuthority(since: exchange(&certificates, with: current)) {
+                    self.services.accounts.disconnectControllers()
+                }
+            }
+            await self.services.checkQuotas()
+            self.services.audit.summarize()
+            // The process keeps freed memory for snapshots. But the memory of many closed connections is not needed again soon.
+            guard self.server.connectionCount < mostConnections / 2 - 2 else { continue }
+            mostConnections = 0
+            if let trim = dlsym(nil, "malloc_trim") {
+                _ = unsafeBitCast(trim, to: (@convention(c) (Int) -> Int32).self)(0)
+            }
+        }
+    }
+}
+
+extension APIServices {
+    /// Logs the accounts that had to wait, and counts the leases and pins of those that have requested more.
+    func checkQuotas() async {
+        var active: [String: AccountQuota] = [:]
+        for (name, quota) in self.accounts.quotas {
+            for (budget, setting) in [(quota.requests, "bytes"), (quota.scans, "scan-bytes")]
+            where budget.takeDelayCount() > 0 {
+                self.audit.record(
+                    .throttled,
+                    account: name,
+                    "\(name) had to wait because of \"limits.account-\(setting)-per-second\""
+                )
+            }
+            if quota.needsCount { active[Holder.owner(of: name.utf8)] = quota }
+        }
+        guard !active.isEmpty, let state = self.raft.current?.read({ $0.frozen }) else { return }
+        let usage = await Task(executorPreference: ReadExecutor.unlimited) { [active] in state.usage(of: active.keys) }
+            .value
+        for (owner, usage) in usage { active[owner]?.setUsage(usage) }
     }
 }
 
@@ -131,9 +245,13 @@ struct ListeningAPIServer: APIServer {
     /// The function that takes over connections of other controllers. `nil` while such connections are rejected.
     /// `APIRouter` reads the function from the same box.
     let peerAcceptor: NIOLockedValueBox<PeerAcceptor?>
-    let meter: APIMeter
+    let services: APIServices
 
-    var statistics: APIStatistics { self.meter.statistics }
+    var statistics: APIStatistics {
+        var statistics = self.services.meter.statistics
+        statistics.auditEvents = self.services.audit.totals
+        return statistics
+    }
 
     func acceptPeers(_ acceptor: PeerAcceptor?) { self.peerAcceptor.withLockedValue { $0 = acceptor } }
 }

@@ -20,11 +20,14 @@ struct APIServices: Sendable {
     let faultInjection: Bool
     /// The agent's version, which clients receive when they log in or request the status.
     let version: String
+    let accounts: AccountDirectory
+    let audit: AuditLog
+    /// Whether clients can read the metrics without a log-in.
+    var hasPublicMetrics = false
     let gate = ServiceGate()
     let meter = APIMeter(.all)
 
-    /// This controller's newest identity (certificate and accounts). Do not use it to check a log-in. Log-ins are
-    /// checked with the identity that `APISession` stored when the connection began.
+    /// This controller's newest identity.
     var identity: ControllerIdentity { self.currentIdentity.value }
 
     /// The global time according to this controller's replica. `nil` while Raft is not running.
@@ -53,6 +56,34 @@ extension APIServices {
                 call.completion(call.operations, call.operations.map { _ in .rejected(Rejection(.tryAgain)) })
             }
         }
+    }
+
+    /// Performs a call like `perform`, but in small parts, one after the other. A large log entry would delay the operations of all
+    /// other clients.
+    func performInParts(_ call: LeaseCall) {
+        var bytes = 0
+        let count = call.operations.prefix { operation in
+            bytes += operation.approximateBytes
+            return bytes <= 16 << 10
+        }.count
+        // Extensions of sessions would be delayed again for each part; see `LeaseManagerWorker.perform`.
+        guard count > 0, count < call.operations.count, !call.operations[0].extendsSession else {
+            return self.perform(call)
+        }
+        let deadline = ContinuousClock.now + call.timeout
+        var first = call
+        first.operations = Array(call.operations[..<count])
+        first.completion = { done, outcomes in
+            // Continue on another thread, because this one is often Raft's event loop.
+            Task(executorPreference: ReadExecutor.short) {
+                var rest = call
+                rest.operations.removeFirst(count)
+                rest.timeout = max(deadline - .now, .zero)
+                rest.completion = { call.completion(done + $0, outcomes + $1) }
+                self.performInParts(rest)
+            }
+        }
+        self.perform(first)
     }
 
     /// Calls `completion` with true when a lease is free, or when `condition` is met. If the lease manager is not
@@ -97,6 +128,14 @@ extension APIServices {
                 completion(.failure(cancellation.isCancelled ? .cancelled : .tryAgain(error.rejection)))
             }
         }
+    }
+
+    /// Returns a copy of the replicated state that includes all changes that were complete before this call.
+    func currentState() async throws(RPCFailure) -> FrozenState {
+        // A check waits until the replica is up to date.
+        _ = try await self.read(timeout: .seconds(5)) { try await $0.check([], timeout: $1) }
+        guard let raft = self.raft.current else { throw .tryAgain(Rejection(.tryAgain)) }
+        return raft.read { $0.frozen }
     }
 
     /// Passes the lease manager to `body`, which reads leases. If the lease manager is not running, waits for it.

@@ -1,12 +1,11 @@
 import ClusterIdentity
 import DependencyEngine
+import Leases
 import Logging
 import NIOConcurrencyHelpers
 
-/// Stores the identity (certificate and accounts) that new connections use. So the identity stays available when the
+/// Stores the identity that new connections use. So the identity stays available when the
 /// worker that provides it is not running. Thread-safe.
-///
-/// Existing connections keep their identity, so certificates and accounts can be renewed without disconnecting clients.
 final class CurrentIdentity: Sendable {
     private let source: Live<ControllerIdentity>
     private let newest: NIOLockedValueBox<ControllerIdentity>
@@ -26,11 +25,12 @@ final class CurrentIdentity: Sendable {
 
     var value: ControllerIdentity { self.newest.withLockedValue { $0 } }
 
-    /// Receives new identities until the task is cancelled.
-    func follow(_ logger: Logger) async {
+    /// Receives new identities until the task is cancelled, and passes their accounts to `accounts`.
+    func follow(updating accounts: AccountDirectory, _ logger: Logger) async {
         for await case let stamped? in self.source.changes() {
             // Skip an identity that is already in use. The first element of `changes()` can be such an identity.
-            guard let identity = try? stamped.value, identity.serverTLS !== self.value.serverTLS else { continue }
+            guard let identity = try? stamped.value, identity.certificates !== self.value.certificates else { continue }
+            accounts.update(AccountTable(), initial: identity.accounts)
             self.newest.withLockedValue { $0 = identity }
             logger.info("loaded a new identity, which new connections will use")
         }

@@ -24,6 +24,35 @@ extension RPCFailure {
 
     static let permissionDenied = RPCFailure(code: "unauthorized access", message: "permission denied")
 
+    static func permissionDenied(_ reason: String) -> RPCFailure {
+        RPCFailure(code: Self.permissionDenied.code, message: "permission denied: \(reason)")
+    }
+
+    static let quotaCode = "quota limit exceeded"
+
+    static func quotaExceeded(_ limit: Int, _ unit: String, setting: String) -> RPCFailure {
+        RPCFailure(
+            code: Self.quotaCode,
+            message:
+                "the account has reached its limit of \(limit) \(unit): release some, or raise \"limits.\(setting)\""
+        )
+    }
+
+    static func tooManyLogins(retryAfter: Int) -> RPCFailure { .tryAgain("too many log-ins", retryAfter: retryAfter) }
+
+    static func tooManyConnections(_ limit: Int) -> RPCFailure {
+        .tryAgain("the account has reached its limit of \(limit) connections", retryAfter: 1_000)
+    }
+
+    /// - Parameter retryAfter: how long the client should wait, in milliseconds.
+    static func tryAgain(_ problem: String, retryAfter: Int?) -> RPCFailure {
+        RPCFailure(
+            code: "try again",
+            message: "try again: \(problem)",
+            info: retryAfter.map { ["retry-after-ms": .int(Int64($0))] }
+        )
+    }
+
     /// The error for a second log-in on the same connection. Juju has no code for it.
     static let alreadyLoggedIn = RPCFailure(code: "", message: "already logged in")
 
@@ -43,11 +72,7 @@ extension RPCFailure {
             case .overloaded: "too many calls are waiting"
             case .notLeader, .tryAgain, .deadlineExceeded, .abandoned: "no leader can be reached"
             }
-        return RPCFailure(
-            code: "try again",
-            message: "try again: \(problem)",
-            info: rejection.retryAfterMilliseconds.map { ["retry-after-ms": .int(Int64(clamping: $0))] }
-        )
+        return .tryAgain(problem, retryAfter: rejection.retryAfterMilliseconds.map { Int(clamping: $0) })
     }
 
     /// The error of a follower for operations that only the leader accepts. Juju's clients then connect to the address
@@ -62,7 +87,7 @@ extension RPCFailure {
         )
     }
 
-    /// The error of calls that are ended because their connection is closing. The client does not receive this error.
+    /// The error of calls that are ended because their connection is closing.
     static let cancelled = RPCFailure(code: "stopped", message: "the connection is closing")
 
     /// This failure as the result of one item in a call with several items.

@@ -33,7 +33,8 @@ struct HealthWarnings {
         if let expiry = health.certificateExpiry, expiry < date + 30 * 86_400, now >= self.nextCertificateWarning {
             self.nextCertificateWarning = now + .seconds(86_400)
             let message =
-                "a certificate in \(self.path)/identity is valid only until \(expiry.formatted(.iso8601)): renew it"
+                "a certificate in \(self.path)/identity is valid only until \(expiry.formatted(.iso8601)): run "
+                + "'holdfast cluster certificates', and check the clock"
             events.append(HealthEvent(name: "certificate-due", message: message))
         }
         return events

@@ -57,7 +57,7 @@ struct HealthMonitorWorker: Worker {
         var health = Health()
         var disk = statvfs()
         if statvfs(self.path, &disk) == 0 { health.availableBytes = UInt64(disk.f_bavail) * UInt64(disk.f_frsize) }
-        health.certificateExpiry = self.identity.current?.expiry
+        health.certificateExpiry = self.identity.current?.certificates.current.expiry
         health.droppedLogLines = self.droppedLogLines()
         return health
     }

@@ -1,16 +1,21 @@
 import ClusterIdentity
 package import DependencyEngine
+import FoundationEssentials
 import HoldfastResources
+import Logging
+import Synchronization
 
 extension Manifold {
     /// Provides this controller's identity: its certificate, the list of all controllers in the cluster, and the
-    /// accounts with which clients log in.
+    /// accounts of its first administrators. Renews the certificate, and uses changed certificate files.
     ///
-    /// The worker waits while a file cannot be read, or while a certificate is not valid at the current time, because the clock
-    /// can be wrong after a boot. The engine shuts down after any other problem with the files.
+    /// At the first start, the worker waits while a file cannot be read, or while a certificate is not valid at the current time,
+    /// because the clock can be wrong after a boot. The engine shuts down after any other problem with the files. After a later
+    /// start, the worker keeps the previous identity instead.
     package static var identity: Manifold {
-        Manifold(.identity, needs: .dataDirectory) { directory in
-            IdentityWorker(identity: try IdentityFiles(directory: directory.file("identity")).load())
+        let last = LastIdentity()
+        return Manifold(.identity, needs: .dataDirectory) { directory in
+            IdentityWorker(identity: try last.load(IdentityFiles(directory: directory.file("identity"))))
         } provides: {
             $0.identity
         }
@@ -25,8 +30,57 @@ extension Manifold {
     }
 }
 
+private final class LastIdentity: Sendable {
+    private let identity = Mutex<ControllerIdentity?>(nil)
+
+    func load(_ files: IdentityFiles) throws -> ControllerIdentity {
+        try self.identity.withLock { last in
+            do {
+                let identity = try files.load()
+                last = identity
+                return identity
+            } catch {
+                guard let last else { throw error }
+                Logger.current.logInvalidIdentity(error)
+                return last
+            }
+        }
+    }
+}
+
 struct IdentityWorker: Worker {
     let identity: ControllerIdentity
 
-    func run(_ context: WorkerContext) async throws { await context.stop.wait() }
+    func run(_ context: WorkerContext) async throws {
+        let store = self.identity.certificates
+        try await context.untilStopped {
+            var logged = store.current
+            var problem: String?
+            while true {
+                do throws(IdentityError) {
+                    try store.refresh(now: Date())
+                    problem = nil
+                } catch {
+                    if exchange(&problem, with: error.message) != error.message {
+                        context.logger.logInvalidIdentity(error)
+                    }
+                }
+                let current = store.current
+                if current.own != logged.own || current.authorities != logged.authorities {
+                    logged = current
+                    context.logger.notice(
+                        "new connections use new certificates, which are valid until \(current.expiry.formatted(.iso8601))",
+                        metadata: ["event": "certificate-changed"]
+                    )
+                }
+                try await context.clock.sleep(for: .seconds(1))
+            }
+        }
+    }
+}
+
+extension Logger {
+    fileprivate func logInvalidIdentity(_ error: any Error) {
+        self.error("keeping the current identity: \(error)", metadata: ["event": "identity-invalid"])
+    }
 }

@@ -35,7 +35,7 @@ enum AdmissionControl {
         leaseExpiry: () -> Uptime? = { nil }
     ) -> Rejection? {
         switch operation.command {
-        case .revoke, .pin, .unpin, .resolve: return nil
+        case .revoke, .pin, .unpin, .resolve, .account: return nil
         case .claim(let key, _, _), .candidate(let key, _, _, _, _):
             guard let retryAfter = load.claimRetryAfterMilliseconds, !key.isSingularController else { return nil }
             return Self.rejection(of: operation.id, retryAfter: UInt64(retryAfter), now: now)

@@ -7,11 +7,12 @@ extension LeaseManagerWorker {
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?] {
         try await self.currentReplica(timeout: timeout).read { state in
             keys.map { key in
-                state.lease(key).map {
-                    var record = LeaseRecord(key, $0)
-                    record.candidates = state.candidateCount(key)
-                    return record
+                guard let lease = state.lease(key) else {
+                    return state.pins(key).isEmpty ? nil : LeaseRecord(pinned: key)
                 }
+                var record = LeaseRecord(key, lease)
+                record.candidates = state.candidateCount(key)
+                return record
             }
         }
     }
@@ -22,23 +23,29 @@ extension LeaseManagerWorker {
     }
 
     func list(_ query: LeaseQuery, timeout: Duration) async throws -> [LeaseRecord] {
-        // Read a copy of the lease state, which is cheap to create. Listing visits every lease, and Raft could not
-        // apply log entries while the original state is being read.
-        try await self.currentReplica(timeout: timeout).read { $0.frozen }.list(
-            namespace: query.namespace,
-            model: query.model,
-            prefix: query.prefix,
-            after: query.after,
-            limit: query.limit
-        ).map { LeaseRecord($0.0, $0.1) }
+        // Read a copy of the lease state, which is cheap to create. Raft could not apply log entries while the original
+        // state is being read.
+        let state = try await self.currentReplica(timeout: timeout).read { $0.frozen }
+        let (namespace, model, prefix, after) = (query.namespace, query.model, query.prefix, query.after)
+        let held = state.list(namespace: namespace, model: model, prefix: prefix, after: after, limit: query.limit)
+            .map { LeaseRecord($0.0, $0.1) }
+        let pinned = state.pinnedKeys(namespace: namespace, model: model, prefix: prefix, after: after)
+        guard !pinned.isEmpty else { return held }
+        let free = Set(pinned).subtracting(held.map(\.key)).map(LeaseRecord.init(pinned:))
+        return Array((held + free).sorted { $0.key < $1.key }.prefix(query.limit))
     }
 
+    /// Waits until the local replica is up to date. Throws if the task was cancelled or the time-out has passed by then, so that
+    /// the caller does not compute an answer that the client no longer needs.
     private func currentReplica(timeout: Duration) async throws -> any RaftService {
         try Task.checkCancellation()
         let deadline = self.now + min(max(timeout, .zero), Self.longestTimeout)
-        return try await withCheckedThrowingContinuation { continuation in
+        let raft = try await withCheckedThrowingContinuation { continuation in
             self.whenCurrent(deadline: deadline) { continuation.resume(with: $0) }
         }
+        try Task.checkCancellation()
+        guard self.now <= deadline else { throw LeaseServiceError(Rejection(.deadlineExceeded)) }
+        return raft
     }
 
     /// Waits until the local replica contains all changes that were complete when this method was called. Then passes
@@ -96,6 +103,8 @@ extension LeaseManagerWorker {
 }
 
 extension LeaseRecord {
+    fileprivate init(pinned key: LeaseKey) { self.init(key: key, grant: nil, isPinned: true) }
+
     fileprivate init(_ key: LeaseKey, _ lease: Lease) {
         self.init(key: key, grant: lease.grant, isPinned: lease.isPinned)
     }

@@ -93,6 +93,7 @@ extension LeaseStatistics.Kind {
         case .pin: self = .pin
         case .unpin: self = .unpin
         case .resolve: self = .resolve
+        case .account: self = .account
         }
     }
 }
@@ -106,7 +107,7 @@ extension LeaseStatistics.Outcome {
             case .notHeld, .noSession, .expired, .invalid, .refused: self = .denied
             // The claim or extension was denied, because an operator has revoked the lease.
             case .revoked where command.requestsLease, .revoking where command.requestsLease: self = .denied
-            case .granted, .revoked, .revoking, .pinned, .resolved, nil: self = .applied
+            case .granted, .revoked, .revoking, .pinned, .accountChanged, .resolved, nil: self = .applied
             }
         case .rejected(let rejection): self = rejection.reason == .overloaded ? .shed : .never
         case .unknown: self = .unknown

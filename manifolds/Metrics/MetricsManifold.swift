@@ -75,7 +75,7 @@ struct MetricsWorker: Worker {
     init(registry: MetricRegistry, sources: MetricSources) {
         self.registry = registry
         self.sources = sources
-        self.page = CachedPage(clock: .system) { registry.text() }
+        self.page = CachedPage(clock: .system) { registry.text(format: $0) }
     }
 
     func run(_ context: WorkerContext) async throws {
@@ -89,23 +89,23 @@ struct MetricsWorker: Worker {
 /// little.
 final class CachedPage: MetricsPage {
     private let clock: any UptimeClock
-    private let make: @Sendable () -> [UInt8]
-    private let last = NIOLockedValueBox<(bytes: [UInt8], time: Uptime)?>(nil)
+    private let make: @Sendable (MetricsFormat) -> [UInt8]
+    private let last = NIOLockedValueBox<[MetricsFormat: (bytes: [UInt8], time: Uptime)]>([:])
 
-    init(clock: any UptimeClock, make: @escaping @Sendable () -> [UInt8]) {
+    init(clock: any UptimeClock, make: @escaping @Sendable (MetricsFormat) -> [UInt8]) {
         self.clock = clock
         self.make = make
     }
 
-    var contentType: String { Exposition.contentType }
-
-    var bytes: [UInt8] {
+    func bytes(_ format: MetricsFormat) -> [UInt8] {
         let now = self.clock.now
-        if let last = self.last.withLockedValue({ $0 }), now - last.time < .milliseconds(100) { return last.bytes }
+        if let last = self.last.withLockedValue({ $0[format] }), now - last.time < .milliseconds(100) {
+            return last.bytes
+        }
         // Create the text without holding the lock, because this takes long. Two simultaneous requests may therefore
         // both create it.
-        let bytes = self.make()
-        self.last.withLockedValue { $0 = (bytes, now) }
+        let bytes = self.make(format)
+        self.last.withLockedValue { $0[format] = (bytes, now) }
         return bytes
     }
 }

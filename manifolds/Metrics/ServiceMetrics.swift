@@ -53,6 +53,9 @@ enum APIMetrics {
                 }
             },
             build.gauge("calls_in_flight", "Calls that are not answered yet.") { $0.callsInFlight },
+            build.family("audit_events", .counter, "Audit events, including those that were omitted from the log.") {
+                $0.auditEvents.sorted { $0.key < $1.key }.map { MetricSample(["event": $0.key], count: $0.value) }
+            },
         ]
     }
 }

@@ -1,3 +1,4 @@
+import ClusterIdentity
 package import DependencyEngine
 import HoldfastResources
 import Logging
@@ -15,6 +16,7 @@ extension Manifold {
         Manifold(.peerLinks, needs: .identity, .apiServer.deferred) { identity, apiServer in
             PeerLinksWorker(
                 links: PeerLinks(identity, eventLoop: eventLoops.next(), logger: .current),
+                certificates: identity.certificates,
                 apiServer: apiServer
             )
         } provides: {
@@ -26,6 +28,7 @@ extension Manifold {
 /// Connects to the other controllers, and accepts their connections through the API server.
 struct PeerLinksWorker: ReportingWorker {
     let links: PeerLinks
+    let certificates: CertificateStore
     /// The API server accepts connections from other controllers. This input is deferred, so a restart of the API
     /// server restarts neither this worker nor Raft. Connections that the server has accepted stay open.
     let apiServer: Deferred<any APIServer>
@@ -33,6 +36,7 @@ struct PeerLinksWorker: ReportingWorker {
     func run(_ context: WorkerContext) async throws {
         self.links.connect()
         try await context.untilStopped {
+            async let _ = self.followAuthorities(context)
             for await apiServer in self.apiServer.changes() {
                 guard let apiServer else { continue }
                 apiServer.acceptPeers { self.links.accept($0, from: $1) }
@@ -43,6 +47,16 @@ struct PeerLinksWorker: ReportingWorker {
         }
         self.apiServer.current?.acceptPeers(nil)
         await self.links.close()
+    }
+
+    /// Replaces all connections when an authority was removed, because its certificates may have been stolen.
+    private func followAuthorities(_ context: WorkerContext) async throws {
+        var last = self.certificates.current
+        while true {
+            try await context.clock.sleep(for: .seconds(1))
+            let current = self.certificates.current
+            if current.hasRemovedAuthority(since: exchange(&last, with: current)) { self.links.reconnect() }
+        }
     }
 
     func report() async -> [String: String] {

@@ -12,6 +12,8 @@ import Utilities
 final class LeaseReplica: Sendable {
     private let state = NIOLockedValueBox(LeaseState())
     private let milliseconds = Atomic<UInt64>(0)
+    /// The current `AccountTable.version`, which can be read without the lock.
+    let accountsVersion = Atomic<UInt64>(0)
     /// The longest time that it took to apply one log entry since `beginMeasuring` was called, in nanoseconds. -1 if
     /// the time is not being measured.
     private let longestApply = Atomic<Int64>(-1)
@@ -35,6 +37,7 @@ final class LeaseReplica: Sendable {
             self.state.withLockedValue { state in
                 let applied = state.apply(batch, answering: answering)
                 self.milliseconds.store(state.globalTime.milliseconds, ordering: .releasing)
+                self.accountsVersion.store(state.accounts.version, ordering: .releasing)
                 return applied
             }
         }
@@ -53,6 +56,7 @@ final class LeaseReplica: Sendable {
             state.copyStatistics(from: old)
             defer { old = state }
             self.milliseconds.store(state.globalTime.milliseconds, ordering: .releasing)
+            self.accountsVersion.store(state.accounts.version, ordering: .releasing)
             return old
         }
     }

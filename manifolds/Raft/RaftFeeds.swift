@@ -73,7 +73,7 @@ final class StatusFeed: Sendable {
 extension RaftStatus {
     fileprivate func isVisiblyDifferent(from other: RaftStatus) -> Bool {
         self.role != other.role || self.term != other.term || self.leader != other.leader
-            || self.isServing != other.isServing
+            || self.isServing != other.isServing || self.accountsVersion != other.accountsVersion
     }
 }
 

@@ -4,6 +4,7 @@ import HoldfastResources
 import Leases
 import Logging
 import NIOCore
+import Synchronization
 import Utilities
 
 // Proposes operations as log entries, and returns their outcomes.
@@ -176,9 +177,9 @@ extension RaftShell {
         self.isPublished = true
         self.visibleStatus.commitIndex = commitIndex
         self.visibleStatus.appliedIndex = appliedIndex
-        self.parts.status.publish(
-            RaftStatus(self.visibleStatus, leader: self.visibleStatus.leader.flatMap { self.leader($0) })
-        )
+        var status = RaftStatus(self.visibleStatus, leader: self.visibleStatus.leader.flatMap { self.leader($0) })
+        status.accountsVersion = self.node.machine.replica.accountsVersion.load(ordering: .acquiring)
+        self.parts.status.publish(status)
     }
 
     private var otherLeader: Leader? {

@@ -12,7 +12,7 @@ extension Manifold {
     /// - Parameters:
     ///   - apiLoops: the event loops of the API server, which the watchdog checks.
     ///   - reloadError: why the last reload has failed, or `nil`.
-    package static func serviceNotifier(apiLoops: any EventLoopGroup, reloadError: Watched<String?>) -> Manifold {
+    package static func serviceNotifier(apiLoops: [any EventLoopGroup], reloadError: Watched<String?>) -> Manifold {
         Manifold("service-notifier", needs: .engine, .raft.deferred, .apiServer.deferred) { engine, raft, apiServer in
             ServiceNotifierWorker(
                 engine: engine,
@@ -28,7 +28,7 @@ extension Manifold {
 struct ServiceNotifierWorker: Worker {
     let notifier = ServiceNotifier()
     let engine: Engine
-    let apiLoops: any EventLoopGroup
+    let apiLoops: [any EventLoopGroup]
     let reloadError: Watched<String?>
     let raft: Deferred<any RaftService>
     let apiServer: Deferred<any APIServer>
@@ -97,7 +97,7 @@ struct ServiceNotifierWorker: Worker {
     /// run or to have a leader, because a restart of this agent would not help with that.
     private func notifyWatchdog(every interval: Duration, _ context: WorkerContext) async throws {
         while true {
-            for loop in self.apiLoops.makeIterator() { try await loop.submit {}.get() }
+            for loop in self.apiLoops.flatMap({ $0.makeIterator() }) { try await loop.submit {}.get() }
             await self.raft.current?.ping()
             self.notifier.notify(.watchdog)
             // The engine's thread ends this sleep.

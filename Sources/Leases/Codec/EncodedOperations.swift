@@ -17,7 +17,8 @@ struct EncodedOperations {
         var name = TextRange(start: 0, count: 0)
         /// The fencing token in `LeaseOperation.token`, or 0 if there is none.
         var token: UInt64 = 0
-        /// The holder. For a pin or unpin, the entity that owns the pin. Nil if the command names neither.
+        /// The holder. For a pin or unpin, the entity that owns the pin. For an account, its record. Nil if the command
+        /// names none of these.
         var holderOrEntity: TextRange?
         /// The priority of a candidate.
         var priority: UInt8 = 0
@@ -132,7 +133,7 @@ struct EncodedOperations {
             item.isForced = flags & OperationEncoding.isForced != 0
             if flags & OperationEncoding.hasHolder != 0 { item.holderOrEntity = try reader.textRange("holder") }
         case .pin: item.holderOrEntity = try reader.textRange("entity")
-        case .unpin: if try reader.flag("entity") { item.holderOrEntity = try reader.textRange("entity") }
+        case .unpin, .account: if try reader.flag("entity") { item.holderOrEntity = try reader.textRange("entity") }
         case .resolve:
             item.ids = reader.offset
             _ = try reader.operationID("resolved operation")
@@ -168,6 +169,7 @@ struct EncodedOperations {
             case .revoke: .revoke(key, holder: holderOrEntity == nil ? nil : holder, force: item.isForced)
             case .pin: .pin(key, entity: holderOrEntity ?? "")
             case .unpin: .unpin(key, entity: holderOrEntity)
+            case .account: .account(key, record: holderOrEntity)
             case .resolve: .resolve(key, self.id(at: item.ids), notAfter: GlobalTime(milliseconds: item.milliseconds))
             }
         return LeaseOperation(

@@ -57,7 +57,8 @@ package struct LeaseBatchWriter {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _):
             // Only entries with a value get the newer version. So controllers of the previous release can read all
             // entries until a client uses values.
-            if holder.hasValue { self.bytes[2] = EncodedBatch.versionWithValues }
+            if holder.hasValue { self.bytes[2] = max(self.bytes[2], EncodedBatch.versionWithValues) }
+        case .account: self.bytes[2] = EncodedBatch.versionWithAccounts
         default: break
         }
     }
@@ -67,6 +68,7 @@ package struct LeaseBatchWriter {
 /// the names and holders of the leases have not been copied.
 package struct EncodedBatch {
     static let versionWithValues: UInt8 = 5
+    static let versionWithAccounts: UInt8 = 6
 
     /// Whether holders can have a value. In entries of earlier versions, such holders are invalid.
     let allowsValues: Bool
@@ -107,6 +109,9 @@ package struct EncodedBatch {
             atMost: LeaseBatch.mostOperations
         )
         self.operations = try EncodedOperations(count, from: &reader)
+        if version < Self.versionWithAccounts, self.operations.items.contains(where: { $0.kind == .account }) {
+            throw reader.error(.unknownTag, "operation")
+        }
         try reader.finish("batch")
     }
 }

@@ -8,6 +8,7 @@
 /// operations has exactly one encoding.
 enum OperationEncoding {
     enum Kind: UInt8, Sendable {
+        case account = 0
         case claim = 1
         case extend = 2
         case revoke = 3
@@ -118,6 +119,7 @@ extension LeaseCommand {
         case .unpin: .unpin
         case .resolve: .resolve
         case .candidate: .candidate
+        case .account: .account
         }
     }
 
@@ -136,7 +138,7 @@ extension LeaseCommand {
             if let holder { bytes.append(text: holder.text) }
         case .pin(_, let entity):
             bytes.append(text: entity)
-        case .unpin(_, let entity):
+        case .unpin(_, let entity), .account(_, let entity):
             bytes.append(flag: entity != nil)
             if let entity { bytes.append(text: entity) }
         case .resolve(_, let id, let notAfter):

@@ -13,6 +13,8 @@ extension OperationResult {
             bytes.append(3)
         case .noSession:
             bytes.append(13)
+        case .accountChanged:
+            bytes.append(14)
         case .revoked:
             bytes.append(4)
         case .revoking(let milliseconds):
@@ -63,6 +65,7 @@ extension OperationResult {
         case 11: self = .resolved(.never)
         case 12: self = .resolved(.forgotten)
         case 13: self = .noSession
+        case 14: self = .accountChanged
         default: throw reader.error(.unknownTag, "result")
         }
     }

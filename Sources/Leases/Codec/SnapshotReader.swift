@@ -45,6 +45,7 @@ private struct SnapshotReader {
         try self.bytes.require(self.groups.allSatisfy(\.isUsed), "groups")
         try self.readResults(&state)
         if self.version >= 4 { try self.readHistory(&state) }
+        if self.version >= LeaseState.snapshotVersionWithAccounts { try self.readAccounts(&state) }
         try self.bytes.finish("snapshot")
         return state
     }
@@ -227,6 +228,19 @@ private struct SnapshotReader {
             default: throw self.bytes.error(.unknownTag, "event")
             }
             state.history.append(event, date: try self.bytes.varint("date"))
+        }
+    }
+
+    private mutating func readAccounts(_ state: inout LeaseState) throws(LeaseCodecError) {
+        state.accounts.version = try self.bytes.varint("accounts", atMost: FencingToken.largest)
+        try self.bytes.require(state.accounts.version > 0, "accounts")
+        var previous = ""
+        for _ in 0..<(try self.bytes.count("accounts", each: 4, atMost: LeaseLimits.accounts)) {
+            let name = try self.name("account").text(in: self.bytes.bytes)
+            let record = try self.name("account").text(in: self.bytes.bytes)
+            try self.bytes.require(AccountTable.isValid(name + record) && previous < name, "account")
+            state.accounts.records[name] = record
+            previous = name
         }
     }
 

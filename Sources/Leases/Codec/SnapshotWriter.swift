@@ -37,6 +37,7 @@ enum SnapshotFlags {
 
 extension LeaseState {
     static let snapshotMagic: StaticString = "HFLS"
+    static let snapshotVersionWithAccounts: UInt8 = 5
 
     /// Encodes the whole state as a snapshot, with a checksum at the end.
     ///
@@ -54,12 +55,14 @@ extension LeaseState {
             count: Self.snapshotMagic.utf8CodeUnitCount
         )
         bytes.append(contentsOf: magic)
-        bytes.append(FormatVersion.leaseSnapshot.written)
+        let hasAccounts = self.accounts.version > 0
+        bytes.append(hasAccounts ? Self.snapshotVersionWithAccounts : FormatVersion.leaseSnapshot.written)
         bytes.append(varint: self.globalTime.milliseconds)
         bytes.append(varint: self.lastToken.rawValue)
         self.table.encode(into: &bytes)
         self.results.encode(into: &bytes)
         self.history.encode(into: &bytes)
+        if hasAccounts { self.accounts.encode(into: &bytes) }
         bytes.append(word: Self.snapshotChecksum(of: bytes[...]))
         return bytes
     }
@@ -127,6 +130,17 @@ extension LeaseTable {
                 bytes.append(varint: candidate.end)
                 bytes.append(candidate.priority)
             }
+        }
+    }
+}
+
+extension AccountTable {
+    fileprivate func encode(into bytes: inout [UInt8]) {
+        bytes.append(varint: self.version)
+        bytes.append(varint: UInt64(self.records.count))
+        for (name, record) in self.records.sorted(by: { $0.key < $1.key }) {
+            bytes.append(text: name)
+            bytes.append(text: record)
         }
     }
 }

@@ -232,7 +232,7 @@ enum ResultPriority: Int, CaseIterable, Sendable {
         switch kind {
         case .claim, .candidate: self = group.isSingularController ? .critical : .claim
         case .extend: self = group.isSingularController || group.isSession ? .critical : .extend
-        case .revoke, .pin, .unpin, .resolve: self = .critical
+        case .revoke, .pin, .unpin, .resolve, .account: self = .critical
         }
     }
 
@@ -269,6 +269,7 @@ struct StoredOutcome: Hashable, Sendable {
         case tooManyTokens = 11
         case tooManyCandidates = 12
         case noSession = 13
+        case accountChanged = 14
 
         var hasToken: Bool { self == .granted || self == .held }
     }

@@ -119,7 +119,7 @@ extension LeaseState {
             let names =
                 group.violation ?? LeaseLimits.violation(of: operation.name, as: "lease")
                 ?? operation.item.holderOrEntity.flatMap { _ in
-                    let isEntity = kind == .pin || kind == .unpin
+                    let isEntity = kind == .pin || kind == .unpin || kind == .account
                     return isEntity || group.isOld
                         ? LeaseLimits.violation(of: operation.holderOrEntity, as: isEntity ? "entity" : "holder")
                         : LeaseLimits.violation(ofHolder: operation.holderOrEntity, allowsValue: group.allowsValues)
@@ -210,8 +210,14 @@ extension LeaseState {
         _ group: OperationGroup,
         _ events: inout [LeaseEvent]
     ) -> StoredOutcome {
-        guard self.hasRequiredToken(operation) else { return StoredOutcome(.notHeld) }
+        guard operation.item.kind == .account || self.hasRequiredToken(operation) else {
+            return StoredOutcome(.notHeld)
+        }
         switch operation.item.kind {
+        case .account:
+            let name = operation.key(in: group).name
+            let isSet = self.accounts.set(name, to: operation.entity, version: operation.item.token)
+            return StoredOutcome(isSet ? .accountChanged : .notHeld)
         case .claim, .candidate:
             let outcome =
                 self.extend(operation, operation.item.milliseconds) ?? self.claim(&operation, group, &events)
@@ -371,6 +377,7 @@ extension LeaseState {
             return .revoking(remainingMilliseconds: self.remaining(self.table.endTime(of: slot)))
         case .pinned: return .pinned(true)
         case .unpinned: return .pinned(false)
+        case .accountChanged: return .accountChanged
         case .never: return .expired
         case .tooManyLeases: return .refused(OperationResult.Limit.leases)
         case .tooManyCandidates: return .refused(OperationResult.Limit.candidates)

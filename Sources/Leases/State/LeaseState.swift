@@ -1,7 +1,7 @@
 import HeapModule
 package import Utilities
 
-/// All held leases, all pins, and the results of recent operations. Every controller has a copy of this state. Two
+/// All held leases, all pins, the accounts, and the results of recent operations. Every controller has a copy of this state. Two
 /// controllers that have applied the same log entries have the same state, except for `extensionSlack`.
 ///
 /// The state changes only when a log entry is applied. It never reads a clock. Copying the state is cheap, and the copy
@@ -32,6 +32,7 @@ package struct LeaseState: Sendable {
     var table = LeaseTable()
     var results = DeduplicationTable()
     package internal(set) var history = LeaseHistory()
+    package internal(set) var accounts = AccountTable()
     /// Statistics about extensions: how much time was left when a lease was extended, in seconds. Each controller
     /// collects its own values, and snapshots do not contain them.
     package internal(set) var extensionSlack = Distribution(bounds: Distribution.leaseSeconds)
@@ -122,8 +123,8 @@ extension LeaseState {
     /// Returns up to `limit` held leases, sorted by key. The other arguments select leases by their namespace, their
     /// model and the beginning of their name (`prefix`). With `after`, only leases with a larger key are returned.
     ///
-    /// This method reads every lease. When there are many, call it on a `frozen` copy in another thread, so that this
-    /// state can apply log entries in the meantime.
+    /// The time is proportional to the size of the result, plus two searches for each namespace and model that it passes. For a long list, call
+    /// this on a `frozen` copy in another thread, so that this state can apply log entries in the meantime.
     package func list(
         namespace: String? = nil,
         model: String? = nil,
@@ -131,37 +132,34 @@ extension LeaseState {
         after: LeaseKey? = nil,
         limit: Int
     ) -> [(LeaseKey, Lease)] {
-        guard limit > 0 else { return [] }
-        let groups = self.table.groups.keys.map { key in
-            (namespace.map(key.namespace.hasSameBytes) ?? true) && (model.map(key.model.hasSameBytes) ?? true)
-        }
-        var first = Heap<ListedLease>()
-        self.table.leases.forEach { slot, lease in
-            guard lease.token != 0, groups[Int(lease.group)] else { return }
-            let hasPrefix = self.table.names.withTexts(at: lease.names) { name, _ in
-                prefix.withBytes { name.hasPrefix($0) }
-            }
-            guard hasPrefix else { return }
-            if self.hasEnded(slot) { return }
-            let listed = ListedLease(key: self.table.key(slot), slot: slot)
-            if let after, listed.key <= after { return }
-            if first.count < limit {
-                first.insert(listed)
-            } else if let last = first.max, listed < last {
-                first.replaceMax(with: listed)
-            }
-        }
         var leases: [(LeaseKey, Lease)] = []
-        leases.reserveCapacity(first.count)
-        while let listed = first.popMin() { leases.append((listed.key, self.lease(listed.slot))) }
+        var start: LeaseKey? = LeaseKey(
+            namespace: namespace ?? "",
+            model: namespace == nil ? "" : model ?? "",
+            name: ""
+        )
+        if let after { start = start.map { max($0, after) } }
+        // Each search continues until a key does not match. The next one begins at the smallest key that can match.
+        while let from = start.take(), leases.count < limit {
+            self.table.sorted.forEach(notBefore: { self.table.isBefore($0, from) }) { slot in
+                let key = self.table.key(slot)
+                guard key.isIn(namespace: namespace, model: nil) else { return false }
+                let isInModel = key.isIn(namespace: nil, model: model)
+                guard isInModel, key.name.utf8.starts(with: prefix.utf8) else {
+                    let isBeforePrefix = isInModel && key.name.compareBytes(with: prefix) < 0
+                    // No model lies between a text and the same text with a zero byte at its end.
+                    start = LeaseKey(
+                        namespace: key.namespace,
+                        model: key.model + (isBeforePrefix ? "" : "\0"),
+                        name: isBeforePrefix ? prefix : ""
+                    )
+                    return false
+                }
+                if key != after, !self.hasEnded(slot) { leases.append((key, self.lease(slot))) }
+                return leases.count < limit
+            }
+        }
         return leases
-    }
-
-    private struct ListedLease: Comparable {
-        var key: LeaseKey
-        var slot: Int
-
-        static func < (left: ListedLease, right: ListedLease) -> Bool { left.key < right.key }
     }
 
     private func lease(_ slot: Int) -> Lease {
@@ -210,8 +208,45 @@ package struct FrozenState: Sendable {
         self.state.list(namespace: namespace, model: model, prefix: prefix, after: after, limit: limit)
     }
 
+    package var accounts: AccountTable { self.state.accounts }
+
+    /// Returns the entities that pin a lease; see `LeaseState.pins`.
+    package func pins(_ key: LeaseKey) -> [String] { self.state.pins(key) }
+
+    /// Returns the keys that have pins, whether their leases are held or free, in any order. This method reads all pins.
+    package func pinnedKeys(namespace: String?, model: String?, prefix: String, after: LeaseKey?) -> [LeaseKey] {
+        self.state.table.pins.keys.filter { key in
+            key.isIn(namespace: namespace, model: model) && key.name.utf8.starts(with: prefix.utf8)
+                && after.map { $0 < key } ?? true
+        }
+    }
+
+    /// Counts the leases, candidacies and pins of each of these owners; see `Holder.owner(of:)`. This method reads all leases.
+    package func usage(of owners: some Sequence<String>) -> [String: Usage] {
+        var usage = Dictionary(owners.map { ($0, Usage()) }) { first, _ in first }
+        let table = self.state.table
+        table.leases.forEach { _, lease in
+            guard lease.token != 0 else { return }
+            table.names.withTexts(at: lease.names) { usage[Holder.owner(of: $1)]?.leases += 1 }
+        }
+        for candidate in table.candidates.byLease.values.joined() {
+            usage[Holder.owner(of: candidate.holder.text.utf8)]?.leases += 1
+        }
+        for entity in table.pins.values.joined() { usage[Holder.owner(of: entity.utf8)]?.pins += 1 }
+        return usage
+    }
+
     /// Encodes the whole state as a snapshot; see `LeaseState.encodedSnapshot`.
     package func encodedSnapshot() -> [UInt8] { self.state.encodedSnapshot() }
+}
+
+/// How much of the replicated state one account uses.
+package struct Usage: Sendable, Hashable {
+    /// Held leases and candidacies.
+    package var leases = 0
+    package var pins = 0
+
+    package init() {}
 }
 
 extension LeaseState {

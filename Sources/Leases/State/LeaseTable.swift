@@ -91,6 +91,7 @@ struct LeaseTable: Sendable {
     /// The sessions that have ended but may still contain leases.
     private(set) var endingSessions = Heap<EndingSession>()
     var candidates = CandidateTable()
+    private(set) var sorted = SortedSlots()
     private var slotsByKey = HashIndex(parts: 256)
     private var expiries = ExpiryQueue()
     private var firstFree = Self.noSlot
@@ -136,6 +137,21 @@ struct LeaseTable: Sendable {
             let lookup = lookups[index]
             if !self.isLease(lookup.lease, lookup.name, in: groups[lookup.group].key) { lookups[index].slot = nil }
         }
+    }
+
+    /// Whether the key of the lease in `slot` is smaller than `key`.
+    func isBefore(_ slot: Int, _ key: LeaseKey) -> Bool {
+        key.name.withBytes { self.isBefore(slot, $0, in: key, number: -1) }
+    }
+
+    /// Whether the key of the lease in `slot` is smaller than another key. The comparison is faster if `number` is the number
+    /// of the other key's namespace and model.
+    private func isBefore(_ slot: Int, _ name: UnsafeRawBufferPointer, in group: LeaseKey, number: Int) -> Bool {
+        let lease = self.leases[slot]
+        if Int(lease.group) != number, !self.groups.keys[Int(lease.group)].hasSameGroup(as: group) {
+            return self.groups.keys[Int(lease.group)] < group
+        }
+        return self.names.withTexts(at: lease.names) { stored, _ in stored.compareBytes(with: name) < 0 }
     }
 
     func key(_ slot: Int) -> LeaseKey {
@@ -220,6 +236,9 @@ struct LeaseTable: Sendable {
             self.leases[slot] = lease
         }
         self.slotsByKey.insert(slot, hash: hash)
+        var sorted = exchange(&self.sorted, with: SortedSlots())
+        sorted.insert(slot) { self.isBefore($0, name, in: group, number: Int(lease.group)) }
+        self.sorted = sorted
         self.count += 1
         self.countByNamespace.add(group)
         if case .session(let session) = new.end {
@@ -248,9 +267,12 @@ struct LeaseTable: Sendable {
         let lease = self.leases[slot]
         if lease.isInSession { self.sessions[Int(lease.end)]?.leaseRemoved() }
         let group = self.groups.keys[Int(lease.group)]
+        var sorted = exchange(&self.sorted, with: SortedSlots())
         let hash = self.names.withTexts(at: lease.names) { name, _ in
-            KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
+            sorted.removeFirst { self.isBefore($0, name, in: group, number: Int(lease.group)) }
+            return KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
         }
+        self.sorted = sorted
         self.slotsByKey.remove(slot, hash: hash)
         self.names.remove(at: lease.names)
         self.groups.release(Int(lease.group))

@@ -56,7 +56,8 @@ package struct RPCConnectError: Error, Sendable, CustomStringConvertible {
         case is NIOSSLError, is BoringSSLError, is NIOSSLExtraError:
             self.init(
                 .notTrusted,
-                "the TLS handshake with \(address) failed: check that ca-certificate belongs to this cluster",
+                "the TLS handshake with \(address) failed: check that ca-certificate belongs to this cluster, and "
+                    + "that the clocks of both hosts are right",
                 cause: cause
             )
         case let error as NIOConnectionError:

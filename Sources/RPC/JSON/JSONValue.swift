@@ -129,7 +129,7 @@ package struct JSONObject: Hashable, Sendable {
 
     package init() { self.members = [] }
 
-    init(uniqueMembers members: [Member]) { self.members = members }
+    package init(uniqueMembers members: [Member]) { self.members = members }
 
     init(literal elements: [(String, JSONValue)]) {
         self.members = []

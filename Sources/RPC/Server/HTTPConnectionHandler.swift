@@ -1,3 +1,4 @@
+import DequeModule
 import Logging
 import NIOCore
 import NIOHTTP1
@@ -6,6 +7,9 @@ import NIOWebSocket
 
 /// Serves HTTP on a new connection, until the connection is closed or upgraded to another protocol, such as WebSocket.
 /// All state is used only on the channel's event loop.
+///
+/// A request is handled only when the response to the previous one has been sent. So a client that does not read its responses
+/// causes neither work nor further responses.
 final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundIn = Never
@@ -13,29 +17,45 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
 
     private enum State {
         case idle
-        case receiving(HTTPRequestHead, bodyBytes: Int)
+        /// `RPCHandler.respond` has not returned its response yet.
+        case handling
+        case sending
         /// The connection was upgraded. The handlers of the new protocol receive everything that arrives.
         case upgraded
-        /// The last response has been written. All further requests are ignored.
+        /// The last response has been written.
         case closing
     }
 
+    private enum Received {
+        case request(HTTPRequestHead, body: ByteBuffer)
+        /// An invalid request, with its response.
+        case invalid(HTTPResponse)
+    }
+
+    /// If a client sends more requests than this without waiting, the server closes the connection after answering these.
+    private static let queueLimit = 32
+
     private let server: ServerContext
-    private let id: UInt64
-    private let isOverLimit: Bool
+    private let limiter: ConnectionLimiter
     private let codec: HTTPCodec
     private var state = State.idle
+    private var incomplete: (head: HTTPRequestHead, body: ByteBuffer)?
+    private var queue = Deque<Received>()
+    private var acceptsRequests = true
+    private var handler: (any RPCHandler)?
     private var context: ChannelHandlerContext?
-    private var isFirstRequest = true
-    private var waitingSince = NIODeadline.now()
+    /// When the connection is closed, unless a request arrives or a response has been sent before.
+    private var deadline: NIODeadline
     private var isReadPostponed = false
 
-    init(server: ServerContext, id: UInt64, isOverLimit: Bool, codec: HTTPCodec) {
+    init(server: ServerContext, limiter: ConnectionLimiter, codec: HTTPCodec) {
         self.server = server
-        self.id = id
-        self.isOverLimit = isOverLimit
+        self.limiter = limiter
         self.codec = codec
+        self.deadline = .now() + server.limits.firstRequestTimeout
     }
+
+    private var id: UInt64 { self.limiter.id }
 
     // MARK: Channel events
 
@@ -57,57 +77,56 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
     }
 
     private func connectionEnded() {
-        guard let context = self.context else { return }
-        self.context = nil
+        guard let context = self.context.take() else { return }
+        self.handler.take()?.connectionClosed()
         // After an upgrade, other code removes the connection from the server: `RPCSession` for a WebSocket, and
         // `upgrade` for all other protocols.
-        if !self.isUpgraded { self.server.release(id: self.id, on: context.eventLoop) }
+        if self.state != .upgraded { self.server.release(id: self.id, on: context.eventLoop) }
     }
-
-    private var isUpgraded: Bool { if case .upgraded = self.state { true } else { false } }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        switch (Self.unwrapInboundIn(data), self.state) {
-        case (.head(let head), .idle): self.state = .receiving(head, bodyBytes: 0)
-        case (.body(let part), .receiving(let head, let received)):
-            // No route uses the body of a request, so check only its size.
+        guard self.acceptsRequests else { return }
+        switch Self.unwrapInboundIn(data) {
+        case .head(let head): self.incomplete = (head, ByteBuffer())
+        case .body(let part):
+            self.incomplete?.body.writeImmutableBuffer(part)
             let limit = self.server.limits.requestBodyBytes
-            if received + part.readableBytes <= limit {
-                self.state = .receiving(head, bodyBytes: received + part.readableBytes)
-            } else {
-                self.reject(HTTPResponse(.payloadTooLarge, "a request body may have at most \(limit) bytes"))
-            }
-        case (.end, .receiving(let head, _)):
-            self.state = .idle
-            self.isFirstRequest = false
-            self.respond(to: head, context: context)
-        default: break
+            guard self.incomplete?.body.readableBytes ?? 0 > limit else { return }
+            self.reject(HTTPResponse(.payloadTooLarge, "a request body may have at most \(limit) bytes"))
+        case .end:
+            guard let (head, body) = self.incomplete.take() else { return }
+            self.queue.append(.request(head, body: body))
+            if self.queue.count == Self.queueLimit { self.acceptsRequests = false }
+            self.handleNext()
         }
     }
 
-    /// Postpones reading while the client does not read its responses. Otherwise unsent responses could fill the
-    /// memory.
     func read(context: ChannelHandlerContext) {
-        if context.channel.isWritable || self.isUpgraded { context.read() } else { self.isReadPostponed = true }
+        if self.queue.isEmpty { context.read() } else { self.isReadPostponed = true }
     }
 
-    func channelWritabilityChanged(context: ChannelHandlerContext) {
-        if self.isReadPostponed, context.channel.isWritable {
-            self.isReadPostponed = false
-            context.read()
-        }
-        context.fireChannelWritabilityChanged()
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if event is ConnectionLimiter.Resumed { self.handleNext() }
+        context.fireUserInboundEventTriggered(event)
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         switch error {
-        case _ where self.isUpgraded: context.fireErrorCaught(error)
+        case _ where self.state == .upgraded: context.fireErrorCaught(error)
         case HTTPParserError.headerOverflow, is ByteToMessageDecoderError:
             self.reject(HTTPResponse(.requestHeaderFieldsTooLarge, "address and headers of the request are too large"))
         case is HTTPParserError: self.reject(HTTPResponse(.badRequest, "not a valid HTTP request"))
+        case NIOSSLError.handshakeFailed(let cause)
+        where ["CERTIFICATE", "UNKNOWN_CA"].contains(where: "\(cause)".contains):
+            self.server.warn(
+                "certificate",
+                """
+                a certificate was rejected in the TLS handshake with \(self.limiter.address): check the clocks of both hosts, and \
+                that they trust the same authority
+                """
+            )
+            context.close(promise: nil)
         default:
-            // Other errors usually mean that the TLS handshake failed. For example, the client may not trust the
-            // server's certificate.
             self.server.logger.debug("connection failed", metadata: ["connection": "\(self.id)", "error": "\(error)"])
             context.close(promise: nil)
         }
@@ -115,58 +134,130 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
 
     // MARK: Responses
 
-    private func respond(to request: HTTPRequestHead, context: ChannelHandlerContext) {
-        let isDraining = self.server.connections(on: context.eventLoop).isDraining
-        let summary = HTTPRequestSummary(
-            path: String(request.uri.prefix { $0 != "?" }),
-            // This call throws if the connection has no TLS handler, as in tests.
-            peerCertificate: try? context.pipeline.syncOperations.nioSSL_peerCertificate()
-        )
-        let decision =
-            isDraining
-            ? .respond(HTTPResponse(.serviceUnavailable, "apiserver shutdown in progress"))
-            : self.server.router(summary)
-        switch decision {
-        case .detach(let protocolName, let attach):
-            self.upgrade(request, summary.peerCertificate, to: protocolName, context: context, attach: attach)
-        // If there are too many connections, reject clients, but not controllers. Only controllers have certificates.
-        case _ where self.isOverLimit && summary.peerCertificate == nil:
-            let text = "too many connections: try another controller, or try again later"
-            self.write(HTTPResponse(.serviceUnavailable, text, headers: ["retry-after": "5"]), to: request)
-        case .respond(let response):
-            // The HTTP decoder stops after a request for an upgrade. So the connection cannot be used for another
-            // request.
-            let isReusable = request.isKeepAlive && !request.headers.contains(name: "upgrade")
-            self.write(response, to: request, keepAlive: isReusable && !self.isOverLimit && !isDraining)
-        case .rpc(let makeHandler):
-            self.upgradeToWebSocket(request, summary.peerCertificate, context: context, makeHandler: makeHandler)
+    private func reject(_ response: HTTPResponse) {
+        guard exchange(&self.acceptsRequests, with: false) else { return }
+        self.incomplete = nil
+        self.queue.append(.invalid(response))
+        self.handleNext()
+    }
+
+    private func handleNext() {
+        guard let context = self.context, self.state == .idle, !self.limiter.isPaused, let next = self.queue.popFirst()
+        else { return }
+        if self.queue.isEmpty, exchange(&self.isReadPostponed, with: false) { context.read() }
+        self.limiter.charge(ClientBudget.requestBytes)
+        switch next {
+        case .request(let head, let body): self.respond(to: head, body: body, context: context)
+        case .invalid(let response): self.write(response, to: nil)
         }
     }
 
-    private func reject(_ response: HTTPResponse) {
-        if case .closing = self.state { return }
-        self.write(response, to: nil)
+    private func respond(to head: HTTPRequestHead, body: ByteBuffer, context: ChannelHandlerContext) {
+        guard !self.server.connections(on: context.eventLoop).isDraining else {
+            return self.write(HTTPResponse(.serviceUnavailable, "apiserver shutdown in progress"), to: head)
+        }
+        // This call throws if the connection has no TLS handler.
+        let certificate = try? context.pipeline.syncOperations.nioSSL_peerCertificate()
+        var request = HTTPRequest(path: String(head.uri.prefix { $0 != "?" }), peerCertificate: certificate)
+        (request.method, request.headers, request.body) = (head.method, head.headers, body)
+        // The HTTP decoder stops after a request for an upgrade. So the connection cannot be used for another request.
+        let isReusable = head.isKeepAlive && !head.headers.contains(name: "upgrade")
+        let limit = self.server.limits.connections
+        switch self.server.router(request) {
+        case .rpc where self.handler != nil, .detach where self.handler != nil:
+            self.write(HTTPResponse(.badRequest, "use a new connection for an upgrade"), to: head)
+        case .detach(let protocolName, let attach):
+            self.upgrade(head, certificate, to: protocolName, context: context, attach: attach)
+        case .respond(let response): self.write(response, to: head, keepAlive: isReusable)
+        // If there are too many connections, reject clients, but not controllers. Only controllers have certificates.
+        case _ where self.server.loggedInCount >= limit && !self.limiter.isLoggedIn && certificate == nil:
+            self.server.warn(
+                "connections",
+                "rejecting clients, because \(limit) are connected: raise \"limits.connections\" or the limit of open files"
+            )
+            let text = "too many connections: try another controller, or try again later"
+            self.write(HTTPResponse(.serviceUnavailable, text, headers: ["retry-after": "5"]), to: head)
+        case .http(let makeHandler):
+            let (connection, eventLoop) = (NIOLoopBound(self, eventLoop: context.eventLoop), context.eventLoop)
+            let handler =
+                self.handler
+                ?? makeHandler(
+                    self.info(certificate, on: eventLoop) { _ in
+                        eventLoop.execute { connection.value.closeAfterResponse() }
+                    }
+                )
+            self.handler = handler
+            self.state = .handling
+            self.deadline = .distantFuture
+            handler.respond(to: request) { response in
+                eventLoop.execute { connection.value.write(response, to: head, keepAlive: isReusable) }
+            }
+        case .rpc(let makeHandler):
+            self.upgradeToWebSocket(head, certificate, context: context, makeHandler: makeHandler)
+        }
+    }
+
+    private func info(
+        _ certificate: NIOSSLCertificate?,
+        on eventLoop: any EventLoop,
+        close: @escaping @Sendable (String) -> Void
+    )
+        -> RPCConnectionInfo
+    {
+        let limiter = NIOLoopBound(self.limiter, eventLoop: eventLoop)
+        return RPCConnectionInfo(
+            id: self.id,
+            address: self.limiter.address,
+            peerCertificate: certificate,
+            eventLoop: eventLoop,
+            close: close,
+            logIn: { limiter.value.logIn(budget: $0) }
+        )
     }
 
     private func write(_ response: HTTPResponse, to request: HTTPRequestHead?, keepAlive: Bool = false) {
         guard let context = self.context else { return }
+        let keepAlive =
+            keepAlive && (self.acceptsRequests || !self.queue.isEmpty) && !response.headers.contains(name: "connection")
+            && !self.server.connections(on: context.eventLoop).isDraining
         var headers = response.headers
         headers.replaceOrAdd(name: "content-type", value: response.contentType)
         headers.replaceOrAdd(name: "content-length", value: String(response.body.readableBytes))
         if !keepAlive { headers.replaceOrAdd(name: "connection", value: "close") }
+        self.state = keepAlive ? .sending : .closing
+        self.deadline = .now() + self.server.limits.slowReaderTimeout
+        self.limiter.charge(response.body.readableBytes)
         let head = HTTPResponseHead(version: .http1_1, status: response.status, headers: headers)
         context.write(Self.wrapOutboundOut(.head(head)), promise: nil)
         if request?.method != .HEAD, response.body.readableBytes > 0 {
             context.write(Self.wrapOutboundOut(.body(.byteBuffer(response.body))), promise: nil)
         }
-        let written = context.eventLoop.makePromise(of: Void.self)
-        context.writeAndFlush(Self.wrapOutboundOut(.end(nil)), promise: written)
-        if keepAlive {
-            self.waitingSince = .now()
-        } else {
-            self.state = .closing
-            written.futureResult.assumeIsolated().whenComplete { _ in self.closeChannel() }
+        context.writeAndFlush(Self.wrapOutboundOut(.end(nil))).assumeIsolated().whenComplete { _ in
+            guard self.state == .sending else { return self.closeAfterSending() }
+            self.state = .idle
+            self.deadline = .now() + self.server.limits.keepAliveTimeout
+            self.handleNext()
         }
+    }
+
+    /// Ignores all further requests, and closes the connection when the current response has been sent.
+    private func closeAfterResponse() {
+        self.acceptsRequests = false
+        self.queue = []
+        switch self.state {
+        case .idle: self.closeAfterSending()
+        case .sending: self.state = .closing
+        case .handling, .upgraded, .closing: break
+        }
+    }
+
+    private func closeAfterSending() {
+        self.state = .closing
+        self.queue = []
+        self.acceptsRequests = false
+        // Read again, because TLS waits for the client to end its session too.
+        self.context?.read()
+        self.context?.close(promise: nil)
     }
 
     // MARK: Upgrades
@@ -200,15 +291,9 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
                     return self.write(response, to: request)
                 }
                 self.switchProtocol(headers, context: context) { channel in
-                    let session = RPCSession(server: self.server, id: self.id, eventLoop: channel.eventLoop) { close in
-                        makeHandler(
-                            RPCConnectionInfo(
-                                id: self.id,
-                                peerCertificate: certificate,
-                                eventLoop: channel.eventLoop,
-                                close: close
-                            )
-                        )
+                    let session = RPCSession(server: self.server, limiter: self.limiter, eventLoop: channel.eventLoop) {
+                        close in
+                        makeHandler(self.info(certificate, on: channel.eventLoop, close: close))
                     }
                     let connections = self.server.connections(on: channel.eventLoop)
                     connections.insert(session, id: self.id)
@@ -236,6 +321,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
             return self.write(response, to: request)
         }
         self.switchProtocol(["upgrade": protocolName, "connection": "upgrade"], context: context) { channel in
+            self.limiter.logIn(budget: nil)
             self.server.release(id: self.id, on: channel.eventLoop)
             return attach(channel, certificate)
         }
@@ -251,10 +337,13 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         context.write(Self.wrapOutboundOut(.head(head)), promise: nil)
         context.writeAndFlush(Self.wrapOutboundOut(.end(nil)), promise: nil)
         self.state = .upgraded
-        if self.isReadPostponed { context.read() }
         let channel = context.channel
-        self.codec.replace(context: context, configure: configure).whenFailure { [logger = self.server.logger] error in
-            logger.debug("upgrade failed", metadata: ["error": "\(error)"])
+        self.codec.replace(context: context) { channel in
+            // The client may have disconnected while the HTTP handlers were removed.
+            channel.isActive ? configure(channel) : channel.eventLoop.makeFailedFuture(ChannelError.ioOnClosedChannel)
+        }.whenFailure { [server, id] error in
+            server.logger.debug("upgrade failed", metadata: ["error": "\(error)"])
+            server.release(id: id, on: channel.eventLoop)
             channel.close(promise: nil)
         }
     }
@@ -262,19 +351,17 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
 
 extension HTTPConnectionHandler: ServerConnection {
     func checkTimeouts(now: NIODeadline) {
-        let limits = self.server.limits
-        let timeout = self.isFirstRequest ? limits.firstRequestTimeout : limits.keepAliveTimeout
-        if now - self.waitingSince > timeout { self.closeChannel() }
+        if now > self.deadline { self.closeChannel() }
     }
 
     func drain() {
         // Close the connection only if it is idle. A request that has already begun is answered with status 503.
-        if case .idle = self.state { self.closeChannel() }
+        if self.incomplete == nil, self.queue.isEmpty { self.closeAfterResponse() }
     }
 
     func abort() { self.closeChannel() }
 
-    func closeChannel() { self.context?.close(promise: nil) }
+    func closeChannel() { self.limiter.disconnect() }
 
     func send(_ responses: [RPCSession.Response]) {}
 }

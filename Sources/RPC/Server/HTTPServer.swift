@@ -26,6 +26,12 @@ package final class HTTPServer: Sendable {
         self.timeoutChecks = context.loops.map { eventLoop, connections in
             eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { _ in
                 connections.value.checkTimeouts()
+                guard eventLoop === listener.eventLoop, let address = context.anonymous.closeExcess(now: .now()).first
+                else { return }
+                context.warn(
+                    "address",
+                    "closed connections from \(address), because too many of them have not logged in"
+                )
             }
         }
     }
@@ -73,8 +79,7 @@ package final class HTTPServer: Sendable {
                 .childChannelOption(.maxMessagesPerRead, value: 1)
                 .childChannelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {
-                        try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: tls()))
-                        try Self.configure(channel, context: context)
+                        try Self.configure(channel, tls: tls(), context: context)
                     }
                 }
             let copy = socket.map { fcntl($0, F_DUPFD_CLOEXEC, 0) }
@@ -91,9 +96,27 @@ package final class HTTPServer: Sendable {
     /// Each connection keeps its receive buffer. By default, this buffer grows to 64 KiB after one large request.
     private static let receiveBuffers = AdaptiveRecvByteBufferAllocator(minimum: 1_024, initial: 2_048, maximum: 16_384)
 
-    /// Adds the HTTP handlers to a new channel. Throws if there are too many connections.
-    static func configure(_ channel: any Channel, context: ServerContext) throws {
-        guard let (id, isOverLimit) = context.admit() else { throw HTTPServerError.tooManyConnections }
+    /// Serves one channel without TLS, for fuzzing. Call this on the channel's event loop.
+    package static func serve(
+        _ channel: any Channel,
+        limits: HTTPServerLimits,
+        logger: Logger,
+        router: @escaping HTTPRouter
+    ) throws {
+        let loop = channel.eventLoop
+        let connections = NIOLoopBound(ServerConnections(eventLoop: loop), eventLoop: loop)
+        let context = ServerContext(limits: limits, router: router, logger: logger, loops: [(loop, connections)])
+        try self.configure(channel, tls: nil, context: context)
+    }
+
+    private static func configure(_ channel: any Channel, tls: NIOSSLContext?, context: ServerContext) throws {
+        let limiter = ConnectionLimiter(
+            server: context,
+            id: context.admit(),
+            address: channel.remoteAddress?.ipAddress ?? ""
+        )
+        try channel.pipeline.syncOperations.addHandler(limiter)
+        if let tls { try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: tls)) }
         let headBytes = context.limits.requestHeadBytes
         var limits = NIOHTTPDecoderLimitConfiguration()
         limits.maxHeaderFieldSize = headBytes
@@ -101,14 +124,16 @@ package final class HTTPServer: Sendable {
         let decoder = HTTPRequestDecoder(leftOverBytesStrategy: .forwardBytes, limitConfiguration: limits)
         let codec = HTTPCodec(
             encoder: HTTPResponseEncoder(),
-            decoder: ByteToMessageHandler(decoder, maximumBufferSize: max(headBytes, 1 << 16))
+            decoder: ByteToMessageHandler(decoder, maximumBufferSize: max(2 * headBytes, 1 << 15))
         )
-        let handler = HTTPConnectionHandler(server: context, id: id, isOverLimit: isOverLimit, codec: codec)
+        let handler = HTTPConnectionHandler(server: context, limiter: limiter, codec: codec)
         try channel.pipeline.syncOperations.addHandlers([codec.encoder, codec.decoder, handler])
     }
 
     /// The number of HTTP connections and WebSockets, including connections in the TLS handshake.
     package var connectionCount: Int { self.context.connectionCount }
+
+    var loggedInCount: Int { self.context.loggedInCount }
 
     /// Waits until the listening socket is closed for any reason, or until the task is cancelled. Connections may still
     /// be open.

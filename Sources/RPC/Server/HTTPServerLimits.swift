@@ -12,11 +12,17 @@ package import NIOCore
 package struct HTTPServerLimits: Sendable, Hashable {
     /// The maximum size of a request's URL and all its headers together. A larger request is answered with status
     /// 431.
-    package var requestHeadBytes = 16 * 1024
+    package var requestHeadBytes = 8 << 10
     /// The maximum size of a request's body. A larger request is answered with status 413.
-    package var requestBodyBytes = 64 * 1024
-    /// The maximum size of one WebSocket frame. A larger frame closes the connection with code 1009.
-    package var frameBytes = 1 << 20
+    package var requestBodyBytes = 8 << 10
+    /// Replaces `messageBytes` until the client has logged in.
+    package var anonymousMessageBytes = 8 << 10
+    /// The maximum number of connections without a log-in; see `AnonymousClients`.
+    package var anonymousConnections = 1_024
+    package var anonymousConnectionsPerAddress = 128
+    /// The rate of work for connections without a log-in from one address; see `ClientBudget`. All addresses together get
+    /// four times as much.
+    package var anonymousBytesPerSecond = 512 << 10
     /// The maximum size of one WebSocket message, which can consist of several frames. A larger message closes the
     /// connection with code 1009.
     package var messageBytes = 1 << 20
@@ -24,13 +30,15 @@ package struct HTTPServerLimits: Sendable, Hashable {
     package var framesPerMessage = 1_024
     /// The maximum depth of nested JSON objects and arrays in a message.
     package var jsonDepth = 64
-    /// The maximum number of connections. When it is reached, only other controllers can still connect, and clients get
-    /// status 503. At 64 connections more than this maximum, all new connections are closed without a response.
+    /// The maximum number of connections. When that many clients have logged in, only other controllers can still connect,
+    /// and clients get status 503.
     package var connections = 16_000
-    /// The maximum number of unanswered requests of one connection, not counting waits. When this number is reached,
+    /// The server opens this many connections more than `connections`, to send status 503 and to accept other controllers.
+    package static let spareConnections = 8
+    /// The maximum number of unanswered requests of one connection, not counting waits and scans. When this number is reached,
     /// the server stops reading from the connection.
     package var concurrentRequests = 1_024
-    /// The maximum number of waits of one connection; see `RPCHandler.isWait`. The server rejects further waits, and
+    /// The maximum number of waits and scans of one connection; see `RPCCallKind`. The server rejects further ones, and
     /// continues to handle other requests.
     package var concurrentWaits = 16_384
     /// The time limit for the TLS handshake and the first request together.
@@ -72,7 +80,6 @@ package struct HTTPServerError: Error, Sendable, CustomStringConvertible {
         case portInUse
         case noPermission
         case addressUnknown
-        case tooManyConnections
         case listenerLost
         case other
     }
@@ -83,8 +90,6 @@ package struct HTTPServerError: Error, Sendable, CustomStringConvertible {
     package var cause: (any Error)?
 
     package var description: String { self.message }
-
-    static let tooManyConnections = HTTPServerError(code: .tooManyConnections, message: "too many connections")
 
     init(code: Code, message: String, cause: (any Error)? = nil) {
         self.code = code

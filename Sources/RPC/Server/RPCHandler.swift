@@ -1,39 +1,56 @@
 import NIOConcurrencyHelpers
 package import NIOCore
+import NIOHTTP1
 package import NIOSSL
 
-/// Answers the requests that arrive on one WebSocket. Each connection has its own handler. So a handler can store data
+/// Answers the requests that arrive on one connection. Each connection has its own handler. So a handler can store data
 /// about the client, such as its account.
 package protocol RPCHandler: Sendable {
-    /// Handles one request. Called on the connection's event loop, so it must not block.
+    /// Handles one request. Must not block. Requests are handled one at a time and in order, except for scans. Small ones are
+    /// handled on the connection's event loop, and large ones on another thread.
     ///
     /// Any thread may send the response with `reply`, immediately or later. Responses may be sent in another order than
     /// their requests.
     func handle(_ request: RPCRequest, reply: RPCReply)
 
     /// Reads the parameters of a frequent call directly from their JSON text. This is faster than `handle`, because no
-    /// `JSONValue` is created. Called on the connection's event loop.
+    /// `JSONValue` is created.
     ///
     /// - Returns: a function that executes the call. The connection calls it immediately. Return `nil` for calls that
     ///   this method does not support, and if `parameters` is not exactly one valid JSON object. The connection then
     ///   reads the parameters as a `JSONValue` and calls `handle`.
     func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> ((RPCReply) -> Void)?
 
-    /// Returns whether the request is a *wait*: a request that is answered only after an event, for example when a lease
-    /// is free. Waits have their own limit, so that they never delay other requests.
-    func isWait(_ request: RPCRequest) -> Bool
+    func kind(of request: RPCRequest) -> RPCCallKind
 
-    /// Called when the connection was closed, on the connection's event loop. No other method is called after this.
+    /// Answers a plain HTTP request; see `RouteDecision.http`. Called on the connection's event loop, so it must not block. Any
+    /// thread may call `send`, exactly once.
+    func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void)
+
+    /// Called when the connection was closed, on the connection's event loop. A large request can still arrive after this.
     func connectionClosed()
 }
 
 extension RPCHandler {
-    package func isWait(_ request: RPCRequest) -> Bool { false }
+    package func kind(of request: RPCRequest) -> RPCCallKind { .ordinary }
+
+    package func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void) {
+        send(HTTPResponse(.notFound, "not found"))
+    }
 
     package func readFrequentCall(
         _ call: RPCCallName,
         _ parameters: UnsafeBufferPointer<UInt8>
     ) -> ((RPCReply) -> Void)? { nil }
+}
+
+/// How the server schedules a request. Waits and scans have a limit of their own, so that they never delay ordinary requests.
+package enum RPCCallKind: Sendable {
+    case ordinary
+    /// A request that is answered only after an event, for example when a lease is free.
+    case wait
+    /// A request whose response can be large. The next scan of a connection starts when this response has been sent.
+    case scan
 }
 
 /// Identifies the method that a request calls.
@@ -51,25 +68,34 @@ package struct RPCCallName: Sendable, Hashable {
 
 /// Describes the connection for which a new `RPCHandler` is created.
 package struct RPCConnectionInfo: Sendable {
-    /// Identifies the connection within this server.
+    /// Identifies the connection within this process.
     package var id: UInt64
+    /// The client's IP address.
+    package var address: String
     /// The client's certificate, which TLS has already verified. `nil` if the client has none.
     package var peerCertificate: NIOSSLCertificate?
     /// The event loop on which the handler is called.
     package var eventLoop: any EventLoop
     /// Closes the connection with WebSocket code 1008 and this reason. Any thread may call it, more than once.
     package var close: @Sendable (_ reason: String) -> Void
+    /// Ends the limits for clients that have not logged in. The connection then uses the budget, or has no limit for its rate
+    /// if that is `nil`. Call this on `eventLoop`.
+    package var logIn: @Sendable (ClientBudget?) -> Void
 
     package init(
         id: UInt64,
+        address: String,
         peerCertificate: NIOSSLCertificate?,
         eventLoop: any EventLoop,
-        close: @escaping @Sendable (_ reason: String) -> Void
+        close: @escaping @Sendable (_ reason: String) -> Void,
+        logIn: @escaping @Sendable (ClientBudget?) -> Void
     ) {
         self.id = id
         self.peerCertificate = peerCertificate
         self.eventLoop = eventLoop
         self.close = close
+        self.logIn = logIn
+        self.address = address
     }
 }
 

@@ -1,11 +1,14 @@
+import DequeModule
 import Logging
 import NIOCore
+import NIOPosix
 
 /// Receives JSON-RPC requests on a WebSocket and sends the responses. This is the server's end of the connection.
 ///
-/// All state is used only on the channel's event loop, and requests are also handled on this event loop. Any thread can
-/// provide a response, by adding it to the queue `ServerConnections.responses`. The event loop empties this queue, and
-/// sends the responses of each connection with one flush.
+/// All state is used only on the channel's event loop. Any thread can provide a response, by adding it to the queue
+/// `ServerConnections.responses`. The event loop empties this queue, and sends the responses of each connection with one flush.
+///
+/// The session takes the next request from its buffer only if `canHandle` is true, and reads only when that buffer is empty.
 final class RPCSession: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = Never
@@ -17,10 +20,30 @@ final class RPCSession: ChannelDuplexHandler {
         var connection: UInt64
         /// The size of the request in bytes.
         var requestBytes: Int
-        /// Whether the request was counted as a wait.
-        var isWait = false
+        /// The size of the response if it is encoded already, and 0 otherwise.
+        var encodedBytes: Int
+        var kind: RPCCallKind
         /// Appends the response message. Called on the event loop.
         var write: @Sendable (inout ByteBuffer) -> Void
+    }
+
+    private enum State {
+        case open
+        /// New requests are rejected. The connection closes when the current ones are answered.
+        case draining
+        /// A close frame was sent at this time. All messages are ignored until the client has also sent a close frame.
+        case closing(since: NIODeadline)
+    }
+
+    /// The number and the total size of unanswered requests.
+    private struct Requests {
+        var count = 0
+        var bytes = 0
+
+        mutating func add(_ count: Int, bytes: Int) {
+            self.count += count
+            self.bytes += count * bytes
+        }
     }
 
     /// The largest number of bytes in one write.
@@ -28,19 +51,36 @@ final class RPCSession: ChannelDuplexHandler {
     /// SwiftNIO SSL keeps a buffer for each connection that is as large as the largest write so far. This number of bytes
     /// and their encryption fit into the buffer that it allocates at first, which has 16 KiB.
     private static let writeBytes = 16_000
+    /// Messages with more bytes than this are handled by `largeMessageThreads`, so that they do not delay other connections.
+    private static let largeMessageBytes = 16 << 10
+    private static let largeMessageThreads = {
+        let pool = NIOThreadPool(numberOfThreads: max(System.coreCount / 2, 1))
+        pool.start()
+        return pool
+    }()
 
     private let server: ServerContext
-    private let id: UInt64
-    private let connections: ServerConnections
-    /// Answers the requests. `nil` after the connection was closed.
-    private var handler: (any RPCHandler)?
-    private var flow: RPCSessionFlow
+    private let limiter: ConnectionLimiter
+    /// `nil` after the connection was closed.
+    private var dispatcher: RPCDispatcher?
+    private var state = State.open
     private var reader: WebSocketReader
     private var context: ChannelHandlerContext?
+    private var ordinary = Requests()
+    private var waitsAndScans = Requests()
+    private var queuedScans = Deque<(message: RPCMessage, bytes: Int)>()
+    private var isScanning = false
+    private var isHandlingLargeMessage = false
+    /// Responses that are not encoded yet, because the client has not read the earlier ones.
+    private var responses = Deque<Response>()
+    /// The total `encodedBytes` of `responses`.
+    private var responseBytes = 0
+    /// Whether `proceed` is running. It can be called again by the events that it causes.
+    private var isProceeding = false
+    private var isReadPostponed = false
     private var lastReceived = NIODeadline.now()
     private var isPingSent = false
     private var unwritableSince: NIODeadline?
-    private var closeFrameSentAt: NIODeadline?
 
     /// Creates the session and the handler that answers its requests.
     ///
@@ -48,30 +88,23 @@ final class RPCSession: ChannelDuplexHandler {
     ///   of `close` is the reason that the client receives.
     init(
         server: ServerContext,
-        id: UInt64,
+        limiter: ConnectionLimiter,
         eventLoop: any EventLoop,
         makeHandler: (_ close: @escaping @Sendable (String) -> Void) -> any RPCHandler
     ) {
-        let limits = server.limits
         self.server = server
-        self.id = id
-        self.connections = server.connections(on: eventLoop)
-        self.flow = RPCSessionFlow(
-            maximumRequests: limits.concurrentRequests,
-            maximumBytes: 4 * limits.messageBytes
-        )
+        self.limiter = limiter
         self.reader = WebSocketReader(
             role: .server,
-            limits: .init(
-                frameBytes: limits.frameBytes,
-                messageBytes: limits.messageBytes,
-                framesPerMessage: limits.framesPerMessage
-            )
+            limits: .init(frameBytes: 0, messageBytes: 0, framesPerMessage: server.limits.framesPerMessage)
         )
         let session = NIOLoopBound(self, eventLoop: eventLoop)
-        self.handler = makeHandler { reason in
-            eventLoop.execute { session.value.close(.policyViolation, reason) }
-        }
+        self.dispatcher = RPCDispatcher(
+            connection: limiter.id,
+            handler: makeHandler { reason in eventLoop.execute { session.value.close(.policyViolation, reason) } },
+            responses: server.connections(on: eventLoop).responses,
+            limits: JSONLimits(maximumBytes: .max, maximumDepth: server.limits.jsonDepth)
+        )
     }
 
     // MARK: Channel events
@@ -86,146 +119,159 @@ final class RPCSession: ChannelDuplexHandler {
     }
 
     private func connectionClosed() {
-        guard let context = self.context else { return }
-        self.context = nil
-        self.server.release(id: self.id, on: context.eventLoop)
-        self.handler?.connectionClosed()
+        guard let context = self.context.take() else { return }
+        self.server.release(id: self.limiter.id, on: context.eventLoop)
         // Release the handler to break a reference cycle. The handler can retain the closure `close`, which retains
         // this session.
-        self.handler = nil
+        self.dispatcher.take()?.handler.connectionClosed()
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         self.lastReceived = .now()
         self.isPingSent = false
         self.reader.append(Self.unwrapInboundIn(data))
-        var hasMore = true
-        while hasMore {
-            do throws(WebSocketViolation) {
-                hasMore = try self.handleNextEvent()
-            } catch {
-                self.close(error.code, error.reason)
-            }
-        }
-    }
-
-    /// Handles the next message or control frame. Returns false if more bytes are needed.
-    private func handleNextEvent() throws(WebSocketViolation) -> Bool {
-        switch try self.reader.next() {
-        case .text(let message):
-            switch self.flow.received(message) {
-            case .handle: self.handle(message)
-            case .reject: self.reject(message)
-            case .wait, .ignore: break
-            }
-        case .ping(let payload):
-            if !self.flow.isClosing { self.write { $0.writeWebSocketFrame(.pong, payload, mask: nil) } }
-        case .pong: break
-        case .close(let code):
-            if self.flow.close() { self.sendClose(code ?? WebSocketCloseCode.normal.rawValue, "") }
-            self.closeChannel()
-        case nil: return false
-        }
-        return true
+        self.proceed()
     }
 
     func read(context: ChannelHandlerContext) {
-        if self.flow.readRequested() { context.read() }
+        self.isReadPostponed = !self.canHandle
+        if !self.isReadPostponed { context.read() }
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
-        self.flow.isWritable = context.channel.isWritable
-        self.unwritableSince = self.flow.isWritable ? nil : .now()
-        self.continueFlow()
+        self.unwritableSince = context.channel.isWritable ? nil : .now()
+        self.proceed()
         context.fireChannelWritabilityChanged()
     }
 
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if event is ConnectionLimiter.Resumed { self.proceed() }
+    }
+
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        self.server.logger.debug("connection failed", metadata: ["connection": "\(self.id)", "error": "\(error)"])
+        self.server.logger.debug(
+            "connection failed",
+            metadata: ["connection": "\(self.limiter.id)", "error": "\(error)"]
+        )
         context.close(promise: nil)
     }
 
-    // MARK: Requests and responses
+    // MARK: Requests
 
-    private func handle(_ message: ByteBuffer) {
-        guard let handler = self.handler else { return }
-        let (connection, responses, size) = (self.id, self.connections.responses, message.readableBytes)
-        do throws(RPCMessageError) {
-            var execute: ((RPCReply) -> Void)?
-            let message = try RPCMessage.parse(message, limits: self.jsonLimits) {
-                facade,
-                version,
-                method,
-                parameters in
-                execute = handler.readFrequentCall(
-                    RPCCallName(facade: facade, version: version, method: method),
-                    parameters
-                )
-                return execute != nil
-            }
-            guard message.isRequest else {
-                return self.close(.protocolError, "expected a request, but the message has neither type nor request")
-            }
-            let needsWait = execute == nil && handler.isWait(message.request)
-            let isWait = needsWait && self.flow.beginWait(bytes: size, limit: self.server.limits.concurrentWaits)
-            let reply = RPCReply { [id = message.request.id, spelling = message.spelling] result in
-                let write = Self.writer(of: result, id: id, spelling: spelling)
-                responses.append(Response(connection: connection, requestBytes: size, isWait: isWait, write: write))
-            }
-            if needsWait, !isWait { return reply.fail(.tooManyWaits) }
-            if let execute { execute(reply) } else { handler.handle(message.request, reply: reply) }
-        } catch {
-            guard let id = error.id else { return self.close(.invalidMessage, error.description) }
-            let write = Self.writer(of: .failure(.notValid(error.description)), id: id, spelling: error.spelling)
-            responses.append(Response(connection: connection, requestBytes: size, write: write))
+    private var isWritable: Bool { self.unwritableSince == nil }
+
+    /// The limit for the total size of ordinary requests, and the separate limit for waits and scans.
+    private var requestBytes: Int { 4 * self.server.limits.messageBytes }
+
+    private var canHandle: Bool {
+        guard self.context != nil, !self.limiter.isPaused, !self.isHandlingLargeMessage else { return false }
+        if case .closing = self.state { return true }
+        let limit = self.limiter.isLoggedIn ? self.server.limits.concurrentRequests : 1
+        return self.isWritable && self.ordinary.count < limit && self.ordinary.bytes < self.requestBytes
+    }
+
+    /// Sends responses, handles requests and reads, as far as the limits allow.
+    private func proceed() {
+        guard !exchange(&self.isProceeding, with: true) else { return }
+        self.sendResponses()
+        while self.canHandle, self.handleNext() {}
+        self.isProceeding = false
+        if case .draining = self.state, self.ordinary.count == 0, self.waitsAndScans.count == 0 { self.abort() }
+        if self.isReadPostponed, let context = self.context { self.read(context: context) }
+        self.checkMemory()
+    }
+
+    /// Handles a queued scan, or the next message or control frame. Returns false if more bytes are needed.
+    private func handleNext() -> Bool {
+        if !self.isScanning, let (message, bytes) = self.queuedScans.popFirst() {
+            self.isScanning = true
+            self.dispatch(bytes: bytes) { $0.start(message, as: .scan, bytes: bytes) }
+            return true
+        }
+        let limits = self.server.limits
+        self.reader.limits.messageBytes = self.limiter.isLoggedIn ? limits.messageBytes : limits.anonymousMessageBytes
+        self.reader.limits.frameBytes = self.reader.limits.messageBytes
+        let event: WebSocketReader.Event?
+        do { event = try self.reader.next() } catch {
+            self.close(error.code, error.reason)
+            return true
+        }
+        guard let event else { return false }
+        switch (event, self.state) {
+        case (.close(let code), _):
+            self.close(code ?? WebSocketCloseCode.normal.rawValue, "")
+            self.context?.close(promise: nil)
+        case (.pong, _), (_, .closing): break
+        case (.ping(let payload), _): self.write { $0.writeWebSocketFrame(.pong, payload, mask: nil) }
+        case (.text(let message), let state):
+            let isDraining = if case .draining = state { true } else { false }
+            self.ordinary.add(1, bytes: message.readableBytes)
+            self.dispatch(bytes: message.readableBytes) { $0.handle(message, isDraining: isDraining) }
+        }
+        self.limiter.charge(ClientBudget.requestBytes)
+        return true
+    }
+
+    /// Runs `work` for a message of this size. The work for a large message runs on another thread.
+    private func dispatch(bytes: Int, _ work: @escaping @Sendable (RPCDispatcher) -> RPCDispatcher.Outcome) {
+        guard let dispatcher = self.dispatcher, let eventLoop = self.context?.eventLoop else { return }
+        guard bytes > Self.largeMessageBytes else { return self.finish(work(dispatcher), bytes: bytes) }
+        self.isHandlingLargeMessage = true
+        Self.largeMessageThreads.runIfActive(eventLoop: eventLoop) { work(dispatcher) }.assumeIsolated().whenSuccess {
+            outcome in
+            self.isHandlingLargeMessage = false
+            self.finish(outcome, bytes: bytes)
+            self.proceed()
         }
     }
 
-    private static func writer(
-        of result: Result<RPCResult, RPCFailure>,
-        id: UInt64,
-        spelling: RPCSpelling
-    ) -> @Sendable (inout ByteBuffer) -> Void {
-        if case .success(.writing) = result {
-            return { $0.writeMessage(answering: id, with: result, spelling: spelling) }
-        }
-        // Encode the value now, on the thread that answers the request. Encoding a long list later would block the
-        // event loop.
-        var message = ByteBuffer()
-        message.reserveCapacity(256)
-        message.writeMessage(answering: id, with: result, spelling: spelling)
-        return { [message] in $0.writeImmutableBuffer(message) }
-    }
-
-    /// Answers a request with an error, because the server is stopping.
-    private func reject(_ message: ByteBuffer) {
-        guard let message = try? RPCMessage.parse(message, limits: self.jsonLimits), message.isRequest else { return }
-        self.write { buffer in
-            buffer.writeWebSocketFrame(.text, mask: nil) {
-                $0.writeMessage(
-                    answering: message.request.id,
-                    with: .failure(.shuttingDown),
-                    spelling: message.spelling
-                )
+    private func finish(_ outcome: RPCDispatcher.Outcome, bytes: Int) {
+        switch outcome {
+        case .started: break
+        case .answeredWithError:
+            guard !self.limiter.isLoggedIn else { return }
+            self.context?.eventLoop.assumeIsolated().execute {
+                self.close(.policyViolation, "the first request must be a log-in")
             }
-        }
-    }
-
-    private var jsonLimits: JSONLimits {
-        JSONLimits(maximumBytes: self.server.limits.messageBytes, maximumDepth: self.server.limits.jsonDepth)
-    }
-
-    /// Carries out all actions that `flow` returns: handles queued requests, continues to read, or closes the
-    /// connection.
-    private func continueFlow() {
-        while true {
-            switch self.flow.next() {
-            case .handle(let message): self.handle(message)
-            case .read: self.context?.read()
-            case .close: self.sendClose(.goingAway, "the API server is stopping")
-            case .nothing: return
+        case .invalid(let violation): self.close(violation.code, violation.reason)
+        case .notStarted(let message, let kind):
+            guard self.waitsAndScans.count < self.server.limits.concurrentWaits,
+                self.waitsAndScans.bytes < self.requestBytes
+            else {
+                self.dispatcher?.reply(to: message.request.id, message.spelling, bytes: bytes).fail(.tooManyWaits)
+                return
             }
+            self.ordinary.add(-1, bytes: bytes)
+            self.waitsAndScans.add(1, bytes: bytes)
+            guard kind == .wait else { return self.queuedScans.append((message, bytes)) }
+            self.dispatch(bytes: bytes) { $0.start(message, as: .wait, bytes: bytes) }
         }
+    }
+
+    // MARK: Responses
+
+    private func sendResponses() {
+        guard let context = self.context, !self.responses.isEmpty else { return }
+        var buffer = context.channel.allocator.buffer(capacity: min(self.responses.count * 256, Self.writeBytes))
+        while self.isWritable, let response = self.responses.popFirst() {
+            buffer.writeWebSocketFrame(.text, mask: nil, response.write)
+            self.responseBytes -= response.encodedBytes
+            if response.kind == .ordinary {
+                self.ordinary.add(-1, bytes: response.requestBytes)
+            } else {
+                self.waitsAndScans.add(-1, bytes: response.requestBytes)
+            }
+            if response.kind == .scan { self.isScanning = false }
+            if buffer.readableBytes >= Self.writeBytes || self.responses.isEmpty { self.flush(&buffer, context) }
+        }
+    }
+
+    /// Sends the bytes in parts and makes the buffer empty.
+    private func flush(_ buffer: inout ByteBuffer, _ context: ChannelHandlerContext) {
+        while let part = buffer.readSlice(length: min(buffer.readableBytes, Self.writeBytes)), part.readableBytes > 0 {
+            context.writeAndFlush(Self.wrapOutboundOut(part), promise: nil)
+        }
+        buffer = context.channel.allocator.buffer(capacity: 0)
     }
 
     private func write(_ body: (inout ByteBuffer) -> Void) {
@@ -237,53 +283,52 @@ final class RPCSession: ChannelDuplexHandler {
 
     // MARK: Closing
 
-    private func close(_ code: WebSocketCloseCode, _ reason: String) {
-        if self.flow.close() { self.sendClose(code, reason) }
+    private func checkMemory() {
+        guard let channel = self.context?.channel else { return }
+        var unsent: Int { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
+        // A parsed request needs several times the memory of its text.
+        var requests: Int { self.reader.bufferedBytes + 8 * (self.ordinary.bytes + self.waitsAndScans.bytes) }
+        guard !self.limiter.setMemory(unsent + requests + self.responseBytes) else { return }
+        self.server.warn(
+            "memory",
+            "closed a connection from \(self.limiter.address), because its account uses too much memory"
+        )
+        self.closeChannel()
     }
 
-    private func sendClose(_ code: WebSocketCloseCode, _ reason: String) { self.sendClose(code.rawValue, reason) }
+    private func close(_ code: WebSocketCloseCode, _ reason: String) { self.close(code.rawValue, reason) }
 
-    /// Sends the close frame. `checkTimeouts` closes the channel if the client does not reply to it.
-    private func sendClose(_ code: UInt16, _ reason: String) {
-        self.closeFrameSentAt = .now()
+    /// Sends a close frame, once. `checkTimeouts` closes the channel if the client does not reply to it.
+    private func close(_ code: UInt16, _ reason: String) {
+        if case .closing = self.state { return }
+        self.state = .closing(since: .now())
+        self.queuedScans = []
+        self.responses = []
+        self.responseBytes = 0
         self.write { $0.writeWebSocketClose(code: code, reason: reason, mask: nil) }
-        // Read even if reading was stopped, because the client's close frame must be received.
-        self.context?.read()
+        self.proceed()
     }
 }
 
 extension RPCSession: ServerConnection {
     func send(_ responses: [Response]) {
-        guard let context = self.context, !self.flow.isClosing else { return }
-        var buffer = context.channel.allocator.buffer(capacity: min(responses.count * 256, Self.writeBytes))
-        for response in responses {
-            buffer.writeWebSocketFrame(.text, mask: nil, response.write)
-            self.flow.answered(bytes: response.requestBytes, isWait: response.isWait)
-            if buffer.readableBytes >= Self.writeBytes { self.flush(&buffer, context) }
-        }
-        self.flush(&buffer, context)
-        self.continueFlow()
-    }
-
-    /// Sends the bytes in parts and makes the buffer empty.
-    private func flush(_ buffer: inout ByteBuffer, _ context: ChannelHandlerContext) {
-        while let part = buffer.readSlice(length: min(buffer.readableBytes, Self.writeBytes)), part.readableBytes > 0 {
-            context.writeAndFlush(Self.wrapOutboundOut(part), promise: nil)
-        }
-        buffer = context.channel.allocator.buffer(capacity: 0)
+        if case .closing = self.state { return }
+        self.responses += responses
+        for response in responses { self.responseBytes += response.encodedBytes }
+        self.proceed()
     }
 
     func checkTimeouts(now: NIODeadline) {
         let limits = self.server.limits
-        if let closeFrameSentAt, now - closeFrameSentAt > limits.closeTimeout {
+        if case .closing(let since) = self.state, now - since > limits.closeTimeout {
             self.closeChannel()
         } else if let unwritableSince, now - unwritableSince > limits.slowReaderTimeout {
-            self.server.logger.debug("closing a slow client", metadata: ["connection": "\(self.id)"])
+            self.server.logger.debug("closing a slow client", metadata: ["connection": "\(self.limiter.id)"])
             self.closeChannel()
         } else if now - self.lastReceived > limits.pingInterval {
             // If the client has not answered the last ping, close the connection. But keep it open while the server
             // does not read from it, because no answer can arrive then.
-            if self.isPingSent, !self.flow.isReadPostponed {
+            if self.isPingSent, self.canHandle {
                 self.closeChannel()
             } else {
                 self.isPingSent = true
@@ -294,11 +339,11 @@ extension RPCSession: ServerConnection {
     }
 
     func drain() {
-        for message in self.flow.drain() { self.reject(message) }
-        self.continueFlow()
+        if case .open = self.state { self.state = .draining }
+        self.proceed()
     }
 
     func abort() { self.close(.goingAway, "the API server is stopping") }
 
-    func closeChannel() { self.context?.close(promise: nil) }
+    func closeChannel() { self.limiter.disconnect() }
 }

@@ -2,10 +2,12 @@ package import NIOCore
 package import NIOHTTP1
 package import NIOSSL
 
-/// The parts of an HTTP request from which a router chooses the response.
-package struct HTTPRequestSummary: Sendable {
+package struct HTTPRequest: Sendable {
+    package var method = HTTPMethod.GET
     /// The path of the requested URL, without the query.
     package var path: String
+    package var headers = HTTPHeaders()
+    package var body = ByteBuffer()
     /// The client's certificate, which TLS has already verified. `nil` if the client has none.
     package var peerCertificate: NIOSSLCertificate?
 
@@ -16,12 +18,14 @@ package struct HTTPRequestSummary: Sendable {
 }
 
 /// Chooses the response to a request. Called on the connection's event loop. Must not block.
-package typealias HTTPRouter = @Sendable (HTTPRequestSummary) -> RouteDecision
+package typealias HTTPRouter = @Sendable (HTTPRequest) -> RouteDecision
 
 package enum RouteDecision: Sendable {
     /// Upgrade the connection to a WebSocket for JSON-RPC. The closure creates the handler that answers the requests.
     /// It is called on the connection's event loop.
     case rpc(@Sendable (RPCConnectionInfo) -> any RPCHandler)
+    /// Pass the request to `RPCHandler.respond`. The closure creates the handler for the first such request of a connection.
+    case http(@Sendable (RPCConnectionInfo) -> any RPCHandler)
     /// Upgrade the connection to another protocol. The new protocol's handlers then receive the raw bytes, and the
     /// server does not manage or close the connection any more. Clients without a certificate are rejected with status
     /// 403.
@@ -41,7 +45,8 @@ package struct HTTPResponse: Sendable {
     package var status: HTTPResponseStatus
     package var contentType: String
     package var body: ByteBuffer
-    /// Additional headers. The server itself adds the type and the length of the content.
+    /// Additional headers. The server itself adds the type and the length of the content. With
+    /// `connection: close`, it closes the connection after this response.
     package var headers: HTTPHeaders
 
     package init(

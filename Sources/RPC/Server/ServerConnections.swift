@@ -1,4 +1,5 @@
 import Logging
+import NIOConcurrencyHelpers
 import NIOCore
 import Synchronization
 
@@ -99,9 +100,12 @@ final class ServerContext: Sendable {
     let router: HTTPRouter
     let logger: Logger
     let loops: [(eventLoop: any EventLoop, connections: NIOLoopBound<ServerConnections>)]
+    let anonymous: AnonymousClients
     private let loopIndices: [ObjectIdentifier: Int]
     private let openConnections = Atomic<Int>(0)
-    private let lastID = Atomic<UInt64>(0)
+    private let loggedInConnections = Atomic<Int>(0)
+    private let nextWarnings = NIOLockedValueBox<[String: NIODeadline]>([:])
+    private static let lastID = Atomic<UInt64>(0)
 
     init(
         limits: HTTPServerLimits,
@@ -113,6 +117,7 @@ final class ServerContext: Sendable {
         self.router = router
         self.logger = logger
         self.loops = loops
+        self.anonymous = AnonymousClients(limits: limits)
         self.loopIndices = Dictionary(
             uniqueKeysWithValues: loops.enumerated().map { (ObjectIdentifier($1.eventLoop), $0) }
         )
@@ -128,17 +133,27 @@ final class ServerContext: Sendable {
         return self.loops[index].connections.value
     }
 
-    /// Counts a new connection and returns its id. If `isOverLimit` is true, there are too many connections, and only a
-    /// controller may use the new one. Returns `nil` if the new connection must be closed immediately.
-    func admit() -> (id: UInt64, isOverLimit: Bool)? {
-        let count = self.openConnections.add(1, ordering: .relaxed).newValue
-        // Accept 64 connections above the limit, so that other controllers can still connect when there are too many
-        // clients.
-        guard count <= self.limits.connections + 64 else {
-            self.openConnections.subtract(1, ordering: .relaxed)
-            return nil
+    /// Counts a new connection and returns its id.
+    func admit() -> UInt64 {
+        self.openConnections.add(1, ordering: .relaxed)
+        return Self.lastID.add(1, ordering: .relaxed).newValue
+    }
+
+    /// The number of connections whose clients have logged in, including connections of other controllers.
+    var loggedInCount: Int { self.loggedInConnections.load(ordering: .relaxed) }
+
+    func loggedIn() { self.loggedInConnections.add(1, ordering: .relaxed) }
+
+    func loggedOut() { self.loggedInConnections.subtract(1, ordering: .relaxed) }
+
+    /// Logs a warning that clients can cause, but at most once a minute for each `topic`.
+    func warn(_ topic: String, _ message: @autoclosure () -> Logger.Message) {
+        let isDue = self.nextWarnings.withLockedValue { next in
+            guard next[topic] ?? .distantPast <= .now() else { return false }
+            next[topic] = .now() + .minutes(1)
+            return true
         }
-        return (self.lastID.add(1, ordering: .relaxed).newValue, count > self.limits.connections)
+        if isDue { self.logger.warning(message()) }
     }
 
     /// Removes a connection from the server. Call this when the connection is closed, or when it is upgraded to a

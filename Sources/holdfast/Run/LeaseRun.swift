@@ -19,7 +19,8 @@ struct LeaseRun: ClusterCommand {
             holdfast is killed.
 
             Exit status: that of the command, 128 + the signal that ended it, 75 if the lease was lost, 3 if another holder \
-            still has the lease after --timeout or with --no-wait, 1 if the cluster is not available then. The command can \
+            still has the lease after --timeout or with --no-wait, 1 if the cluster is not available then, 4 if the \
+            account has reached its quota. The command can \
             return the same numbers. Use --status-file to tell them apart.
             """
     )

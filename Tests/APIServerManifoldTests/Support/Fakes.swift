@@ -9,11 +9,12 @@ struct FakeRaftService: RaftService {
     var status: RaftStatus
     /// The global time of the lease state that `read` passes to its closure.
     var globalTime = GlobalTime.zero
+    var state = LeaseState()
 
     var statistics: RaftStatistics { RaftStatistics(status: self.status) }
     func statusChanges() -> AsyncStream<RaftStatus> { AsyncStream { $0.finish() } }
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value {
-        var state = LeaseState()
+        var state = self.state
         _ = try? state.apply(entry: LeaseBatch(clock: self.globalTime, operations: []).encoded())
         return try body(state)
     }

@@ -1,11 +1,14 @@
 import ClusterIdentity
 import DependencyEngine
 import HoldfastResources
+import Logging
+import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import RPC
 
 @testable import APIServerManifold
+@testable import Leases
 
 /// The services that an API server uses. Tests can replace the identity, the lease manager, Raft and the metrics while
 /// the server runs.
@@ -18,6 +21,9 @@ struct TestServices {
     let setRaft: @Sendable ((any RaftService)?) -> Void
     let setMetrics: @Sendable ((any MetricsPage)?) -> Void
 
+    /// The lines of the audit log.
+    let audited = AuditLines()
+
     var identity: ControllerIdentity { self.identities[0] }
     var token: String { self.bootstrap.administratorToken }
 
@@ -26,7 +32,8 @@ struct TestServices {
         raft: (any RaftService)? = nil,
         operations: (any OperationHub)? = nil,
         engine: any EngineAccess = FakeEngine(),
-        faultInjection: Bool = false
+        faultInjection: Bool = false,
+        limits: APILimits = APILimits()
     ) throws {
         self.bootstrap = try ClusterBootstrap(
             controllers: (1...3).map { ClusterController(id: $0, address: "127.0.0.1:\(17_069 + $0)") }
@@ -48,8 +55,30 @@ struct TestServices {
             metrics: lateMetrics.handle,
             engine: engine,
             faultInjection: faultInjection,
-            version: "0.1.0"
+            version: "0.1.0",
+            accounts: AccountDirectory(initial: self.identities[0].accounts, limits: limits),
+            audit: AuditLog(logger: Logger(label: "audit") { [audited] _ in audited })
         )
+    }
+
+    /// Sets an account as the replicated state would, and returns its token. If `role` is `nil`, removes the account.
+    @discardableResult
+    func setAccount(_ name: String, _ role: Role?) -> String {
+        let token = Account.randomToken()
+        var table = self.services.accounts.current.table
+        let account = role.map { APIAccount(name: name, role: $0, tokenHash: Account.hash(of: token)) }
+        if case .account(_, let record) = self.services.accounts.current.operation(setting: name, to: account).command {
+            _ = table.set(name, to: record, version: table.version + 1)
+        }
+        self.services.accounts.update(table)
+        return token
+    }
+
+    /// Creates an account and a session that is logged in with it.
+    func loggedIn(as tag: String, _ role: Role) async throws -> TestSession {
+        let session = self.session()
+        _ = try await session.logIn(tag, self.setAccount(tag, role))
+        return session
     }
 
     /// Creates a session without a server.
@@ -68,6 +97,22 @@ struct TestServices {
     }
 }
 
+/// A log handler that stores messages.
+struct AuditLines: LogHandler {
+    var logLevel = Logger.Level.info
+    var metadata = Logger.Metadata()
+    private let lines = NIOLockedValueBox<[String]>([])
+
+    var all: [String] { self.lines.withLockedValue { $0 } }
+
+    subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+        get { nil }
+        set {}
+    }
+
+    func log(event: LogEvent) { self.lines.withLockedValue { $0.append("\(event.message)") } }
+}
+
 /// Calls an `APISession` in the same way as the server does, but without a network connection.
 struct TestSession {
     let session: APISession
@@ -76,16 +121,20 @@ struct TestSession {
     let closed: AsyncStream<String>
 
     init(services: APIServices, route: APIRoute, limits: SessionLimits) {
+        var limits = limits
+        limits.failedLoginDelay = .zero
         let eventLoop = MultiThreadedEventLoopGroup.singleton.any()
         let (closed, closing) = AsyncStream.makeStream(of: String.self)
         self.eventLoop = eventLoop
         self.closed = closed
         self.session = APISession(
             connection: RPCConnectionInfo(
-                id: 1,
+                id: .random(in: .min ... .max),
+                address: "192.0.2.1",
                 peerCertificate: nil,
                 eventLoop: eventLoop,
-                close: { closing.yield($0) }
+                close: { closing.yield($0) },
+                logIn: { _ in }
             ),
             route: route,
             services: services,

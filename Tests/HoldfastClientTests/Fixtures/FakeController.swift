@@ -40,7 +40,8 @@ final class FakeController: Sendable {
         ) { request in
             guard request.path == "/model/m-1/api" else { return .respond(HTTPResponse(.notFound, "nothing here")) }
             return .rpc { info in
-                Handler { request, reply in
+                info.logIn(nil)
+                return Handler { request, reply in
                     if request.facade == "Admin" {
                         guard request.params["credentials"]?.string == token else {
                             return reply.fail(

@@ -1,6 +1,6 @@
 import ClusterIdentity
+import FoundationEssentials
 import Leases
-import NIOSSL
 import RPC
 import Utilities
 
@@ -17,8 +17,10 @@ extension Facade {
 
 /// The log-in request. It is the only request that is accepted from a client that has not logged in.
 struct Login: Sendable {
-    private let tag: String
-    private let token: String
+    let tag: String
+    let token: String
+    /// The version of Juju's client. Clients for Juju 2.9 send none.
+    private var clientVersion: String?
 
     static func isMeant(by request: RPCRequest) -> Bool {
         request.facade == "Admin" && request.version == 3 && request.method == "Login"
@@ -30,41 +32,31 @@ struct Login: Sendable {
         let fields = try Fields(parameters, knowing: nil)
         self.tag = try fields.text("auth-tag", bytes: 0...1_024) ?? ""
         self.token = try fields.text("credentials", bytes: 0...1_024) ?? ""
+        self.clientVersion = try fields.text("client-version", bytes: 0...64)
     }
 
-    /// Checks the credentials, and returns the client's tag (its kind and name).
-    ///
-    /// Which credentials a client needs depends on its kind:
-    ///
-    /// - A user needs the token of its own account.
-    /// - A controller needs its certificate from this cluster.
-    /// - All other clients need the token of any account.
-    func caller(
-        among identity: ControllerIdentity,
-        certificate: NIOSSLCertificate? = nil
-    ) throws(RPCFailure) -> EntityTag {
-        guard let tag = EntityTag(self.tag) else { throw .wrongCredentials }
-        guard tag.kind != .controller else {
-            guard let certificate, let id = try? identity.peerID(of: certificate), tag.name == "\(id)" else {
-                throw .wrongCredentials
-            }
-            return tag
-        }
-        let account =
-            tag.isAgent
-            ? identity.account(token: self.token) : identity.account(name: tag.description, token: self.token)
-        guard account != nil else { throw .wrongCredentials }
-        return tag
+    /// Reads the value of an HTTP header `Authorization` with the scheme `Basic`. The prefix `user-` of the name is optional.
+    init?(authorization: String) {
+        let words = authorization.split(separator: " ")
+        guard words.count == 2, words[0].lowercased() == "basic", let data = Data(base64Encoded: String(words[1]))
+        else { return nil }
+        let parts = String(decoding: data, as: UTF8.self).split(separator: ":", maxSplits: 1).map(String.init)
+        guard parts.count == 2 else { return nil }
+        self.tag = EntityTag(parts[0])?.description ?? "user-\(parts[0])"
+        self.token = parts[1]
     }
+
+    /// The version of Juju that the server claims to have. Juju's clients accept only servers of their own major version.
+    private var jujuVersion: String { self.clientVersion?.hasPrefix("3.") == true ? "3.6.0" : "2.9.61" }
 
     /// The response to a log-in, with the fields that Juju's clients expect.
-    static func welcome(
-        _ caller: EntityTag,
+    func welcome(
+        _ client: APIClient,
         route: APIRoute,
         services: APIServices,
         registry: FacadeRegistry
     ) -> JSONObject {
-        let identity = services.identity
+        let (identity, caller) = (services.identity, client.tag)
         var answer = JSONObject()
         if let time = services.globalTime { answer["global-time-ms"] = .int(Int64(clamping: time.milliseconds)) }
         answer["servers"] = .array(identity.controllers.map { .array([Self.address(of: $0)]) })
@@ -73,15 +65,21 @@ struct Login: Sendable {
         if !caller.isAgent {
             answer["user-info"] = [
                 "display-name": .string(caller.name), "identity": .string(caller.description),
-                "controller-access": "superuser", "model-access": "admin",
+                "controller-access": client.role == .admin ? "superuser" : "login",
+                "model-access": client.role == .user ? "write" : "admin",
             ]
         }
+        let facades = registry.list.filter { $0.admits(client) }
         answer["facades"] = .array(
-            registry.list.filter { $0.audience.admits(caller) }.map { facade in
-                ["name": .string(facade.name), "versions": .array([.int(Int64(facade.version))])]
+            facades.compactMap { facade in
+                let versions = facades.filter { $0.name == facade.name }.map(\.version)
+                guard facade.version == versions.first else { return nil }
+                return ["name": .string(facade.name), "versions": .array(versions.map { .int(Int64($0)) })]
             }
         )
-        answer["server-version"] = .string(services.version)
+        answer["server-version"] = .string(self.jujuVersion)
+        answer["holdfast-version"] = .string(services.version)
+        answer["role"] = .string(client.role.rawValue)
         return answer
     }
 

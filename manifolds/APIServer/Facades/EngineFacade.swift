@@ -7,6 +7,7 @@ extension Facade {
         name: "Engine",
         version: 1,
         audience: .users,
+        role: .operator,
         methods: [
             "Report": .engine("Report", knowing: []),
             "Plugins": .engine("Plugins", knowing: []),
@@ -41,7 +42,8 @@ extension Facade.Method {
         requiring required: String? = nil,
         injectsFault: Bool = false
     ) -> Self {
-        .task { call async throws(RPCFailure) in
+        let isChange = engineChanges.contains(method)
+        return .task(isChange ? .ordinary : .scan) { call async throws(RPCFailure) in
             if injectsFault, !call.services.faultInjection {
                 throw RPCFailure(
                     code: "forbidden",
@@ -51,6 +53,15 @@ extension Facade.Method {
             let fields = try Fields(call.parameters, knowing: known)
             for key in known { _ = try fields.text(key, bytes: Self.nameBytes) }
             if let required { _ = try fields.requiredText(required, bytes: Self.nameBytes) }
+            if isChange {
+                // Log the request before it is carried out, because it can stop the API server.
+                let name = call.parameters["name"]?.string ?? ""
+                call.services.audit.record(
+                    .workerChanged,
+                    call.client,
+                    "requested to \(method.lowercased()) the worker \(name)"
+                )
+            }
             var parameters = call.parameters
             if case .null = parameters { parameters = .object(JSONObject()) }
             do {

@@ -33,13 +33,32 @@ struct Facade: Sendable {
     /// `isWait` is true for methods that wait for an event, for example until a lease is free. When the server stops,
     /// it ends the calls of these methods early, so that clients repeat them on another controller.
     enum Method: Sendable {
-        /// The closure starts on the connection's event loop and must not block it. It can reply from any thread. Use
+        /// The closure must not block its thread, which is usually an event loop. It can reply from any thread. Use
         /// this for frequent calls, because it creates no task.
         case callback(isWait: Bool = false, @Sendable (FacadeCall, RPCReply) throws(RPCFailure) -> Void)
-        /// The closure runs in a new task, which is cancelled when the connection closes.
-        case task(isWait: Bool = false, @Sendable (FacadeCall) async throws(RPCFailure) -> RPCResult)
+        /// The closure runs in a new task on a `ReadExecutor`. The task is cancelled when the connection closes.
+        case task(RPCCallKind = .ordinary, @Sendable (FacadeCall) async throws(RPCFailure) -> RPCResult)
 
-        /// A method that returns its answer immediately. It runs on the connection's event loop and must not block it.
+        /// How the server schedules a call. A check of only a few leases counts as an ordinary call.
+        func kind(of request: RPCRequest) -> RPCCallKind {
+            switch self {
+            case .callback(let isWait, _): isWait ? .wait : .ordinary
+            case .task(.scan, _)
+            where request.method == "Check" && request.params["leases"]?.array?.count ?? .max <= 16: .ordinary
+            case .task(let kind, _): kind
+            }
+        }
+
+        /// How much a wait counts against the account's limit: once for each lease, or once for 50 changes of a watch's limit.
+        func waitCount(_ parameters: JSONValue) -> Int {
+            guard case .task = self else {
+                return max((parameters["leases"] ?? parameters["entities"])?.array?.count ?? 1, 1)
+            }
+            let limit = parameters["limit"]?.double ?? Double(LeaseCallLimits.defaultListItems)
+            return Int(min(max(limit, 50), Double(LeaseCallLimits.listItems.upperBound))) / 50
+        }
+
+        /// A method that returns its answer immediately. It must not block.
         static func immediate(_ answer: @escaping @Sendable (FacadeCall) throws(RPCFailure) -> JSONValue) -> Self {
             .callback { call, reply throws(RPCFailure) in reply.succeed(try answer(call)) }
         }
@@ -48,13 +67,17 @@ struct Facade: Sendable {
     let name: String
     let version: Int
     let audience: Audience
+    /// The lowest role that may use the facade.
+    var role = Role.agent
     let methods: [String: Method]
+
+    func admits(_ client: APIClient) -> Bool { self.audience.admits(client.tag) && client.role.includes(self.role) }
 }
 
 /// The parameters of one call, and information about the client.
 struct FacadeCall: Sendable {
     let parameters: JSONValue
-    let caller: EntityTag
+    let client: APIClient
     /// The cluster's only model.
     let model: String
     let services: APIServices
@@ -66,13 +89,19 @@ struct FacadeCall: Sendable {
     /// Call this when the client calls `Pinger.Ping`. The connection of an agent is closed if the agent does not ping
     /// regularly.
     let pinged: @Sendable () -> Void
+
+    var caller: EntityTag { self.client.tag }
 }
 
 /// All facades of this server. To add one, create a file in this folder and add the facade to this list.
 struct FacadeRegistry: Sendable {
-    static let all = FacadeRegistry([
-        .admin, .pinger, .leadershipService, .singular, .raftLease, .lease, .cluster, .engine,
-    ])
+    static let all = FacadeRegistry(
+        [
+            .admin, .pinger, .leadershipService, .leadershipPinning, .singular, .raftLease, .lease, .cluster, .engine,
+            .account, .certificates,
+        ]
+            + Facade.jujuModel
+    )
 
     private struct Name: Hashable {
         var facade: String
@@ -90,14 +119,18 @@ struct FacadeRegistry: Sendable {
         )
     }
 
-    /// Returns the method that a request calls. Throws if the method does not exist or `caller` may not use it.
-    func method(_ request: RPCRequest, for caller: EntityTag) throws(RPCFailure) -> Facade.Method {
+    /// Returns the method that a request calls. Throws if the method does not exist or `client` may not use it.
+    func method(_ request: RPCRequest, for client: APIClient) throws(RPCFailure) -> Facade.Method {
         guard let facade = self.facades[Name(facade: request.facade, version: request.version)],
             let method = facade.methods[request.method]
         else {
             throw .notImplemented(facade: request.facade, version: request.version, method: request.method)
         }
-        guard facade.audience.admits(caller) else { throw .permissionDenied }
+        if facade.audience == .users, client.tag.isAgent {
+            throw .permissionDenied("agents can use only Juju's facades: use an account with the role user")
+        }
+        guard facade.audience.admits(client.tag) else { throw .permissionDenied }
+        guard facade.admits(client) else { throw .permissionDenied("this requires the role \(facade.role.rawValue)") }
         return method
     }
 }

@@ -26,12 +26,31 @@ extension Facade {
         ]
     )
 
+    /// `LeadershipPinning` version 1, with which an application or one of its units keeps the current leader during an upgrade.
+    ///
+    /// In Juju, a machine pins the applications that run on it. Holdfast has no list of these, so agents pin their own application.
+    static let leadershipPinning = Facade(
+        name: "LeadershipPinning",
+        version: 1,
+        audience: .everyone,
+        methods: [
+            "PinApplicationLeaders": .callback { call, reply throws(RPCFailure) in
+                try Leadership.changePin(call, reply) { .pin($0, entity: call.caller.description) }
+            },
+            "UnpinApplicationLeaders": .callback { call, reply throws(RPCFailure) in
+                try Leadership.changePin(call, reply) { .unpin($0, entity: call.caller.description) }
+            },
+            "PinnedLeadership": .task(.scan) { call async throws(RPCFailure) in try await Leadership.pinned(call) },
+        ]
+    )
+
     /// `Singular` version 2, with which Juju's controllers claim leases for tasks that only one of them may run. The
     /// leases are in the namespace `singular-controller`.
     static let singular = Facade(
         name: "Singular",
         version: 2,
         audience: .controllers,
+        role: .admin,
         methods: [
             "Claim": .callback { call, reply throws(RPCFailure) in
                 try call.claim("claims", denied: "lease claim denied", reply) { item throws(RPCFailure) in
@@ -44,7 +63,7 @@ extension Facade {
 }
 
 private enum Leadership {
-    private static let namespace = "application-leadership"
+    static let namespace = LeaseNamespace.applicationLeadership
     /// The range of durations that Juju accepts.
     private static let seconds = 5.0...300.0
 
@@ -80,6 +99,7 @@ private enum Leadership {
             return reply.succeed(.object(failure.asItem))
         }
         guard call.caller.application == application else {
+            call.services.audit.record(.permissionDenied, call.client, method: "BlockUntilLeadershipReleased")
             return reply.succeed(.object(RPCFailure.permissionDenied.asItem))
         }
         let key = LeaseKey(namespace: Self.namespace, model: call.model, name: application)
@@ -89,6 +109,44 @@ private enum Leadership {
             case .failure(let failure): reply.fail(failure)
             }
         }
+    }
+}
+
+extension Leadership {
+    /// Performs a command for the lease of the caller's application.
+    static func changePin(_ call: FacadeCall, _ reply: RPCReply, _ command: (LeaseKey) -> LeaseCommand)
+        throws(RPCFailure)
+    {
+        guard let application = call.caller.application else {
+            throw .permissionDenied("log in as an application or a unit")
+        }
+        let key = LeaseKey(namespace: Self.namespace, model: call.model, name: application)
+        let operation = LeaseOperation(id: .random(), notAfter: .zero, command: command(key))
+        call.services.perform(
+            LeaseCall(operations: [operation], timeout: .seconds(5), cancellation: call.cancellation) {
+                operations,
+                outcomes in
+                call.services.audit.record(operations, outcomes, call.client)
+                var result = JSONObject()
+                switch outcomes[0] {
+                case .applied(.pinned, _): break
+                case let outcome: result = RPCFailure(claim: outcome, denied: "")?.asItem ?? [:]
+                }
+                result["application-name"] = .string(application)
+                reply.succeed(["results": [.object(result)]])
+            }
+        )
+    }
+
+    /// Returns the entities that pin each application. An agent receives only its own application.
+    static func pinned(_ call: FacadeCall) async throws(RPCFailure) -> RPCResult {
+        let state = try await call.services.currentState()
+        var result: [JSONObject.Member] = []
+        for key in state.pinnedKeys(namespace: Self.namespace, model: call.model, prefix: "", after: nil).sorted()
+        where call.client.role != .agent || key.name == call.caller.application {
+            result.append(.init(key: key.name, value: .array(state.pins(key).map(JSONValue.string))))
+        }
+        return .value(["result": .object(JSONObject(uniqueMembers: result))])
     }
 }
 
@@ -153,6 +211,13 @@ extension FacadeCall {
         var ids = OperationIDs()
         let (operations, invalid) = InvalidItems.decode(items) { item throws(RPCFailure) in
             LeaseOperation(id: ids.next(), notAfter: .zero, command: try command(item))
+        }
+        for (_, error) in invalid.errors {
+            self.services.audit.record(
+                error,
+                self.client,
+                method: list == "claims" ? "Singular.Claim" : "ClaimLeadership"
+            )
         }
         // Juju's clients send no time-out, so all their claims get this one.
         let call = LeaseCall(operations: operations, timeout: .seconds(5), cancellation: self.cancellation) {

@@ -1,3 +1,4 @@
+import DependencyEngine
 import HoldfastResources
 import Leases
 import RPC
@@ -9,6 +10,7 @@ extension Facade {
         name: "Lease",
         version: 1,
         audience: .users,
+        role: .user,
         methods: [
             "Claim": .operations(knowing: LeaseItem.claimFields) { item, _ throws(RPCFailure) in
                 try item.claim()
@@ -29,21 +31,21 @@ extension Facade {
                 )
             },
             "Pin": .operations(knowing: ["entity"]) { item, call throws(RPCFailure) in
-                .pin(item.key, entity: try item.entity(default: call.caller))
+                .pin(item.key, entity: try item.entity(of: call.client))
             },
             "Unpin": .operations(knowing: ["entity", "force"]) { item, call throws(RPCFailure) in
                 // With `force`, remove all pins of the lease, not only the pin of one entity.
                 let isForced = try item.fields.flag("force") ?? false
-                return .unpin(item.key, entity: isForced ? nil : try item.entity(default: call.caller))
+                return .unpin(item.key, entity: isForced ? nil : try item.entity(of: call.client))
             },
             "Resolve": .operations(knowing: [], isQuery: true) { item, _ throws(RPCFailure) in
                 .resolve(item.key, try item.queriedOperation(), notAfter: try item.queriedNotAfter())
             },
-            "Check": .task { call async throws(RPCFailure) in try await LeaseReads.check(call) },
-            "List": .task { call async throws(RPCFailure) in try await LeaseReads.list(call) },
-            "History": .task { call async throws(RPCFailure) in try await LeaseReads.history(call) },
+            "Check": .task(.scan) { call async throws(RPCFailure) in try await LeaseReads.check(call) },
+            "List": .task(.scan) { call async throws(RPCFailure) in try await LeaseReads.list(call) },
+            "History": .task(.scan) { call async throws(RPCFailure) in try await LeaseReads.history(call) },
             "Wait": .callback(isWait: true) { call, reply throws(RPCFailure) in try LeaseReads.wait(call, reply) },
-            "Watch": .task(isWait: true) { call async throws(RPCFailure) in try await LeaseReads.watch(call) },
+            "Watch": .task(.wait) { call async throws(RPCFailure) in try await LeaseReads.watch(call) },
         ]
     )
 }
@@ -76,9 +78,10 @@ extension Facade.Method {
                     token: try item.fields.token()
                 )
             }
-            call.services.perform(
+            try call.services.perform(
                 operations,
                 invalid,
+                by: call.client,
                 timeout: bulk.timeout,
                 cancellation: call.cancellation,
                 reply
@@ -88,23 +91,32 @@ extension Facade.Method {
 }
 
 extension APIServices {
-    /// Performs the valid operations of a call and replies with the outcomes of all items.
+    /// Performs the valid operations of a call and replies with the outcomes of all items. Throws, and performs none of them, if one is
+    /// not permitted.
     func perform(
         _ operations: [LeaseOperation],
         _ invalid: InvalidItems = InvalidItems(),
+        by client: APIClient,
         timeout: Duration,
         cancellation: CancellationToken,
         _ reply: RPCReply
-    ) {
-        self.perform(
+    ) throws(RPCFailure) {
+        try client.authorize(operations, raft: self.raft.current)
+        let perform = client.quota == nil ? self.perform(_:) : self.performInParts
+        perform(
             LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) { operations, outcomes in
                 let globalTime = self.globalTime
-                // Do not encode the response here, because the current thread is often Raft's event loop, which must
+                // Do not encode the response or log here, because the current thread is often Raft's event loop, which must
                 // not be blocked. The closure runs later, on the event loop of the connection.
-                reply.succeed { text in
+                let result = RPCResult.writing { text in
                     text.writeResults(zip(operations, outcomes), invalid, globalTime: globalTime) { text, item in
                         text.writeOutcome(item.1, of: item.0)
                     }
+                }
+                guard operations.contains(where: AuditLog.includes) else { return reply.complete(.success(result)) }
+                Task(executorPreference: ReadExecutor.short) {
+                    self.audit.record(operations, outcomes, client)
+                    reply.complete(.success(result))
                 }
             }
         )

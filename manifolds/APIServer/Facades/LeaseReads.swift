@@ -48,15 +48,16 @@ enum LeaseReads {
             $0.writeResults(zip(queries, found), invalid, globalTime: globalTime, cursor: cursor) { text, item in
                 let (query, record) = item
                 text.writeMember("{\"lease\":", query.key.name)
-                if let record {
+                if let record, let grant = record.grant {
                     text.writeStaticString(",\"outcome\":\"held\"")
-                    text.writeGrant(record.grant)
+                    text.writeGrant(grant)
                     text.writeMember(",\"pinned\":", record.isPinned)
                     text.writeMember(",\"candidates\":", UInt64(record.candidates))
                 } else {
                     text.writeStaticString(",\"outcome\":\"free\"")
+                    if record != nil { text.writeMember(",\"pinned\":", true) }
                 }
-                text.writeMember(",\"matches\":", record.map { query.matches($0.grant) } ?? false)
+                text.writeMember(",\"matches\":", record?.grant.map(query.matches) ?? false)
                 text.writeInteger(UInt8(ascii: "}"))
             }
         }
@@ -86,15 +87,18 @@ enum LeaseReads {
         let globalTime = call.services.globalTime
         return .writing { text in
             text.writeStaticString("{\"leases\":[")
-            for (index, record) in records.prefix(parameters.limit).enumerated() {
-                text.writeMember(index > 0 ? ",{\"namespace\":" : "{\"namespace\":", record.key.namespace)
+            let end = text.writerIndex + LeaseCallLimits.listBytes
+            var count = 0
+            for record in records.prefix(parameters.limit) where text.writerIndex < end {
+                defer { count += 1 }
+                text.writeMember(count > 0 ? ",{\"namespace\":" : "{\"namespace\":", record.key.namespace)
                 text.writeMember(",\"model\":", record.key.model)
                 text.writeMember(",\"lease\":", record.key.name)
-                text.writeGrant(record.grant)
+                if let grant = record.grant { text.writeGrant(grant) }
                 text.writeMember(",\"pinned\":", record.isPinned)
                 text.writeInteger(UInt8(ascii: "}"))
             }
-            text.writeMember("],\"more\":", records.count > parameters.limit)
+            text.writeMember("],\"more\":", records.count > count)
             text.writeEnd(globalTime, cursor: cursor)
         }
     }

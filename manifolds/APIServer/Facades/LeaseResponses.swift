@@ -161,7 +161,7 @@ extension ByteBuffer {
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-held\"")
         case .revoking(let remaining) where command.requestsLease:
             self.writeMember(",\"outcome\":\"never\",\"reason\":\"revoking\",\"expires-in-ms\":", remaining)
-        case .revoked, nil:
+        case .revoked, .accountChanged, nil:
             self.writeStaticString(",\"outcome\":\"applied\"")
         case .revoking(let remaining):
             // An operator has revoked the lease. It becomes free when the time that was granted to its holder has

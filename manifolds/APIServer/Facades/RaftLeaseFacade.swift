@@ -126,7 +126,7 @@ private enum RaftLease {
             // The claim or extension was denied, because an operator has revoked the lease.
             case .revoked where command.requestsLease, .revoking where command.requestsLease:
                 return .leaseError("invalid lease operation", type: "lease-invalid")
-            case .granted, .revoked, .revoking, .pinned, nil: return nil
+            case .granted, .revoked, .revoking, .pinned, .accountChanged, nil: return nil
             case .refused: return .leaseDropped
             case .held: return .leaseError("lease already held", type: "lease-held")
             case .notHeld, .noSession, .invalid: return .leaseError("invalid lease operation", type: "lease-invalid")

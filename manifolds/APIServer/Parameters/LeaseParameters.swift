@@ -15,6 +15,8 @@ enum LeaseCallLimits {
     static let defaultTimeoutMilliseconds: Int64 = 5_000
     static let defaultWatchMilliseconds: Int64 = 30_000
     static let listItems: ClosedRange<Int64> = 1...10_000
+    /// A page of a list ends when it has this many bytes.
+    static let listBytes = 1 << 20
     static let defaultListItems: Int64 = 1_000
     /// The largest allowed fencing token, and the largest allowed global time in milliseconds. Some JSON readers do not
     /// represent larger whole numbers exactly.
@@ -139,8 +141,8 @@ struct LeaseItem: Sendable {
         )
     }
 
-    func entity(default caller: EntityTag) throws(RPCFailure) -> String {
-        try self.fields.text("entity", bytes: LeaseCallLimits.nameBytes) ?? caller.description
+    func entity(of client: APIClient) throws(RPCFailure) -> String {
+        client.entity(try self.fields.text("entity", bytes: LeaseCallLimits.nameBytes))
     }
 
     /// The id that the client chose for the operation, or `nil`. If the client sends the operation again with this id

@@ -4,12 +4,15 @@ import RPC
 /// The limits of one connection.
 package struct SessionLimits: Sendable, Hashable {
     /// A connection without a log-in is closed after this time.
-    package var loginTimeout = TimeAmount.seconds(30)
+    package var loginTimeout = TimeAmount.seconds(10)
     /// The connection of an agent (any client except a user) is closed if the client does not call `Pinger.Ping` for
     /// this long. Juju uses the same time.
     package var pingTimeout = TimeAmount.minutes(3)
     /// The connection is closed after this many failed log-ins.
     package var failedLogins = 10
+    /// Wrong credentials are checked again after this time, and rejected only then. This slows down guessing, and lets a follower
+    /// apply an account that was just added.
+    package var failedLoginDelay = TimeAmount.milliseconds(500)
 
     package init() {}
 }
@@ -20,7 +23,7 @@ extension APISession {
     struct StateMachine: Sendable {
         private enum State: Sendable {
             case anonymous(failedLogins: Int)
-            case loggedIn(EntityTag)
+            case loggedIn(APIClient)
             case closed
         }
 
@@ -45,7 +48,7 @@ extension APISession {
             case none
         }
 
-        private let limits: SessionLimits
+        let limits: SessionLimits
         private var state = State.anonymous(failedLogins: 0)
         private var calls: [UInt64: Call] = [:]
         private var lastCall: UInt64 = 0
@@ -62,12 +65,14 @@ extension APISession {
         // MARK: Log-in and pings
 
         /// The logged-in client. `nil` before the log-in and after the connection has closed.
-        var caller: EntityTag? { if case .loggedIn(let caller) = self.state { caller } else { nil } }
+        var client: APIClient? { if case .loggedIn(let client) = self.state { client } else { nil } }
 
-        mutating func loggedIn(as caller: EntityTag, now: NIODeadline) {
+        var isClosed: Bool { if case .closed = self.state { true } else { false } }
+
+        mutating func loggedIn(as client: APIClient, now: NIODeadline) {
             guard case .anonymous = self.state else { return }
-            self.state = .loggedIn(caller)
-            self.timeout = caller.isAgent ? now + self.limits.pingTimeout : nil
+            self.state = .loggedIn(client)
+            self.timeout = client.tag.isAgent ? now + self.limits.pingTimeout : nil
         }
 
         /// Counts a failed log-in. Returns true if there were too many, so that the connection must be closed.
@@ -78,13 +83,13 @@ extension APISession {
         }
 
         mutating func pinged(now: NIODeadline) {
-            if self.caller?.isAgent == true { self.timeout = now + self.limits.pingTimeout }
+            if self.client?.tag.isAgent == true { self.timeout = now + self.limits.pingTimeout }
         }
 
         func checkTimeout(now: NIODeadline) -> TimeoutAction {
             guard let timeout = self.timeout else { return .none }
             guard timeout <= now else { return .checkAgain(at: timeout) }
-            return .closeConnection(self.caller == nil ? "no login in time" : "no ping in time")
+            return .closeConnection(self.client == nil ? "no login in time" : "no ping in time")
         }
 
         // MARK: Calls

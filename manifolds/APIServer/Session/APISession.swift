@@ -4,17 +4,19 @@ import HoldfastResources
 import Leases
 import NIOConcurrencyHelpers
 import NIOCore
+import NIOHTTP1
+import NIOSSL
 import RPC
+import Utilities
 
 /// The session of one client connection. It handles the log-in, passes calls to the API methods (see `Facade`), and
 /// ends the calls in progress when the connection closes.
 ///
-/// All methods are called on the connection's event loop. The responses to calls can come from any thread.
+/// Thread-safe. A log-in must run on the connection's event loop.
 final class APISession: RPCHandler {
     private let connection: RPCConnectionInfo
     private let route: APIRoute
-    /// This controller's identity (certificate and accounts) at the time when the connection began.
-    private let identity: ControllerIdentity
+    private let model: String
     private let services: APIServices
     private let registry: FacadeRegistry
     private let state: NIOLockedValueBox<StateMachine>
@@ -33,7 +35,7 @@ final class APISession: RPCHandler {
     ) {
         self.connection = connection
         self.route = route
-        self.identity = services.identity
+        self.model = services.identity.model
         self.services = services
         self.registry = registry
         self.state = NIOLockedValueBox(StateMachine(limits: limits, now: .now()))
@@ -51,77 +53,204 @@ final class APISession: RPCHandler {
         let name = RPCCallName(facade: request.facade, version: request.version, method: request.method)
         let reply = self.services.meter.counting(name, reply)
         guard self.services.gate.isOpen else { return reply.fail(.stopping) }
-        guard let caller = self.state.withLockedValue({ $0.caller }) else {
-            return Login.isMeant(by: request) ? self.logIn(request, reply) : reply.fail(.notLoggedIn)
+        guard let client = self.client else {
+            guard !Login.isMeant(by: request) else { return self.logIn(request, reply) }
+            reply.fail(.notLoggedIn)
+            return self.connection.close("the first request must be a log-in")
         }
         do throws(RPCFailure) {
             let call = FacadeCall(
                 parameters: request.params,
-                caller: caller,
-                model: self.identity.model,
+                client: client,
+                model: self.model,
                 services: self.services,
                 cancellation: self.cancellation,
                 waitCancellation: self.waitCancellation,
                 eventLoop: self.connection.eventLoop,
                 pinged: { [state] in state.withLockedValue { $0.pinged(now: .now()) } }
             )
-            switch try self.registry.method(request, for: caller) {
+            let method = try self.registry.method(request, for: client)
+            let kind = method.kind(of: request)
+            var reply = reply
+            if kind == .wait, let quota = client.quota {
+                let count = method.waitCount(request.params)
+                try quota.addWaits(count)
+                reply = RPCReply { [reply] result in
+                    quota.removeWaits(count)
+                    reply.complete(result)
+                }
+            }
+            switch method {
             case .callback(isWait: false, let start): try start(call, reply)
-            case .callback(isWait: true, let start): try self.wait(start, call, reply)
-            case .task(let isWait, let answer): self.run(answer, call, isWait: isWait, reply)
+            case .callback(isWait: true, let start): self.wait(start, call, reply)
+            case .task(_, let answer): self.run(answer, call, kind: kind, reply)
             }
         } catch {
+            self.services.audit.record(error, client, method: "\(request.facade).\(request.method)")
             reply.fail(error)
         }
     }
 
-    func isWait(_ request: RPCRequest) -> Bool {
-        guard let caller = self.state.withLockedValue({ $0.caller }) else { return false }
-        switch try? self.registry.method(request, for: caller) {
-        case .callback(let isWait, _), .task(let isWait, _): return isWait
-        case nil: return false
-        }
+    private var client: APIClient? { self.state.withLockedValue { $0.client } }
+
+    func kind(of request: RPCRequest) -> RPCCallKind {
+        self.client.flatMap { try? self.registry.method(request, for: $0) }?.kind(of: request) ?? .ordinary
     }
 
     func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> ((RPCReply) -> Void)? {
         guard call.facade == Facade.lease.name, call.version == Facade.lease.version,
             let method = BulkFastPath.Method(rawValue: call.method),
-            self.services.gate.isOpen, let caller = self.state.withLockedValue({ $0.caller }),
-            Facade.lease.audience.admits(caller),
+            self.services.gate.isOpen, let client = self.client, Facade.lease.admits(client),
             let (operations, timeout) = BulkFastPath.read(
                 method,
                 parameters,
-                model: self.identity.model,
+                model: self.model,
                 now: self.services.globalTime
             )
         else { return nil }
         return { reply in
-            self.services.perform(
-                operations,
-                timeout: timeout,
-                cancellation: self.cancellation,
-                self.services.meter.counting(call, reply)
-            )
+            let reply = self.services.meter.counting(call, reply)
+            do throws(RPCFailure) {
+                try self.services.perform(
+                    operations,
+                    by: client,
+                    timeout: timeout,
+                    cancellation: self.cancellation,
+                    reply
+                )
+            } catch {
+                self.services.audit.record(error, client, method: "\(call.facade).\(call.method)")
+                reply.fail(error)
+            }
         }
     }
 
+    // MARK: Plain HTTP
+
+    func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void) {
+        let isForMetrics = request.path == "/metrics"
+        if isForMetrics, self.services.hasPublicMetrics || self.controllerID != nil {
+            return self.sendMetrics(request, send)
+        }
+        guard isForMetrics || request.method == .POST else {
+            return send(HTTPResponse(.methodNotAllowed, "use POST", headers: ["allow": "POST"]))
+        }
+        guard let login = request.headers.first(name: "authorization").flatMap(Login.init(authorization:)) else {
+            return send(HTTPResponse(.missingCredentials))
+        }
+        self.logIn(login) { result in
+            do throws(RPCFailure) {
+                _ = try result.get()
+                guard !isForMetrics else { return self.sendMetrics(request, send) }
+                let call = try HTTPCall(request)
+                self.handle(
+                    call.request,
+                    reply: RPCReply { result in self.connection.eventLoop.execute { send(call.response(result)) } }
+                )
+            } catch {
+                send(HTTPResponse(error))
+            }
+        }
+    }
+
+    private func sendMetrics(_ request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void) {
+        guard let page = self.services.metrics.current else {
+            return send(HTTPResponse(.serviceUnavailable, "metrics are temporarily unavailable, try again"))
+        }
+        let format = MetricsFormat(accept: request.headers["accept"].joined(separator: ","))
+        Task(executorPreference: ReadExecutor.short) {
+            // Close the connection, because the port for metrics allows only a few.
+            let body = ByteBuffer(bytes: page.bytes(format))
+            send(HTTPResponse(.ok, contentType: format.rawValue, body: body, headers: ["connection": "close"]))
+        }
+    }
+
+    // MARK: Logging in
+
+    /// The id in the client's certificate, if the client is a controller of this cluster.
+    private var controllerID: UInt64? {
+        self.connection.peerCertificate.flatMap { try? self.services.identity.peerID(of: $0) }
+    }
+
     private func logIn(_ request: RPCRequest, _ reply: RPCReply) {
+        let fail = { @Sendable (failure: RPCFailure) in
+            reply.fail(failure)
+            if self.state.withLockedValue({ $0.loginFailed() }) { self.connection.close("too many failed logins") }
+        }
+        let login: Login
+        do { login = try Login(request.params) } catch { return fail(error) }
+        // Large requests arrive on another thread, and `RPCConnectionInfo.logIn` needs the event loop.
+        self.connection.eventLoop.execute {
+            self.logIn(login) { result in
+                switch result {
+                case .success(let client):
+                    reply.succeed(
+                        .object(
+                            login.welcome(client, route: self.route, services: self.services, registry: self.registry)
+                        )
+                    )
+                case .failure(let failure): fail(failure)
+                }
+            }
+        }
+    }
+
+    /// Logs the client in. If it is logged in already, checks that it has sent the same credentials again.
+    ///
+    /// - Parameter completion: called exactly once, on the connection's event loop.
+    private func logIn(
+        _ login: Login,
+        isSecondCheck: Bool = false,
+        _ completion: @escaping @Sendable (Result<APIClient, RPCFailure>) -> Void
+    ) {
+        let (client, isClosed, delay) = self.state.withLockedValue {
+            ($0.client, $0.isClosed, $0.limits.failedLoginDelay)
+        }
+        guard !isClosed else { return completion(.failure(.cancelled)) }
+        if let client, client.tag.description == login.tag, client.account?.tokenHash == Account.hash(of: login.token) {
+            return completion(.success(client))
+        }
+        let (accounts, address) = (self.services.accounts, self.connection.address)
         do throws(RPCFailure) {
-            let caller = try Login(request.params)
-                .caller(among: self.identity, certificate: self.connection.peerCertificate)
-            if case .model(let model) = self.route, model != self.identity.model { throw .unknownModel(model) }
-            self.state.withLockedValue { $0.loggedIn(as: caller, now: .now()) }
+            if client != nil {
+                // An HTTP client uses this connection for another account. The connection belongs to the first one.
+                self.connection.close("")
+                throw .tryAgain("use a new connection for other credentials", retryAfter: 0)
+            }
+            let end = { @Sendable [weak self] (reason: String) in _ = self?.end(reason) }
+            guard let client = try accounts.logIn(login, on: self.connection, controller: self.controllerID, end: end)
+            else {
+                guard !isSecondCheck else { throw accounts.loginFailed() }
+                self.connection.eventLoop.scheduleTask(in: delay) { self.logIn(login, isSecondCheck: true, completion) }
+                return
+            }
+            if case .model(let model) = self.route, model != self.model {
+                accounts.connectionClosed(self.connection.id)
+                throw .unknownModel(model)
+            }
+            self.state.withLockedValue { $0.loggedIn(as: client, now: .now()) }
+            self.connection.logIn(client.quota?.requests)
             // The timer is still set to the time limit for the log-in. Set it again: an agent must now call
             // `Pinger.Ping` in time, and a user has no time limit.
             self.checkTimeout()
-            reply.succeed(
-                .object(Login.welcome(caller, route: self.route, services: self.services, registry: self.registry))
-            )
+            self.services.audit.record(.login, client, "logged in")
+            completion(.success(client))
         } catch {
-            reply.fail(error)
-            if self.state.withLockedValue({ $0.loginFailed() }) { self.connection.close("too many failed logins") }
+            // Do not log unknown names of users, because a client may have sent its token in the wrong field.
+            let account = accounts.current.byName[login.tag]?.name
+            let name =
+                account ?? EntityTag(login.tag).flatMap { $0.isAgent ? $0.description : nil } ?? "an unknown user"
+            self.services.audit.record(
+                .loginFailed,
+                account: account,
+                address: address,
+                "a log-in as \(name) from \(address) failed: \(error.message)"
+            )
+            completion(.failure(error))
         }
     }
+
+    // MARK: Long calls
 
     /// Starts a call that waits for an event, for example until a lease is free. This creates no task, so many clients
     /// can wait. The call ends when the method replies, the connection closes or the server stops.
@@ -129,8 +258,8 @@ final class APISession: RPCHandler {
         _ start: (FacadeCall, RPCReply) throws(RPCFailure) -> Void,
         _ call: FacadeCall,
         _ reply: RPCReply
-    ) throws(RPCFailure) {
-        guard let id = self.state.withLockedValue({ $0.beginCall(isWait: true) }) else { throw .stopping }
+    ) {
+        guard let id = self.state.withLockedValue({ $0.beginCall(isWait: true) }) else { return reply.fail(.stopping) }
         let tracked = RPCReply { [state] result in
             state.withLockedValue { $0.endCall(id) }
             reply.complete(result)
@@ -145,21 +274,28 @@ final class APISession: RPCHandler {
         }
     }
 
-    /// Runs a call in a task, which is cancelled when the connection closes. If `isWait` is true, the task is also
+    /// Runs a call in a task, which is cancelled when the connection closes. The task of a wait is also
     /// cancelled when the server stops.
     private func run(
         _ answer: @escaping @Sendable (FacadeCall) async throws(RPCFailure) -> RPCResult,
         _ call: FacadeCall,
-        isWait: Bool,
+        kind: RPCCallKind,
         _ reply: RPCReply
     ) {
-        guard let id = self.state.withLockedValue({ $0.beginCall(isWait: isWait) }) else {
+        guard let id = self.state.withLockedValue({ $0.beginCall(isWait: kind == .wait) }) else {
             return reply.fail(.stopping)
         }
         let (state, gate) = (self.state, self.services.gate)
-        let task = Task {
+        let budget = kind == .ordinary ? nil : call.client.quota?.scans
+        let task = Task(
+            executorPreference: kind == .ordinary ? ReadExecutor.short : call.client.quota?.executor ?? .unlimited
+        ) {
             do throws(RPCFailure) {
-                reply.complete(.success(try await answer(call)))
+                try await call.waitForScanBudget(budget, isWatch: kind == .wait)
+                // Encode the result here, and not on the connection's event loop.
+                let text = try await answer(call).text
+                _ = budget?.charge(text.readableBytes)
+                reply.complete(.success(.text(text)))
             } catch {
                 // If the task was cancelled because the server is stopping, return `stopping`. Clients then repeat the
                 // call on another controller.
@@ -175,7 +311,18 @@ final class APISession: RPCHandler {
     func connectionClosed() {
         self.services.gate.remove(self.connection.id)
         self.services.meter.closed(self.route)
+        self.services.accounts.connectionClosed(self.connection.id)
         self.replaceTimer(nil)
+        self.endCalls()
+    }
+
+    /// Closes the connection. Ends all calls immediately, because the client can delay the closing.
+    private func end(_ reason: String) {
+        self.connection.close(reason)
+        self.endCalls()
+    }
+
+    private func endCalls() {
         self.cancellation.cancel()
         self.waitCancellation.cancel()
         for call in self.state.withLockedValue({ $0.connectionClosed() }) { call.end(.cancelled) }
@@ -203,6 +350,20 @@ final class APISession: RPCHandler {
             return timer
         }
         old?.cancel()
+    }
+}
+
+extension FacadeCall {
+    /// Waits until the account may start another scan. Throws if that takes longer than the time-out, or if the task is cancelled.
+    fileprivate func waitForScanBudget(_ budget: ClientBudget?, isWatch: Bool) async throws(RPCFailure) {
+        let delay = budget?.charge(ReadExecutor.startBytes) ?? .zero
+        let usual = isWatch ? LeaseCallLimits.defaultWatchMilliseconds : LeaseCallLimits.defaultTimeoutMilliseconds
+        let isInTime = delay.wholeMilliseconds <= self.parameters["timeout-ms"]?.int ?? usual
+        if delay > .zero, isInTime { try? await Task.sleep(for: delay) }
+        guard Task.isCancelled || delay > .zero && !isInTime else { return }
+        budget?.refund(ReadExecutor.startBytes)
+        throw Task.isCancelled
+            ? .cancelled : .tryAgain("the account reads too much", retryAfter: Int(delay.wholeMilliseconds))
     }
 }
 

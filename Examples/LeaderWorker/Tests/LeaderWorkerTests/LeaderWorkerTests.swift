@@ -16,7 +16,7 @@ import Testing
         try FileManager.default.createDirectory(atPath: self.folder, withIntermediateDirectories: true)
         let address = "127.0.0.1:\(try self.freePort())"
         let bootstrap = try self.start(
-            "holdfastd bootstrap --directory \(self.folder) --controller 1=\(address) >/dev/null"
+            "holdfastd bootstrap --directory \(self.folder) --controller 1=\(address),\(address.replacing("127.0.0.1", with: "127.0.0.2")) >/dev/null"
         )
         try await self.wait { !bootstrap.isRunning }
         try #require(bootstrap.terminationStatus == 0, "holdfastd must be on the PATH")

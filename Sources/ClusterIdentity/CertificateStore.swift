@@ -1,0 +1,110 @@
+package import FoundationEssentials
+import Synchronization
+
+/// Provides the current certificates of a controller, and changes them while it runs. Thread-safe.
+///
+/// All methods use files, and block the calling thread. If one throws an error, the current certificates stay in use.
+///
+/// The authority is replaced in three steps: `trust`, `useNextAuthority` and `removeOtherAuthorities`. All controllers must complete
+/// one step before any begins the next. Each step can be repeated.
+package final class CertificateStore: Sendable {
+    private let cluster: ClusterDescription
+    private let files: IdentityFiles?
+    private let certificates: Mutex<Certificates>
+    /// Held while the files are used. Reading `current` does not wait for this lock.
+    private let fileLock = Mutex(())
+
+    init(_ current: Certificates, cluster: ClusterDescription, files: IdentityFiles?) {
+        self.certificates = Mutex(current)
+        self.cluster = cluster
+        self.files = files
+    }
+
+    package var current: Certificates { self.certificates.withLock { $0 } }
+
+    /// Whether this controller has the key of an authority, so that it can renew its own certificate.
+    package var canRenew: Bool { (try? self.files?.signer(of: self.cluster)) != nil }
+
+    /// Uses the files if they have changed. Then renews the certificate if it is due.
+    package func refresh(now: Date) throws(IdentityError) {
+        guard self.files != nil else { return }
+        try self.change(now: now) { _ in [:] }
+        guard IdentityFiles.isDue(self.current.own.expiry, now: now), self.canRenew else { return }
+        try self.replaceKey(now: now)
+    }
+
+    /// Creates a new key and a new certificate for this controller.
+    package func replaceKey(now: Date) throws(IdentityError) {
+        try self.change(now: now) { try $0.issue(to: self.cluster, by: $0.signer(of: self.cluster), now: now) }
+    }
+
+    /// The fingerprint of the authority that was last passed to `trust`. `nil` after `removeOtherAuthorities`.
+    package var nextAuthority: String? {
+        self.files.flatMap {
+            try? Certificate(pem: $0.signer(of: self.cluster, key: $0.nextAuthorityKey).pem.certificate).fingerprint
+        }
+    }
+
+    /// Trusts another authority in addition to the current ones, and stores its key.
+    package func trust(_ next: CertificateAndKey, now: Date) throws(IdentityError) {
+        try self.change(now: now) { files in
+            let certificate = try Certificate(pem: next.certificate)
+            guard certificate.belongs(to: try PrivateKey(pem: next.privateKey)) else {
+                throw IdentityError(.mismatched, "the key of the new authority does not belong to its certificate")
+            }
+            let others = try Certificate.all(in: files.read(files.authority)).filter {
+                $0.fingerprint != certificate.fingerprint
+            }
+            let bundle = try (others + [certificate]).map { try $0.pem() }.joined()
+            return [files.authority: bundle, files.nextAuthorityKey: next.privateKey]
+        }
+    }
+
+    /// Replaces this controller's key and certificate with ones from the authority that was passed to `trust`.
+    package func useNextAuthority(now: Date) throws(IdentityError) {
+        try self.change(now: now) { files in
+            let next = try files.signer(of: self.cluster, key: files.nextAuthorityKey)
+            var changes = try files.issue(to: self.cluster, by: next, now: now)
+            changes[files.authorityKey] = next.pem.privateKey
+            return changes
+        }
+    }
+
+    /// Trusts only the authority whose key is in `ca.key`. Throws if another one has issued this controller's certificate.
+    package func removeOtherAuthorities(now: Date) throws(IdentityError) {
+        try self.change(now: now) { files in
+            [files.authority: try files.signer(of: self.cluster).pem.certificate, files.nextAuthorityKey: ""]
+        }
+    }
+
+    /// Checks, writes and uses new contents of files. `changes` returns them by path.
+    private func change(now: Date, _ changes: (IdentityFiles) throws -> [String: String]) throws(IdentityError) {
+        guard let files = self.files else { throw IdentityError(.missing, "this controller's identity has no files") }
+        do {
+            try self.fileLock.withLock { _ in
+                try files.finishReplacing()
+                let changes = try changes(files)
+                func text(_ path: String) throws -> String { try changes[path] ?? files.read(path) }
+                let authority = try text(files.authority)
+                let controller = CertificateAndKey(
+                    certificate: try text(files.certificate),
+                    privateKey: try text(files.privateKey)
+                )
+                var new = self.current
+                if authority != new.authority || controller != new.controller {
+                    new = try Certificates(
+                        cluster: self.cluster,
+                        authority: authority,
+                        controller: controller,
+                        now: now
+                    )
+                }
+                if !changes.isEmpty { try files.replace(changes) }
+                self.certificates.withLock { $0 = new }
+            }
+        } catch {
+            throw error as? IdentityError
+                ?? IdentityError(.malformed, "a certificate or key is not valid PEM text", cause: error)
+        }
+    }
+}

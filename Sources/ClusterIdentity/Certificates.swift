@@ -1,0 +1,111 @@
+package import FoundationEssentials
+import NIOSSL
+
+/// The certificate of a controller and the authorities that it trusts, after they have been checked.
+package struct Certificates: Sendable {
+    /// Describes one certificate for operators.
+    package struct Summary: Sendable, Hashable {
+        /// The SHA-256 hash of the certificate, in hexadecimal digits.
+        package var fingerprint: String
+        package var expiry: Date
+
+        fileprivate init(_ certificate: Certificate) {
+            self.fingerprint = certificate.fingerprint
+            self.expiry = certificate.notAfter
+        }
+    }
+
+    /// The certificates of the trusted authorities, in PEM format. There are two while the authority is being replaced.
+    package let authority: String
+    package let authorities: [Summary]
+    /// The authority that has issued the controller's certificate.
+    package let issuer: Summary
+    package let own: Summary
+    let controller: CertificateAndKey
+    let serverTLS: NIOSSLContext
+    let peerTLS: NIOSSLContext
+
+    /// When the certificate of the controller or of its issuer expires, whichever is earlier.
+    package var expiry: Date { min(self.own.expiry, self.issuer.expiry) }
+
+    /// Whether an authority that `earlier` trusted is not trusted any more. Connections that relied on it must then be closed.
+    package func hasRemovedAuthority(since earlier: Certificates) -> Bool {
+        !earlier.authorities.allSatisfy(self.authorities.contains)
+    }
+
+    init(cluster: ClusterDescription, authority: String, controller: CertificateAndKey, now: Date) throws(IdentityError)
+    {
+        let authorities: [Certificate]
+        let certificate: Certificate
+        let key: PrivateKey
+        do {
+            authorities = try Certificate.all(in: authority)
+            certificate = try Certificate(pem: controller.certificate)
+            key = try PrivateKey(pem: controller.privateKey)
+        } catch {
+            throw IdentityError(
+                .malformed,
+                "ca.pem, controller.pem or controller.key is not a valid PEM file: restore it from a backup",
+                cause: error
+            )
+        }
+        guard let issuer = authorities.first(where: certificate.isSigned) else {
+            throw IdentityError(
+                .foreign,
+                "the controller's certificate was not issued by this cluster's authority: issue a new one"
+            )
+        }
+        let (notBefore, notAfter) = (certificate.notBefore, certificate.notAfter)
+        guard notBefore <= now, now <= notAfter else {
+            throw IdentityError(
+                .expired,
+                "the controller's certificate is valid only from \(notBefore) to \(notAfter): check the clock, or issue a "
+                    + "new one"
+            )
+        }
+        let name = try ControllerURI(of: certificate)
+        guard name.clusterID == cluster.clusterID, name.controllerID == cluster.controllerID else {
+            throw IdentityError(
+                .foreign,
+                "the certificate belongs to controller \(name.controllerID) of cluster \(name.clusterID), but this is "
+                    + "controller \(cluster.controllerID) of \(cluster.clusterID): restore the right files"
+            )
+        }
+        guard certificate.belongs(to: key) else {
+            throw IdentityError(
+                .mismatched,
+                "the controller's key does not belong to its certificate: restore the right files"
+            )
+        }
+        self.authority = authority
+        self.authorities = authorities.map(Summary.init)
+        self.issuer = Summary(issuer)
+        self.own = Summary(certificate)
+        self.controller = controller
+        do {
+            let chain: [NIOSSLCertificateSource] = try NIOSSLCertificate.fromPEMBytes(
+                Array(controller.certificate.utf8)
+            )
+            .map { .certificate($0) }
+            let privateKey = NIOSSLPrivateKeySource.privateKey(
+                try NIOSSLPrivateKey(bytes: Array(controller.privateKey.utf8), format: .pem)
+            )
+            let roots = NIOSSLTrustRoots.certificates(try NIOSSLCertificate.fromPEMBytes(Array(authority.utf8)))
+
+            var server = TLSConfiguration.makeServerConfiguration(certificateChain: chain, privateKey: privateKey)
+            server.minimumTLSVersion = .tlsv12
+            server.certificateVerification = .optionalVerification
+            server.trustRoots = roots
+            self.serverTLS = try NIOSSLContext(configuration: server)
+
+            var peer = TLSConfiguration.makeClientConfiguration()
+            peer.minimumTLSVersion = .tlsv12
+            peer.certificateChain = chain
+            peer.privateKey = privateKey
+            peer.trustRoots = roots
+            self.peerTLS = try NIOSSLContext(configuration: peer)
+        } catch {
+            throw IdentityError(.malformed, "TLS does not accept the controller's certificate or key", cause: error)
+        }
+    }
+}

@@ -1,0 +1,101 @@
+import Glibc
+import NIOConcurrencyHelpers
+import NIOCore
+import Utilities
+
+/// The connections whose clients have not logged in. Thread-safe.
+///
+/// If there are too many, old ones are closed to accept new ones. So clients that only keep connections open cannot lock out
+/// other clients, not even those with the same address.
+final class AnonymousClients: Sendable {
+    private struct Connection {
+        var id: UInt64
+        var opened: NIODeadline
+        var close: @Sendable () -> Void
+    }
+
+    private struct Address {
+        /// Oldest first.
+        var connections: [Connection] = []
+        let budget: ClientBudget
+    }
+
+    /// An address may exceed its limit with connections that are younger than this, because many clients can start at once.
+    private static let gracePeriod = TimeAmount.seconds(2)
+
+    private let limits: HTTPServerLimits
+    private let sharedBudget: ClientBudget
+    private let state = NIOLockedValueBox<(addresses: [String: Address], count: Int)>(([:], 0))
+
+    init(limits: HTTPServerLimits) {
+        self.limits = limits
+        self.sharedBudget = ClientBudget(bytesPerSecond: 4 * limits.anonymousBytesPerSecond)
+    }
+
+    /// Adds a connection, and returns the budgets for its work. If there are too many connections, closes the oldest one of the
+    /// address that has the most.
+    ///
+    /// - Parameter loggedIn: the number of connections whose clients have logged in.
+    func add(_ id: UInt64, from address: String, loggedIn: Int, close: @escaping @Sendable () -> Void) -> [ClientBudget]
+    {
+        let limit = min(
+            self.limits.anonymousConnections,
+            self.limits.connections + HTTPServerLimits.spareConnections - loggedIn
+        )
+        let (budget, oldest) = self.state.withLockedValue { state in
+            var oldest: Connection?
+            if state.count >= max(limit, 1),
+                let busiest = state.addresses.max(by: { $0.value.connections.count < $1.value.connections.count })?.key
+            {
+                oldest = state.addresses[busiest]?.connections.removeFirst()
+            } else {
+                state.count += 1
+            }
+            var entry =
+                state.addresses.removeValue(forKey: Self.network(of: address))
+                ?? Address(budget: ClientBudget(bytesPerSecond: self.limits.anonymousBytesPerSecond))
+            entry.connections.append(Connection(id: id, opened: .now(), close: close))
+            state.addresses[Self.network(of: address)] = entry
+            return (entry.budget, oldest)
+        }
+        oldest?.close()
+        return [budget, self.sharedBudget]
+    }
+
+    /// Removes a connection that was closed, or whose client has logged in.
+    func remove(_ id: UInt64, from address: String) {
+        let network = Self.network(of: address)
+        self.state.withLockedValue { state in
+            guard let index = state.addresses[network]?.connections.firstIndex(where: { $0.id == id }) else { return }
+            state.addresses[network]?.connections.remove(at: index)
+            state.count -= 1
+        }
+    }
+
+    /// Closes the oldest connections of each address that has too many, and returns these addresses. Call this regularly.
+    func closeExcess(now: NIODeadline) -> [String] {
+        let excess = self.state.withLockedValue { state in
+            state.addresses = state.addresses.filter { !$0.value.connections.isEmpty || !$0.value.budget.isUnused }
+            return state.addresses.mapValues {
+                $0.connections.dropLast(self.limits.anonymousConnectionsPerAddress).filter {
+                    now - $0.opened > Self.gracePeriod
+                }
+            }
+        }
+        for connection in excess.values.joined() { connection.close() }
+        return excess.filter { !$0.value.isEmpty }.map(\.key)
+    }
+
+    /// Returns the same text for all IPv6 addresses in a /64 network, because one host can use all of them.
+    static func network(of address: String) -> String {
+        var bytes = [UInt8](repeating: 0, count: 16)
+        guard !address.contains("."), inet_pton(AF_INET6, String(address.prefix { $0 != "%" }), &bytes) == 1 else {
+            return address
+        }
+        let prefix = try? SocketAddress(
+            packedIPAddress: ByteBuffer(bytes: bytes.prefix(8) + repeatElement(0, count: 8)),
+            port: 0
+        )
+        return "\(prefix?.ipAddress ?? address)/64"
+    }
+}

@@ -1,0 +1,137 @@
+import DequeModule
+import NIOCore
+
+/// Pauses a connection while its client has used up its budget. This is the first handler of each connection, so that it also
+/// delays the work of TLS. Use it only on the channel's event loop.
+final class ConnectionLimiter: ChannelDuplexHandler {
+    typealias InboundIn = ByteBuffer
+    typealias OutboundIn = Never
+
+    /// The event that later handlers receive when a pause has ended.
+    struct Resumed {}
+
+    /// A connection that uses at most this much memory is never closed because of its account's limit, in bytes.
+    private static let smallMemory = 64 << 10
+
+    let id: UInt64
+    /// The client's IP address.
+    let address: String
+    private(set) var isLoggedIn = false
+    private let server: ServerContext
+    private var context: ChannelHandlerContext?
+    /// The budgets that the client's work is charged to. The connection waits for one after the other. So a client that
+    /// waits for its own budget does not use up a shared one.
+    private var budgets: [ClientBudget] = []
+    private var pause: (timer: Scheduled<Void>, budget: ClientBudget, bytes: Int)?
+    /// The cost that has not been charged yet. It is negative at first, because the cost of the handshake includes the
+    /// first requests.
+    private var unpaidBytes = 0
+    private var hasReceived = false
+    private var delayed = Deque<ByteBuffer>()
+    private var isReadPostponed = false
+    private var memory = 0
+
+    init(server: ServerContext, id: UInt64, address: String) {
+        self.server = server
+        self.id = id
+        self.address = address
+    }
+
+    var isPaused: Bool { self.pause != nil }
+
+    // MARK: Channel events
+
+    func handlerAdded(context: ChannelHandlerContext) {
+        self.context = context
+        let (limiter, eventLoop) = (NIOLoopBound(self, eventLoop: context.eventLoop), context.eventLoop)
+        self.budgets = self.server.anonymous.add(self.id, from: self.address, loggedIn: self.server.loggedInCount) {
+            eventLoop.execute { limiter.value.disconnect() }
+        }
+    }
+
+    func handlerRemoved(context: ChannelHandlerContext) {
+        self.context = nil
+        _ = self.setMemory(0)
+        let pause = self.pause.take()
+        pause?.timer.cancel()
+        if self.isLoggedIn {
+            _ = self.budgets.first?.charge(max(self.unpaidBytes, 0))
+            self.server.loggedOut()
+        } else {
+            // The delayed work was not done. Without this refund, short connections could block their address for a long time.
+            if let pause { pause.budget.refund(pause.bytes) }
+            self.server.anonymous.remove(self.id, from: self.address)
+        }
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard !self.budgets.isEmpty || self.isPaused else { return context.fireChannelRead(data) }
+        let bytes = Self.unwrapInboundIn(data)
+        if !exchange(&self.hasReceived, with: true) {
+            self.charge(ClientBudget.connectionBytes)
+            self.unpaidBytes = -ClientBudget.connectionBytes
+        }
+        self.charge(max(bytes.readableBytes, ClientBudget.readBytes))
+        if self.isPaused { self.delayed.append(bytes) } else { context.fireChannelRead(data) }
+    }
+
+    func read(context: ChannelHandlerContext) {
+        if self.isPaused { self.isReadPostponed = true } else { context.read() }
+    }
+
+    // MARK: Limits
+
+    /// Counts work of the client. The caller must not start further work while `isPaused` is true.
+    func charge(_ bytes: Int) {
+        guard !self.budgets.isEmpty else { return }
+        self.unpaidBytes += bytes
+        guard !self.isPaused, self.unpaidBytes > 0 else { return }
+        self.pay(exchange(&self.unpaidBytes, with: 0), to: self.budgets[...])
+    }
+
+    private func pay(_ bytes: Int, to budgets: ArraySlice<ClientBudget>) {
+        guard let budget = budgets.first, let context = self.context else { return }
+        let delay = budget.charge(bytes)
+        guard delay > .zero else { return self.pay(bytes, to: budgets.dropFirst()) }
+        let timer = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(delay)) {
+            self.pause = nil
+            self.pay(bytes, to: budgets.dropFirst())
+            self.charge(0)
+            if !self.isPaused { self.resume(context) }
+        }
+        self.pause = (timer, budget, bytes)
+    }
+
+    private func resume(_ context: ChannelHandlerContext) {
+        let isReadPostponed = exchange(&self.isReadPostponed, with: false)
+        let hasBytes = !self.delayed.isEmpty
+        while let bytes = self.delayed.popFirst() { context.fireChannelRead(NIOAny(bytes)) }
+        if hasBytes { context.fireChannelReadComplete() }
+        context.fireUserInboundEventTriggered(Resumed())
+        // Ask all handlers again, because they may have stopped reading in the meantime.
+        if isReadPostponed { context.channel.read() }
+    }
+
+    /// Ends the limits for clients that have not logged in. `budget` applies instead, and is charged for the handshake.
+    /// With `nil`, the connection is never paused.
+    func logIn(budget: ClientBudget?) {
+        guard self.context != nil, !exchange(&self.isLoggedIn, with: true) else { return }
+        self.server.anonymous.remove(self.id, from: self.address)
+        self.server.loggedIn()
+        for budget in self.budgets { budget.refund(ClientBudget.connectionBytes) }
+        self.budgets = budget.map { [$0] } ?? []
+        self.unpaidBytes = 0
+        self.charge(ClientBudget.connectionBytes)
+    }
+
+    /// Records how much memory the connection uses for requests and responses. Returns false if the connection must be closed,
+    /// because its account uses too much.
+    func setMemory(_ bytes: @autoclosure () -> Int) -> Bool {
+        guard self.isLoggedIn, let budget = self.budgets.first else { return true }
+        let bytes = bytes()
+        return budget.addMemory(bytes - exchange(&self.memory, with: bytes)) || bytes <= Self.smallMemory
+    }
+
+    /// Closes the socket immediately. Closing the channel would first wait for the client to end the TLS session.
+    func disconnect() { self.context?.close(promise: nil) }
+}

@@ -1,0 +1,90 @@
+import NIOCore
+
+/// Parses the messages of one connection, and passes the requests to its handler. Any thread can use it.
+struct RPCDispatcher: Sendable {
+    enum Outcome: Sendable {
+        /// The request will be answered.
+        case started
+        /// The message is malformed, but it has an id. So the client receives an error.
+        case answeredWithError
+        /// The message cannot be answered. The caller must close the connection.
+        case invalid(WebSocketViolation)
+        /// The request is a wait or a scan. The caller must check its limits, and then call `start`.
+        case notStarted(RPCMessage, RPCCallKind)
+    }
+
+    let connection: UInt64
+    let handler: any RPCHandler
+    let responses: EventLoopQueue<RPCSession.Response>
+    let limits: JSONLimits
+
+    /// Parses a message, and starts it if it is an ordinary request. If `isDraining` is true, rejects it instead.
+    func handle(_ text: ByteBuffer, isDraining: Bool) -> Outcome {
+        let bytes = text.readableBytes
+        var execute: ((RPCReply) -> Void)?
+        let message: RPCMessage
+        do {
+            message = try RPCMessage.parse(text, limits: self.limits) { facade, version, method, parameters in
+                execute = self.handler.readFrequentCall(
+                    RPCCallName(facade: facade, version: version, method: method),
+                    parameters
+                )
+                return execute != nil
+            }
+        } catch {
+            guard let id = error.id else { return .invalid(WebSocketViolation(.invalidMessage, error.description)) }
+            self.reply(to: id, error.spelling, bytes: bytes).fail(.notValid(error.description))
+            return .answeredWithError
+        }
+        guard message.isRequest else {
+            return .invalid(
+                WebSocketViolation(.protocolError, "expected a request, but the message has neither type nor request")
+            )
+        }
+        if isDraining {
+            self.reply(to: message.request.id, message.spelling, bytes: bytes).fail(.shuttingDown)
+        } else if let execute {
+            execute(self.reply(to: message.request.id, message.spelling, bytes: bytes))
+        } else {
+            let kind = self.handler.kind(of: message.request)
+            return kind == .ordinary ? self.start(message, as: kind, bytes: bytes) : .notStarted(message, kind)
+        }
+        return .started
+    }
+
+    func start(_ message: RPCMessage, as kind: RPCCallKind, bytes: Int) -> Outcome {
+        self.handler.handle(
+            message.request,
+            reply: self.reply(to: message.request.id, message.spelling, kind: kind, bytes: bytes)
+        )
+        return .started
+    }
+
+    /// Returns the reply to a request of this size.
+    func reply(to id: UInt64, _ spelling: RPCSpelling, kind: RPCCallKind = .ordinary, bytes: Int) -> RPCReply {
+        RPCReply { [connection, responses] result in
+            var encodedBytes = 0
+            let write: @Sendable (inout ByteBuffer) -> Void
+            if case .success(.writing) = result {
+                write = { $0.writeMessage(answering: id, with: result, spelling: spelling) }
+            } else {
+                // Encode the value now, on the thread that answers the request. Encoding a long list later would block the
+                // event loop.
+                var message = ByteBuffer()
+                message.reserveCapacity(256)
+                message.writeMessage(answering: id, with: result, spelling: spelling)
+                encodedBytes = message.readableBytes
+                write = { [message] in $0.writeImmutableBuffer(message) }
+            }
+            responses.append(
+                RPCSession.Response(
+                    connection: connection,
+                    requestBytes: bytes,
+                    encodedBytes: encodedBytes,
+                    kind: kind,
+                    write: write
+                )
+            )
+        }
+    }
+}

@@ -1,0 +1,185 @@
+import ArgumentParser
+import CommandLineSupport
+import FoundationEssentials
+import HoldfastClient
+import RPC
+
+struct ClusterGroup: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "cluster",
+        abstract: "Manage the certificates of the controllers.",
+        subcommands: [CertificatesCommand.self]
+    )
+}
+
+struct CertificatesCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "certificates",
+        abstract: "Show and replace certificates.",
+        discussion: "These commands require the role admin.",
+        subcommands: [ShowCertificates.self, ReplaceKey.self, RotateAuthority.self],
+        defaultSubcommand: ShowCertificates.self
+    )
+}
+
+extension ControllerConnection {
+    @discardableResult
+    fileprivate func certificates(_ method: String, _ parameters: JSONValue = [:]) async throws -> JSONValue {
+        try await self.call(facade: "Certificates", version: 1, method: method, params: parameters)
+    }
+}
+
+extension OutputOptions {
+    /// Prints responses of the `Certificates` facade. Fingerprints are shortened in the text.
+    fileprivate func print(certificates answers: [JSONValue]) throws {
+        func short(_ certificate: JSONValue?) -> String { String(certificate?["sha256"]?.string?.prefix(12) ?? "") }
+        func date(_ certificate: JSONValue?) -> String { String(certificate?["expires"]?.string?.prefix(10) ?? "") }
+        let rows = answers.map { answer in
+            [
+                "\(answer["id"] ?? .null)", short(answer["certificate"]), date(answer["certificate"]),
+                answer["renews"] == true ? "automatic" : "needs ca.key", short(answer["issuer"]),
+                date(answer["issuer"]),
+                (answer["authorities"]?.array ?? []).map(short).joined(separator: ", "),
+            ]
+        }
+        try self.print(
+            ["controllers": .array(answers)],
+            text: Terminal.table(
+                ["ID", "CERTIFICATE", "EXPIRES", "RENEWAL", "ISSUER", "ISSUER EXPIRES", "TRUSTS"],
+                rows
+            )
+        )
+    }
+}
+
+struct ShowCertificates: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "show",
+        abstract: "Show the certificate of each controller.",
+        discussion: "Exit status: 0 if all controllers answer, 1 otherwise."
+    )
+
+    @OptionGroup var output: OutputOptions
+
+    func execute() async throws -> Int32 {
+        try await withClient { client in
+            var answers: [JSONValue] = []
+            for address in client.configuration.controllers {
+                do {
+                    answers.append(try await client.controller(address).certificates("Show"))
+                } catch let error as LeaseClientError where error.code != .unauthorized {
+                    Terminal.printError("\(error)")
+                }
+            }
+            try self.output.print(certificates: answers)
+            return answers.count == client.configuration.controllers.count ? ExitStatus.success : ExitStatus.failure
+        }
+    }
+}
+
+struct ReplaceKey: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        abstract: "Give a controller a new key and certificate, without ending connections.",
+        discussion:
+            "The old certificate stays valid until it expires. If its key was stolen, use rotate-authority instead."
+    )
+
+    @Argument(help: "The id or the address of the controller.")
+    var controller: String
+
+    @OptionGroup var output: OutputOptions
+
+    func execute() async throws -> Int32 {
+        try self.output.print(certificates: [
+            try await withClient { try await $0.controller(self.controller).certificates("ReplaceKey") }
+        ])
+        return ExitStatus.success
+    }
+}
+
+struct RotateAuthority: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        abstract: "Replace the authority and the keys of all controllers.",
+        discussion: """
+            Run this twice, while all controllers are running. The first run creates a new authority, which the controllers trust in \
+            addition to the old one. Then give the file from --ca-file to all clients. The second run, with --finish, replaces the keys \
+            of the controllers and removes the old authority.
+
+            Both runs also update "ca-certificate" in the file in HOLDFAST_CONFIG. If a run fails, repeat it.
+            """
+    )
+
+    @Flag(help: "Use the new authority. Clients that do not trust it can no longer connect.")
+    var finish = false
+
+    @Option(help: ArgumentHelp("Write the certificates that clients must trust to this file.", valueName: "file"))
+    var caFile: String?
+
+    @OptionGroup var output: OutputOptions
+
+    func execute() async throws -> Int32 {
+        var configuration = try ClientConfiguration.loadFromEnvironment()
+        let path = ProcessInfo.processInfo.environment["HOLDFAST_CONFIG"] ?? ""
+        for file in [path, self.caFile ?? path] { try checkWritable(file) }
+        let answers = try await withClient { client in
+            // The configuration of the client may not list all controllers.
+            let members =
+                try await client.call(facade: "Cluster", version: 1, method: "Status")["controllers"]?.array ?? []
+            var controllers: [ControllerConnection] = []
+            for member in members {
+                do { controllers.append(try await client.controller(member["address"]?.string ?? "")) } catch {
+                    throw CommandError("nothing was changed, because all controllers must be running: \(error)")
+                }
+            }
+            return try await self.rotate(controllers, trusting: configuration.caCertificate)
+        }
+        configuration.caCertificate = answers[0]["ca-certificate"]?.string ?? configuration.caCertificate
+        do {
+            try configuration.write(to: path)
+            if let file = self.caFile {
+                try Data(configuration.caCertificate.utf8).write(to: URL(filePath: file), options: .atomic)
+            }
+        } catch {
+            throw CommandError(
+                "the controllers have changed, but a file cannot be written: check the free space, and repeat the command"
+            )
+        }
+        try self.output.print(certificates: answers)
+        Terminal.printError(
+            self.finish
+                ? "done: the files in authority/ from 'holdfastd bootstrap' are outdated now"
+                : "next, copy the new \"ca-certificate\" to all clients, and run this command again with --finish"
+        )
+        return ExitStatus.success
+    }
+
+    /// Carries out the steps that are left, and returns the last response of each controller.
+    ///
+    /// - Parameter trusted: the certificates in this client's configuration.
+    private func rotate(_ controllers: [ControllerConnection], trusting trusted: String) async throws -> [JSONValue] {
+        func callAll(_ method: String, _ parameters: JSONValue = [:]) async throws -> [JSONValue] {
+            var answers: [JSONValue] = []
+            for controller in controllers { answers.append(try await controller.certificates(method, parameters)) }
+            return answers
+        }
+        guard let first = controllers.first else { throw CommandError("the cluster has no controllers") }
+        let states = try await callAll("Show")
+        let next = Set(states.map { $0["next-authority"] })
+        // Continue only with an authority from this client's own earlier run. A thief with a stolen token could have added another.
+        let isPrepared = next.count == 1 && next != [nil] && states[0]["ca-certificate"]?.string == trusted
+        guard self.finish else {
+            return isPrepared ? states : try await callAll("TrustAuthority", first.certificates("NewAuthority"))
+        }
+        // An earlier run may have failed after the last step was complete on some controllers.
+        let issuers = Set(states.map { $0["issuer"]?["sha256"] })
+        if issuers.count > 1 || next.subtracting([nil]) != issuers {
+            guard isPrepared else {
+                throw CommandError(
+                    "there is nothing to finish: this client has not begun a rotation, or it is already complete"
+                )
+            }
+            _ = try await callAll("UseAuthority")
+        }
+        return try await callAll("RemoveAuthorities")
+    }
+}

@@ -1,0 +1,211 @@
+import NIOConcurrencyHelpers
+import NIOCore
+import NIOHTTP1
+import NIOWebSocket
+import TestSupport
+import Testing
+import Utilities
+
+@testable import RPC
+
+@Suite("The limits of the server", .timeLimit(.minutes(10)))
+struct LimitTests {
+    /// Stores the replies to the methods `Hold` and `Scan`, and to HTTP requests. Answers all other methods immediately.
+    private struct Holding: RPCHandler {
+        let replies = Recorder<RPCReply>()
+        let responses = Recorder<@Sendable (HTTPResponse) -> Void>()
+
+        func kind(of request: RPCRequest) -> RPCCallKind { request.method == "Scan" ? .scan : .ordinary }
+        func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void) {
+            self.responses.append(send)
+        }
+        func connectionClosed() {}
+        func handle(_ request: RPCRequest, reply: RPCReply) {
+            if ["Hold", "Scan"].contains(request.method) { self.replies.append(reply) } else { reply.succeed() }
+        }
+    }
+
+    private func request(_ id: Int, _ method: String = "M", bytes: Int = 0) -> String {
+        let text = HTTPServerTests.request(id, method: method)
+        return text + String(repeating: " ", count: max(bytes - text.utf8.count, 0))
+    }
+
+    @Test(
+        "a message may have 8 KiB before the log-in, and 1 MiB after it",
+        arguments: [("/anonymous", 8 << 10), ("/api", 1 << 20)]
+    )
+    func messageSize(path: String, limit: Int) async throws {
+        try await ServerFixture.with { fixture in
+            let socket = try await fixture.webSocket(path: path)
+            try await socket.send(.text, self.request(1, bytes: limit))
+            #expect(await socket.next()?.text == #"{"request-id":1,"response":{}}"#)
+            // The header of the frame is enough to reject it.
+            var frame = ByteBuffer()
+            frame.writeWebSocketFrame(.text, ByteBuffer(string: self.request(2, bytes: limit + 1)), mask: 7)
+            try await socket.send(try #require(frame.readSlice(length: 100)))
+            #expect(await socket.next()?.closeCode == 1009)
+        }
+    }
+
+    @Test("before the log-in, requests are handled one at a time, and a malformed one closes the connection")
+    func anonymousRequests() async throws {
+        let handler = Holding()
+        try await ServerFixture.with(router: ServerFixture.serving { _ in handler }) { fixture in
+            let socket = try await fixture.webSocket(path: "/anonymous")
+            var frames = ByteBuffer()
+            for text in [self.request(1, "Hold"), self.request(2), #"{"request-id":3,"#] {
+                frames.writeWebSocketFrame(.text, ByteBuffer(string: text), mask: 7)
+            }
+            try await socket.send(frames)
+            try await eventually { handler.replies.values.first }.succeed()
+            for id in 1...3 { #expect(await socket.next()?.text.hasPrefix(#"{"request-id":\#(id),"#) == true) }
+            #expect(await socket.next()?.closeCode == 1008)
+        }
+    }
+
+    @Test("the oldest connection without a log-in is closed for a new one, but no client that has logged in")
+    func anonymousConnections() async throws {
+        var limits = HTTPServerLimits()
+        limits.anonymousConnections = 2
+        try await ServerFixture.with(limits: limits) { fixture in
+            var sockets: [RawWebSocket] = []
+            for path in ["/api", "/anonymous", "/anonymous", "/anonymous"] {
+                sockets.append(try await fixture.webSocket(path: path))
+            }
+            #expect(await sockets.remove(at: 1).next() == nil)
+            for socket in sockets {
+                try await socket.send(.text, self.request(1))
+                #expect(await socket.next()?.opcode == .text)
+            }
+        }
+    }
+
+    @Test("an address with too many connections loses its oldest ones, and other addresses lose none")
+    func addresses() {
+        var limits = HTTPServerLimits()
+        (limits.anonymousConnections, limits.anonymousConnectionsPerAddress) = (5, 2)
+        let (clients, closed) = (AnonymousClients(limits: limits), Recorder<UInt64>())
+        for (id, address) in zip(UInt64(1)..., ["192.0.2.1", "192.0.2.1"] + (1...4).map { "2001:db8::\($0)" }) {
+            _ = clients.add(id, from: address, loggedIn: 0) { closed.append(id) }
+        }
+        #expect(closed.values == [3])
+        #expect(clients.closeExcess(now: .uptimeNanoseconds(0)) == [])
+        #expect(clients.closeExcess(now: .now() + .seconds(3)) == ["2001:db8::/64"])
+        #expect(closed.values == [3, 4])
+    }
+
+    @Test("a client without a log-in waits if its address has used up its budget")
+    func addressBudget() {
+        let clients = AnonymousClients(limits: HTTPServerLimits())
+        let budgets = ["192.0.2.1", "192.0.2.1", "192.0.2.2"].map { clients.add(0, from: $0, loggedIn: 0) {} }
+        #expect(budgets[0][0].charge(2 * HTTPServerLimits().anonymousBytesPerSecond) == .zero)
+        #expect(budgets[1][0].charge(1 << 30) > .zero)
+        #expect(budgets[2].map { $0.charge(ClientBudget.connectionBytes) } == [.zero, .zero])
+    }
+
+    @Test("requests above the rate of their account are delayed, but all are answered")
+    func rate() async throws {
+        let budget = ClientBudget(bytesPerSecond: 1 << 20)
+        try await ServerFixture.with(router: ServerFixture.serving(budget: budget) { _ in Holding() }) { fixture in
+            let client = try await fixture.client()
+            try await eventually("a request is delayed") {
+                _ = budget.charge(1 << 20)
+                _ = try await client.call(facade: "F", version: 1, method: "M")
+                return budget.takeDelayCount() > 1
+            }
+        }
+    }
+
+    @Test("a client that waits for its budget causes no work")
+    func paused() async throws {
+        let (budget, handler) = (ClientBudget(bytesPerSecond: 1 << 20), Holding())
+        try await ServerFixture.with(router: ServerFixture.serving(budget: budget) { _ in handler }) { fixture in
+            let socket = try await fixture.webSocket()
+            _ = budget.charge(1 << 40)
+            _ = budget.takeDelayCount()
+            try await socket.send(.text, self.request(1, "Hold"))
+            try await eventually { budget.takeDelayCount() > 0 }
+            await fixture.server.close(grace: .zero)
+            #expect(handler.replies.values.isEmpty)
+        }
+    }
+
+    @Test("a connection with much unfinished data is closed if its account uses too much memory")
+    func memory() async throws {
+        let budget = ClientBudget(bytesPerSecond: 1 << 30, memoryBytes: 100_000)
+        try await ServerFixture.with(router: ServerFixture.serving(budget: budget) { _ in Holding() }) { fixture in
+            let (small, large) = (try await fixture.webSocket(), try await fixture.webSocket())
+            var frame = ByteBuffer()
+            frame.writeWebSocketFrame(.text, ByteBuffer(string: self.request(1, bytes: 200_000)), mask: 7)
+            try? await large.send(try #require(frame.readSlice(length: 100_001)))
+            #expect(await large.next() == nil)
+            try await small.send(.text, self.request(1))
+            #expect(await small.next()?.opcode == .text)
+        }
+    }
+
+    @Test("the scans of a connection run one at a time, and do not delay its other requests")
+    func scans() async throws {
+        let handler = Holding()
+        try await ServerFixture.with(router: ServerFixture.serving { _ in handler }) { fixture in
+            let client = try await fixture.client()
+            for _ in 1...3 { client.begin(facade: "F", version: 1, method: "Scan") { _ in } }
+            for count in 1...3 {
+                try await eventually { handler.replies.values.count >= count }
+                _ = try await client.call(facade: "F", version: 1, method: "Extend")
+                #expect(handler.replies.values.count == count)
+                handler.replies.values.last?.succeed()
+            }
+        }
+    }
+
+    @Test("large messages are handled outside the event loop, and keep their order")
+    func largeMessages() async throws {
+        let router = ServerFixture.serving { info in
+            ClosureHandler { $1.succeed(["loop": .bool(info.eventLoop.inEventLoop)]) }
+        }
+        try await ServerFixture.with(router: router) { fixture in
+            let socket = try await fixture.webSocket()
+            try await socket.send(.text, self.request(1, bytes: 16 << 10 + 1))
+            try await socket.send(.text, self.request(2, bytes: 16 << 10))
+            #expect(await socket.next()?.text == #"{"request-id":1,"response":{"loop":false}}"#)
+            #expect(await socket.next()?.text == #"{"request-id":2,"response":{"loop":true}}"#)
+        }
+    }
+
+    @Test("pipelined HTTP requests are handled one at a time, and at most 32 wait")
+    func pipelining() async throws {
+        let handler = Holding()
+        try await ServerFixture.with(router: ServerFixture.serving { _ in handler }) { fixture in
+            async let answers = RawHTTP.exchange(
+                port: fixture.port,
+                String(repeating: "GET /call HTTP/1.1\r\n\r\n", count: 40)
+            )
+            for count in 1...33 {
+                try await eventually { handler.responses.values.count >= count }
+                #expect(handler.responses.values.count == count)
+                handler.responses.values.last?(HTTPResponse(.ok, "done"))
+            }
+            #expect(try await answers.components(of: "HTTP/1.1 200").count == 33)
+        }
+    }
+
+    @Test("an HTTP body may have 8 KiB", arguments: [(8 << 10, 200), (8 << 10 + 1, 413)])
+    func body(bytes: Int, status: Int) async throws {
+        try await ServerFixture.with { fixture in
+            let head = "POST /health HTTP/1.1\r\nconnection: close\r\ncontent-length: \(bytes)\r\n\r\n"
+            let answer = try await RawHTTP.exchange(port: fixture.port, head + String(repeating: "x", count: bytes))
+            #expect(answer.hasPrefix("HTTP/1.1 \(status)"))
+        }
+    }
+
+    @Test("the headers of an HTTP request may have about 8 KiB", arguments: [(8_000, 200), (8 << 10 + 1, 431)])
+    func headers(bytes: Int, status: Int) async throws {
+        try await ServerFixture.with { fixture in
+            let request =
+                "GET /health HTTP/1.1\r\nconnection: close\r\nx: \(String(repeating: "x", count: bytes))\r\n\r\n"
+            let answer = try await RawHTTP.exchange(port: fixture.port, request)
+            #expect(answer.hasPrefix("HTTP/1.1 \(status)"))
+        }
+    }
+}

@@ -1,0 +1,150 @@
+import ClusterIdentity
+import DependencyEngine
+import FoundationEssentials
+import HoldfastResources
+import Leases
+import Logging
+import NIOConcurrencyHelpers
+import RPC
+import Utilities
+
+/// The accounts that this controller has applied, and the clients that are logged in with them. Thread-safe.
+final class AccountDirectory: Sendable {
+    private struct State {
+        var accounts: Accounts
+        var clients: [UInt64: (client: APIClient, end: @Sendable (_ reason: String) -> Void)] = [:]
+        var quotas: [String: AccountQuota] = [:]
+        var agentLogins: TokenBucket
+        var failedLogins: TokenBucket
+    }
+
+    private let limits: APILimits
+    private let state: NIOLockedValueBox<State>
+
+    init(initial: [Account], limits: APILimits) {
+        self.limits = limits
+        let bucket = TokenBucket(capacity: limits.loginBurst, interval: .milliseconds(limits.loginIntervalMilliseconds))
+        self.state = .init(
+            State(accounts: Accounts(AccountTable(), initial: initial), agentLogins: bucket, failedLogins: bucket)
+        )
+    }
+
+    var current: Accounts { self.state.withLockedValue { $0.accounts } }
+    var quotas: [String: AccountQuota] { self.state.withLockedValue { $0.quotas } }
+
+    // MARK: Clients
+
+    /// Checks the credentials of a client and registers it. Returns `nil` if they are wrong, and throws if a limit is reached.
+    ///
+    /// - Parameters:
+    ///   - controller: the id in the client's certificate, if it has one.
+    ///   - end: ends the client's calls and its connection. Called on any thread if its token is revoked.
+    func logIn(
+        _ login: Login,
+        on connection: RPCConnectionInfo,
+        controller: UInt64?,
+        end: @escaping @Sendable (_ reason: String) -> Void
+    ) throws(RPCFailure) -> APIClient? {
+        guard let tag = EntityTag(login.tag) else { return nil }
+        let result = self.state.withLockedValue { state -> Result<APIClient?, RPCFailure> in
+            var (account, quota): (APIAccount?, AccountQuota?)
+            if tag.kind == .controller {
+                guard let controller, tag.name == "\(controller)" else { return .success(nil) }
+            } else {
+                account = state.accounts.accounts(token: login.token).first { $0.permitsLogin(as: tag) }
+                guard let account else { return .success(nil) }
+                if account.role != .admin { quota = state.quotas[account.name] ?? AccountQuota(self.limits) }
+                state.quotas[account.name] = quota
+                guard !tag.isAgent || self.limits.loginBurst == 0 || state.agentLogins.take(now: .sinceBoot()) else {
+                    return .failure(.tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds))
+                }
+                // The log-in and one HTTP request would run even if the account has used up its budget.
+                if let delay = quota?.requests.charge(0), delay > .seconds(1) {
+                    return .failure(
+                        .tryAgain("the account has exceeded its rate", retryAfter: Int(delay.wholeMilliseconds))
+                    )
+                }
+                guard quota?.addConnection() ?? true else {
+                    return .failure(.tooManyConnections(self.limits.accountConnections))
+                }
+            }
+            let client = APIClient(tag: tag, account: account, quota: quota, address: connection.address)
+            state.clients[connection.id] = (client, end)
+            return .success(client)
+        }
+        return try result.get()
+    }
+
+    /// Counts a log-in with wrong credentials, and returns its error. Correct log-ins do not count against the same limit, because
+    /// anyone could then lock out all clients.
+    func loginFailed() -> RPCFailure {
+        self.limits.loginBurst == 0 || self.state.withLockedValue { $0.failedLogins.take(now: .sinceBoot()) }
+            ? .wrongCredentials : .tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds)
+    }
+
+    func connectionClosed(_ id: UInt64) {
+        self.state.withLockedValue { $0.clients.removeValue(forKey: id) }?.client.quota?.removeConnection()
+    }
+
+    /// Disconnects the clients that have logged in with a certificate.
+    func disconnectControllers() {
+        let controllers = self.state.withLockedValue { $0.clients.values.filter { $0.client.account == nil } }
+        for controller in controllers { controller.end("an authority was removed") }
+    }
+
+    // MARK: Changes
+
+    /// Uses `table` if it is newer than the current one, and disconnects the clients whose tokens are no longer valid.
+    ///
+    /// - Parameter initial: the accounts in `cluster.json`, or `nil` if they have not changed.
+    func update(_ table: AccountTable, initial: [Account]? = nil) {
+        let revoked = self.state.withLockedValue { state -> [@Sendable (String) -> Void] in
+            let old = state.accounts
+            guard table.version > old.table.version || initial != nil else { return [] }
+            let accounts = Accounts(
+                table.version > old.table.version ? table : old.table,
+                initial: initial ?? old.initial
+            )
+            state.accounts = accounts
+            state.quotas = state.quotas.filter { accounts.byName[$0.key] != nil }
+            return state.clients.values.filter { $0.client.account.map { accounts.byName[$0.name] != $0 } ?? false }
+                .map(\.end)
+        }
+        for end in revoked { end("the token was revoked") }
+    }
+
+    /// Reads the table that `follow` has saved. Raft applies the end of its log only when there is a leader. Without this file, a
+    /// restarted controller would accept revoked tokens until then.
+    func load(from file: String) throws {
+        guard FileManager.default.fileExists(atPath: file) else { return }
+        do {
+            self.update(try JSONDecoder().decode(AccountTable.self, from: Data(contentsOf: URL(filePath: file))))
+        } catch {
+            throw IdentityError(
+                .malformed,
+                "cannot read \(file): check its owner, or copy it from another controller",
+                cause: error
+            )
+        }
+    }
+
+    /// Applies the changes in the replica and saves them in `file`, until the task is cancelled. This blocks the thread at times.
+    func follow(_ raft: Deferred<any RaftService>, savingTo file: String?, logger: Logger) async {
+        var saved = self.current.table.version
+        for await case let raft? in raft.changes() {
+            for await _ in raft.statusChanges() {
+                self.update(raft.read { $0.accounts })
+                let table = self.current.table
+                guard let file, table.version > saved else { continue }
+                do {
+                    try writePrivate(String(decoding: JSONEncoder().encode(table), as: UTF8.self), to: file)
+                    saved = table.version
+                } catch {
+                    logger.warning(
+                        "cannot write \(file), so a restart can bring back old tokens until there is a leader: \(error)"
+                    )
+                }
+            }
+        }
+    }
+}

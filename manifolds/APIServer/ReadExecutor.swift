@@ -1,0 +1,71 @@
+import DequeModule
+import Glibc
+import NIOConcurrencyHelpers
+import NIOCore
+import NIOPosix
+import RPC
+import Utilities
+
+/// Runs the tasks of API calls, such as lists, on a few threads with a low priority. So they cannot delay operations, Raft or the
+/// handling of signals.
+///
+/// Each account has its own executor for scans. An executor runs one job at a time, so the accounts take turns.
+final class ReadExecutor: TaskExecutor {
+    /// The executor for short calls. It has its own thread, so these never wait for scans.
+    static let short = ReadExecutor(charging: nil, on: ReadExecutor.startThreads(1))
+    /// The executor for the scans of clients without a quota.
+    static let unlimited = ReadExecutor(charging: nil)
+    /// The cost of starting a scan or a watch, in the bytes of `ClientBudget`.
+    static let startBytes = 32 << 10
+    /// The cost of one second of a thread's time.
+    private static let bytesPerSecond = 64_000_000.0
+    /// The longest pause between two jobs while the budget is used up. Cancelled calls also need a job to end.
+    private static let longestPause = Duration.milliseconds(250)
+    private static let scanThreads = ReadExecutor.startThreads(max(System.coreCount / 4, 1))
+
+    private let budget: ClientBudget?
+    private let threads: NIOThreadPool
+    /// The jobs that wait. `nil` while no job is running or about to run.
+    private let queue = NIOLockedValueBox<Deque<UnownedJob>?>(nil)
+
+    init(charging budget: ClientBudget?, on threads: NIOThreadPool = ReadExecutor.scanThreads) {
+        self.budget = budget
+        self.threads = threads
+    }
+
+    private static func startThreads(_ count: Int) -> NIOThreadPool {
+        let pool = NIOThreadPool(numberOfThreads: count)
+        pool.start()
+        return pool
+    }
+
+    func enqueue(_ job: consuming ExecutorJob) {
+        let job = UnownedJob(job)
+        let isIdle = self.queue.withLockedValue { queue in
+            let isIdle = queue == nil
+            if isIdle { queue = [] }
+            queue?.append(job)
+            return isIdle
+        }
+        if isIdle { self.runNext() }
+    }
+
+    private func runNext() {
+        let job = self.queue.withLockedValue { queue in
+            if queue?.isEmpty == true { queue = nil }
+            return queue?.popFirst()
+        }
+        guard let job else { return }
+        self.threads.submit { _ in
+            // On Linux, this affects only the calling thread.
+            setpriority(numericCast(PRIO_PROCESS.rawValue), 0, 5)
+            let start = Uptime.sinceBoot()
+            job.runSynchronously(on: self.asUnownedTaskExecutor())
+            let delay = self.budget?.charge(Int((Uptime.sinceBoot() - start).inSeconds * Self.bytesPerSecond)) ?? .zero
+            guard delay > .zero else { return self.runNext() }
+            MultiThreadedEventLoopGroup.singleton.any().scheduleTask(in: TimeAmount(min(delay, Self.longestPause))) {
+                self.runNext()
+            }
+        }
+    }
+}
