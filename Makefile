@@ -4,6 +4,7 @@ SWIFT_RELEASE := swift build -c release
 SEEDS ?= 300
 ROUNDS ?= 200
 ONLY ?=
+DURATION ?= 60
 # The number of comments that Scripts/lint-english accepts. Never raise it.
 UNCLEAR_COMMENTS := 5
 FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*.swift
@@ -13,10 +14,10 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 COMPUTING := ^(ConsensusTests|LeasesTests|SimulationTests)[.]
 PROCESSES := ^IntegrationTests[.]
 
-.PHONY: deb image test-debian plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju format
+.PHONY: deb image test-debian plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api format
 
 setup:
-	@Scripts/setup $(filter test faults deb image test-debian,$(MAKECMDGOALS))
+	@Scripts/setup $(filter test faults bench-api deb image test-debian,$(MAKECMDGOALS))
 
 clean-run:
 	rm -rf run
@@ -24,7 +25,7 @@ clean-run:
 ifeq ($(HOLDFAST_SETUP),print)
 
 # Only print what the setup would do.
-build run test simulate faults bench bench-juju docs examples plugin-sdk deb image test-debian: setup
+build run test simulate faults bench bench-juju bench-api docs examples plugin-sdk deb image test-debian: setup
 
 else
 
@@ -96,6 +97,10 @@ bench: setup
 bench-juju: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	.build/release/benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick --output run/juju/quick.html)
+
+# Measures claims while hostile clients put the highest possible load on the API.
+bench-api: build
+	Scripts/hostile-clients --seconds $(DURATION) $(ONLY)
 
 endif
 
