@@ -11,10 +11,10 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 
 # `swift test` runs all tests in one process. Those that compute for a long time run separately, so that they do not
 # delay tests with sockets.
-COMPUTING := ^(ConsensusTests|LeasesTests|SimulationTests)[.]
+COMPUTING := ^(ConsensusTests|LeasesTests|SimulationTests|FuzzingTests)[.]
 PROCESSES := ^IntegrationTests[.]
 
-.PHONY: deb image test-debian plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api format
+.PHONY: deb image test-debian plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api fuzz format
 
 setup:
 	@Scripts/setup $(filter test faults bench-api deb image test-debian,$(MAKECMDGOALS))
@@ -25,7 +25,7 @@ clean-run:
 ifeq ($(HOLDFAST_SETUP),print)
 
 # Only print what the setup would do.
-build run test simulate faults bench bench-juju bench-api docs examples plugin-sdk deb image test-debian: setup
+build run test simulate faults bench bench-juju bench-api fuzz docs examples plugin-sdk deb image test-debian: setup
 
 else
 
@@ -101,6 +101,11 @@ bench-juju: setup
 # Measures claims while hostile clients put the highest possible load on the API.
 bench-api: build
 	Scripts/hostile-clients --seconds $(DURATION) $(ONLY)
+
+# Fuzzes each parser of external input for DURATION seconds. ONLY= selects targets.
+fuzz: setup
+	swift build --scratch-path .build-fuzz --product fuzz -Xswiftc -sanitize=fuzzer -Xswiftc -DFUZZING
+	Scripts/fuzz $(DURATION) $(ONLY)
 
 endif
 

@@ -281,6 +281,18 @@ let package = Package(
             path: "Tests/MetricsClient",
             swiftSettings: settings
         ),
+        .target(
+            name: "Fuzzing",
+            dependencies: [
+                "APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastResources", "Leases",
+                "LeaseTransportManifold", "PeerLink", "RPC", logging, nioConcurrency, nioCore, nioEmbedded, nioHTTP1,
+                nioPosix,
+            ],
+            path: "Tests/Fuzzing/Targets",
+            swiftSettings: settings
+        ),
+        executable("fuzz", ["Fuzzing"], path: "Tests/Fuzzing/Program"),
+        tests("FuzzingTests", ["Fuzzing"]),
         // A program that DependencyEngineTests starts.
         executable("EngineProcess", ["DependencyEngine"], path: "Tests/EngineProcess"),
         tests(

@@ -1,0 +1,20 @@
+import Foundation
+import Fuzzing
+import Testing
+
+@Suite struct CorpusTests {
+    @Test("the stored inputs of a fuzz target break no rule", arguments: FuzzTarget.allCases)
+    func corpus(target: FuzzTarget) async throws {
+        let file = URL(filePath: #filePath).appending(path: "../../Fuzzing/Corpus/\(target.rawValue)").standardized
+        let inputs = try String(contentsOf: file, encoding: .utf8).split(separator: "\n").map {
+            try #require(Data(base64Encoded: String($0)))
+        }
+        #expect(!inputs.isEmpty)
+        await withCheckedContinuation { done in
+            DispatchQueue(label: "fuzz").async {
+                for input in inputs { target.run(Array(input)) }
+                done.resume()
+            }
+        }
+    }
+}
