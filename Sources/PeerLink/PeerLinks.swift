@@ -72,7 +72,7 @@ package final class PeerLinks: Sendable {
                 return peer.value.send(OutgoingMessage(message), on: .topics) || isSent
             }
         }
-        receivers.set({ try topics.receive($0, from: $1) }, for: .topics)
+        receivers.set({ [weak topics] in try topics?.receive($0, from: $1) }, for: .topics)
         self.links = links
         self.topics = topics
     }

@@ -84,6 +84,14 @@ private struct Inbox: Sendable {
         await controllers.close()
     }
 
+    @Test("links that are no longer used are released")
+    func release() throws {
+        let controllers = (1...3).map { ClusterController(id: $0, address: "127.0.0.1:\($0)") }
+        let identity = try ClusterBootstrap(controllers: controllers).identities()[0]
+        weak let topics = PeerLinks(identity, eventLoop: Self.eventLoop, logger: .silent).topics
+        #expect(topics == nil)
+    }
+
     @Test("a starting controller is connected immediately, even if the other one waits before its next attempt")
     func announcement() async throws {
         let controllers = try await TestControllers(count: 3)

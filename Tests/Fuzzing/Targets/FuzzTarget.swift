@@ -87,7 +87,7 @@
                 rest = rest.dropFirst(size)
             }
             channel.embeddedEventLoop.advanceTime(by: .seconds(60))
-            _ = try? channel.finish()
+            _ = try? channel.finish(acceptAlreadyClosed: true)
         }
 
         private static let address = SocketAddress(sockaddr_in(), host: "")
@@ -123,7 +123,7 @@
                 }
             }
             _ = try? channel.writeInbound(bytes)
-            _ = try? channel.finish()
+            _ = try? channel.finish(acceptAlreadyClosed: true)
         }
     }
 #endif
