@@ -172,6 +172,8 @@ import Testing
             cluster 1
             setting '"metrics-public": true'
             systemctl start holdfastd@1
+            # systemd 257 would keep standard error open for journald, and a few lines would then wait in its buffer.
+            [ "$(show FileDescriptorStorePreserve systemd-journald)" != yes ] || override systemd-journald FileDescriptorStorePreserve=no
             systemctl stop 'systemd-journald*'
             await holdfast engine bounce raft
             holdfast lease run db -- true
