@@ -58,8 +58,8 @@ extension APIServices {
         }
     }
 
-    /// Performs a call like `perform`, but in small parts, one after the other. A large log entry would delay the operations of all
-    /// other clients.
+    /// Splits the operations of a call into small groups, and performs one group after the other. In a single Raft log entry, they
+    /// would delay the operations of all other clients.
     func performInParts(_ call: LeaseCall) {
         var bytes = 0
         let count = call.operations.prefix { operation in

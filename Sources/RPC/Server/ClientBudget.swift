@@ -2,7 +2,7 @@ import NIOConcurrencyHelpers
 import Synchronization
 import Utilities
 
-/// The rate and the memory that several connections share, for example all connections of one account. Thread-safe.
+/// Limits the total rate of requests and the total memory of several connections, such as those of one account. Thread-safe.
 ///
 /// Work is measured in bytes. Requests and new connections count as a fixed number of bytes, in addition to their size.
 package final class ClientBudget: Sendable {

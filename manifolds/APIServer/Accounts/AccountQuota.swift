@@ -7,9 +7,9 @@ final class AccountQuota: Sendable {
     private struct State {
         var connections = 0
         var waits = 0
-        /// The result of the last count, plus the requests since then.
+        /// An estimate of the account's current usage: `counted`, plus what the account has requested since then.
         var usage = Usage()
-        /// The result of the last count. `nil` before the first one.
+        /// The account's usage when this controller last counted it, or `nil` if it has not done so yet.
         var counted: Usage?
         var wasRejected = false
     }
