@@ -11,8 +11,10 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 
 # `swift test` runs all tests in one process. Those that compute for a long time run separately, so that they do not
 # delay tests with sockets.
-COMPUTING := ^(ConsensusTests|LeasesTests|SimulationTests|FuzzingTests)[.]
+COMPUTING := ^(ConsensusTests|LeasesTests|LeaseQueueTests|LogStoreTests|SimulationTests|FuzzingTests)[.]
 PROCESSES := ^IntegrationTests[.]
+# Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
+FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 
 .PHONY: deb image test-debian plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api fuzz format
 
@@ -70,7 +72,7 @@ test: setup lint
 	@Scripts/install-juju-clients
 	@Scripts/test-compiler-messages
 	swift test --skip-build --filter '$(COMPUTING)'
-	swift test --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'
+	$(FEW_AT_ONCE) swift test --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'
 	swift test --skip-build --filter '$(PROCESSES)'
 	@$(MAKE) --no-print-directory simulate
 	@$(MAKE) --no-print-directory docs examples
