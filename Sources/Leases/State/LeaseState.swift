@@ -141,7 +141,7 @@ extension LeaseState {
         if let after { start = start.map { max($0, after) } }
         // Each search continues until a key does not match. The next one begins at the smallest key that can match.
         while let from = start.take(), leases.count < limit {
-            self.table.sorted.forEach(notBefore: { self.table.isBefore($0, from) }) { slot in
+            self.table.forEach(from: from) { slot in
                 let key = self.table.key(slot)
                 guard key.isIn(namespace: namespace, model: nil) else { return false }
                 let isInModel = key.isIn(namespace: nil, model: model)

@@ -91,7 +91,7 @@ struct LeaseTable: Sendable {
     /// The sessions that have ended but may still contain leases.
     private(set) var endingSessions = Heap<EndingSession>()
     var candidates = CandidateTable()
-    private(set) var sorted = SortedSlots()
+    private var sorted = SortedSlots()
     private var slotsByKey = HashIndex(parts: 256)
     private var expiries = ExpiryQueue()
     private var firstFree = Self.noSlot
@@ -139,19 +139,44 @@ struct LeaseTable: Sendable {
         }
     }
 
-    /// Whether the key of the lease in `slot` is smaller than `key`.
-    func isBefore(_ slot: Int, _ key: LeaseKey) -> Bool {
-        key.name.withBytes { self.isBefore(slot, $0, in: key, number: -1) }
+    /// Compares the keys of leases with one key. A closure that used the whole table would copy it for each comparison.
+    private struct KeyComparison {
+        let leases: ChunkedArray<LeaseRecord>
+        let names: LeaseTexts
+        let groups: [LeaseKey]
+        let name: UnsafeRawBufferPointer
+        let group: LeaseKey
+        let number: Int
+
+        /// Whether the key of the lease in `slot` is the smaller one.
+        @inline(__always)
+        func isBefore(_ slot: Int) -> Bool {
+            let lease = self.leases[slot]
+            if Int(lease.group) != self.number, !self.groups[Int(lease.group)].hasSameGroup(as: self.group) {
+                return self.groups[Int(lease.group)] < self.group
+            }
+            return self.names.withTexts(at: lease.names) { stored, _ in stored.compareBytes(with: self.name) < 0 }
+        }
     }
 
-    /// Whether the key of the lease in `slot` is smaller than another key. The comparison is faster if `number` is the number
-    /// of the other key's namespace and model.
-    private func isBefore(_ slot: Int, _ name: UnsafeRawBufferPointer, in group: LeaseKey, number: Int) -> Bool {
-        let lease = self.leases[slot]
-        if Int(lease.group) != number, !self.groups.keys[Int(lease.group)].hasSameGroup(as: group) {
-            return self.groups.keys[Int(lease.group)] < group
+    /// Prepares comparisons with a key. They are faster if `number` is the number of the key's namespace and model.
+    private func comparison(with name: UnsafeRawBufferPointer, in group: LeaseKey, number: Int) -> KeyComparison {
+        KeyComparison(
+            leases: self.leases,
+            names: self.names,
+            groups: self.groups.keys,
+            name: name,
+            group: group,
+            number: number
+        )
+    }
+
+    /// Calls `body` with the slots in the order of their keys, beginning at `first`, until `body` returns false.
+    func forEach(from first: LeaseKey, _ body: (Int) -> Bool) {
+        first.name.withBytes { name in
+            let comparison = self.comparison(with: name, in: first, number: -1)
+            self.sorted.forEach(notBefore: { comparison.isBefore($0) }, body)
         }
-        return self.names.withTexts(at: lease.names) { stored, _ in stored.compareBytes(with: name) < 0 }
     }
 
     func key(_ slot: Int) -> LeaseKey {
@@ -236,9 +261,8 @@ struct LeaseTable: Sendable {
             self.leases[slot] = lease
         }
         self.slotsByKey.insert(slot, hash: hash)
-        var sorted = exchange(&self.sorted, with: SortedSlots())
-        sorted.insert(slot) { self.isBefore($0, name, in: group, number: Int(lease.group)) }
-        self.sorted = sorted
+        let comparison = self.comparison(with: name, in: group, number: Int(lease.group))
+        self.sorted.insert(slot) { comparison.isBefore($0) }
         self.count += 1
         self.countByNamespace.add(group)
         if case .session(let session) = new.end {
@@ -269,7 +293,8 @@ struct LeaseTable: Sendable {
         let group = self.groups.keys[Int(lease.group)]
         var sorted = exchange(&self.sorted, with: SortedSlots())
         let hash = self.names.withTexts(at: lease.names) { name, _ in
-            sorted.removeFirst { self.isBefore($0, name, in: group, number: Int(lease.group)) }
+            let comparison = self.comparison(with: name, in: group, number: Int(lease.group))
+            sorted.removeFirst { comparison.isBefore($0) }
             return KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
         }
         self.sorted = sorted
@@ -281,7 +306,7 @@ struct LeaseTable: Sendable {
         self.count -= 1
         self.countByNamespace.add(group, -1)
         guard self.count == 0 else { return }
-        // No lease is left, so release the memory. `leases` and `names` become smaller only here.
+        // No lease is left, so release the memory. `leases` becomes smaller only here.
         self.leases = ChunkedArray()
         self.names = LeaseTexts()
         self.expiries.removeAll()
