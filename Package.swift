@@ -156,7 +156,7 @@ let package = Package(
         library("ClusterIdentity", ["Utilities", nioSSL, openSSL]),
         library(
             "RPC",
-            ["Utilities", deque, logging, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
+            ["Utilities", deque, heap, logging, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
         ),
         library(
             "PeerLink",

@@ -227,6 +227,7 @@ private struct Setting: Sendable {
         Setting("limits.account-memory-bytes", \.limits.accountMemoryBytes, 16 << 20...1 << 40),
         Setting("limits.account-waits", \.limits.accountWaits, 1...1_000_000),
         Setting("limits.account-leases", \.limits.accountLeases, 1...2_000_000),
+        Setting("limits.users-at-full-rate", \.limits.usersAtFullRate, 1...10_000),
         Setting("limits.account-pins", \.limits.accountPins, 1...100_000),
     ]
 

@@ -5,7 +5,7 @@ package struct TokenBucket: Sendable {
     private let capacity: Int
     private let interval: Duration
     /// When the bucket will be full again.
-    private var fullAt = Uptime.zero
+    package private(set) var fullAt = Uptime.zero
 
     /// Creates a bucket that gains one token after each `interval`.
     package init(capacity: Int, interval: Duration) {
@@ -27,6 +27,4 @@ package struct TokenBucket: Sendable {
     }
 
     package mutating func refund(_ count: Int) { self.fullAt -= self.interval * count }
-
-    package func isFull(now: Uptime) -> Bool { self.fullAt <= now }
 }

@@ -85,6 +85,23 @@ import Testing
         #expect(await failure { try await second.lease("Watch", ["limit": 1_050]) }?.code == "try again")
     }
 
+    @Test("when users together have too many waits, each of them can still have a few, and operators are not affected")
+    func sharedWaits() async throws {
+        let leases = FakeLeases { $0.isFree = nil }
+        let agent = try self.services(leases) { ($0.accountWaits, $0.usersAtFullRate) = (100, 1) }
+        let (first, second) = (
+            try await agent.loggedIn(as: "user-a", .user), try await agent.loggedIn(as: "user-b", .user)
+        )
+        async let waiting = failure { try await first.lease("Wait", self.items(100)) }
+        _ = await leases.waits.first { _ in true }
+        #expect(await failure { try await second.lease("Watch", ["limit": 100]) }?.code == "try again")
+        _ = try await second.lease("Watch", ["limit": 50])
+        _ = try await agent.loggedIn(as: "user-c", .operator).lease("Watch", ["limit": 100])
+        try await first.close()
+        _ = await waiting
+        _ = try await second.lease("Watch", ["limit": 100])
+    }
+
     @Test("an account gets only so many leases and pins, can still extend, and gets more when they are free")
     func leasesAndPins() async throws {
         let agent = try self.services { ($0.accountLeases, $0.accountPins) = (3, 2) }

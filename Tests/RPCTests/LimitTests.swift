@@ -116,6 +116,32 @@ struct LimitTests {
         }
     }
 
+    @Test("the budgets of a group share its rate equally, and get their own rate again when the others are idle")
+    func group() {
+        let group = BudgetGroup(atFullRate: 2)
+        let budgets = (0..<10).map { _ in ClientBudget(bytesPerSecond: 1_000, group: group) }
+        for budget in budgets { #expect(budget.charge(100, now: .zero) == .zero) }
+        // Each of the ten budgets now has a fifth of its own rate.
+        let delay = budgets[0].charge(1_000, now: .zero)
+        #expect(budgets[0].charge(1_000, now: .zero) - delay == .seconds(5))
+        #expect(budgets[1].charge(100, now: .zero) == .zero)
+        #expect(budgets[0].charge(3_000, now: .zero + .seconds(60)) == .seconds(1))
+    }
+
+    @Test("a client that waits for its budget is pinged, so that the server notices when it has gone")
+    func pingWhilePaused() async throws {
+        let budget = ClientBudget(bytesPerSecond: 1 << 20)
+        var limits = HTTPServerLimits()
+        limits.pingInterval = .hours(1)
+        let router = ServerFixture.serving(budget: budget) { _ in Holding() }
+        try await ServerFixture.with(limits: limits, router: router) { fixture in
+            let socket = try await fixture.webSocket()
+            _ = budget.charge(1 << 40)
+            try await socket.send(.text, self.request(1, "Hold"))
+            #expect(await socket.next()?.opcode == .ping)
+        }
+    }
+
     @Test("a client that waits for its budget causes no work")
     func paused() async throws {
         let (budget, handler) = (ClientBudget(bytesPerSecond: 1 << 20), Holding())

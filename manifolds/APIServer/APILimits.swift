@@ -24,6 +24,9 @@ package struct APILimits: Sendable, Hashable {
     /// The limit for pins, in the whole cluster.
     package var accountPins = 10_000
 
+    /// All accounts of the role `user` together get this many times the rates and the waits of one account.
+    package var usersAtFullRate = 2
+
     package init() {}
 
     /// Lowers the limit of connections, so that other controllers, the log and the engine's socket can always open files. Also ensures

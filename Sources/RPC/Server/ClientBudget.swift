@@ -1,6 +1,7 @@
+import HeapModule
 import NIOConcurrencyHelpers
 import Synchronization
-import Utilities
+package import Utilities
 
 /// Limits the total rate of requests and the total memory of several connections, such as those of one account. Thread-safe.
 ///
@@ -13,27 +14,33 @@ package final class ClientBudget: Sendable {
     static let readBytes = 256
 
     private let bucket: NIOLockedValueBox<TokenBucket>
+    private let group: BudgetGroup?
     private let memoryLimit: Int
     private let memory = Atomic(0)
     private let delays = Atomic(0)
 
     /// Creates a budget that allows bursts of two seconds' worth of bytes.
-    package init(bytesPerSecond: Int, memoryBytes: Int = .max) {
+    package init(bytesPerSecond: Int, memoryBytes: Int = .max, group: BudgetGroup? = nil) {
         self.bucket = .init(TokenBucket(capacity: 2 * bytesPerSecond, interval: .seconds(1) / bytesPerSecond))
+        self.group = group
         self.memoryLimit = memoryBytes
     }
 
     /// Counts work, and returns how long the client must wait before it can continue.
-    package func charge(_ bytes: Int) -> Duration {
-        let delay = self.bucket.withLockedValue { $0.reserve(bytes, now: .sinceBoot()) }
+    package func charge(_ bytes: Int, now: Uptime = .sinceBoot()) -> Duration {
+        let reserve = { cost in self.bucket.withLockedValue { $0.reserve(cost, now: now) } }
+        let delay = self.group?.share(bytes, of: self, now: now, reserve) ?? reserve(bytes)
         if delay > .zero { self.delays.add(1, ordering: .relaxed) }
         return delay
     }
 
     package func refund(_ bytes: Int) { self.bucket.withLockedValue { $0.refund(bytes) } }
 
+    /// When the budget will be in the same state as a new one.
+    fileprivate var fullAt: Uptime { self.bucket.withLockedValue { $0.fullAt } }
+
     /// Whether the budget is in the same state as a new one.
-    package var isUnused: Bool { self.bucket.withLockedValue { $0.isFull(now: .sinceBoot()) } }
+    package var isUnused: Bool { self.fullAt <= .sinceBoot() }
 
     /// Returns how often a client had to wait since the last call.
     package func takeDelayCount() -> Int { self.delays.exchange(0, ordering: .relaxed) }
@@ -42,5 +49,46 @@ package final class ClientBudget: Sendable {
     @discardableResult
     func addMemory(_ bytes: Int) -> Bool {
         self.memory.add(bytes, ordering: .relaxed).newValue <= self.memoryLimit
+    }
+}
+
+/// Limits the total rate of several budgets, and divides it equally among those that are in use. Thread-safe.
+///
+/// A budget is in use until it is full again. So a client that needs less than an equal part never waits, and the others get
+/// the rest. This approximates "generalized processor sharing" (Parekh and Gallager, 1993).
+package final class BudgetGroup: Sendable {
+    private struct Member: Comparable {
+        /// The earliest time at which the budget can be full.
+        let checkAt: Uptime
+        let budget: ClientBudget
+
+        static func < (a: Self, b: Self) -> Bool { a.checkAt < b.checkAt }
+        static func == (a: Self, b: Self) -> Bool { a.checkAt == b.checkAt }
+    }
+
+    private let atFullRate: Int
+    private let inUse = NIOLockedValueBox((queue: Heap<Member>(), ids: Set<ObjectIdentifier>()))
+
+    /// Creates a group whose total rate is that of `atFullRate` budgets.
+    package init(atFullRate: Int) { self.atFullRate = atFullRate }
+
+    /// Calls `reserve` with the cost of `bytes`, which grows with the number of budgets in use.
+    fileprivate func share(_ bytes: Int, of budget: ClientBudget, now: Uptime, _ reserve: (Int) -> Duration) -> Duration
+    {
+        self.inUse.withLockedValue { inUse in
+            while let member = inUse.queue.min, member.checkAt <= now {
+                inUse.queue.removeMin()
+                let fullAt = member.budget.fullAt
+                if fullAt > now {
+                    inUse.queue.insert(Member(checkAt: fullAt, budget: member.budget))
+                } else {
+                    inUse.ids.remove(ObjectIdentifier(member.budget))
+                }
+            }
+            let isNew = inUse.ids.insert(ObjectIdentifier(budget)).inserted
+            let delay = reserve(bytes * max(inUse.ids.count, self.atFullRate) / self.atFullRate)
+            if isNew { inUse.queue.insert(Member(checkAt: budget.fullAt, budget: budget)) }
+            return delay
+        }
     }
 }

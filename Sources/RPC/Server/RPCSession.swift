@@ -320,12 +320,14 @@ extension RPCSession: ServerConnection {
 
     func checkTimeouts(now: NIODeadline) {
         let limits = self.server.limits
+        // While the server does not read, only a write can show that the client has gone.
+        let pingInterval = self.limiter.isPaused ? min(limits.pingInterval, .seconds(1)) : limits.pingInterval
         if case .closing(let since) = self.state, now - since > limits.closeTimeout {
             self.closeChannel()
         } else if let unwritableSince, now - unwritableSince > limits.slowReaderTimeout {
             self.server.logger.debug("closing a slow client", metadata: ["connection": "\(self.limiter.id)"])
             self.closeChannel()
-        } else if now - self.lastReceived > limits.pingInterval {
+        } else if now - self.lastReceived > pingInterval {
             // If the client has not answered the last ping, close the connection. But keep it open while the server
             // does not read from it, because no answer can arrive then.
             if self.isPingSent, self.canHandle {

@@ -19,10 +19,12 @@ final class AccountDirectory: Sendable {
     }
 
     private let limits: APILimits
+    private let users: SharedQuota
     private let state: NIOLockedValueBox<State>
 
     init(initial: [Account], limits: APILimits) {
         self.limits = limits
+        self.users = SharedQuota(limits)
         let bucket = TokenBucket(capacity: limits.loginBurst, interval: .milliseconds(limits.loginIntervalMilliseconds))
         self.state = .init(
             State(accounts: Accounts(AccountTable(), initial: initial), agentLogins: bucket, failedLogins: bucket)
@@ -53,7 +55,11 @@ final class AccountDirectory: Sendable {
             } else {
                 account = state.accounts.accounts(token: login.token).first { $0.permitsLogin(as: tag) }
                 guard let account else { return .success(nil) }
-                if account.role != .admin { quota = state.quotas[account.name] ?? AccountQuota(self.limits) }
+                if account.role != .admin {
+                    quota =
+                        state.quotas[account.name]
+                        ?? AccountQuota(self.limits, sharing: account.role == .user ? self.users : nil)
+                }
                 state.quotas[account.name] = quota
                 guard !tag.isAgent || self.limits.loginBurst == 0 || state.agentLogins.take(now: .sinceBoot()) else {
                     return .failure(.tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds))

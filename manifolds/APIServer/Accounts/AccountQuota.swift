@@ -1,6 +1,19 @@
 import Leases
 import NIOConcurrencyHelpers
 import RPC
+import Synchronization
+
+/// What all accounts of the role `user` use together on this controller. Thread-safe.
+final class SharedQuota: Sendable {
+    fileprivate let requests: BudgetGroup
+    fileprivate let scans: BudgetGroup
+    fileprivate let waits = Atomic(0)
+
+    init(_ limits: APILimits) {
+        self.requests = BudgetGroup(atFullRate: limits.usersAtFullRate)
+        self.scans = BudgetGroup(atFullRate: limits.usersAtFullRate)
+    }
+}
 
 /// What all connections of one account use on this controller. Administrators have no quota. Thread-safe.
 final class AccountQuota: Sendable {
@@ -19,30 +32,49 @@ final class AccountQuota: Sendable {
     let scans: ClientBudget
     /// Runs the account's scans, and charges their time to `scans`.
     let executor: ReadExecutor
+    private let shared: SharedQuota?
     private let limits: APILimits
     private let state = NIOLockedValueBox(State())
 
-    init(_ limits: APILimits) {
+    init(_ limits: APILimits, sharing shared: SharedQuota?) {
+        self.shared = shared
         self.limits = limits
         self.requests = ClientBudget(
             bytesPerSecond: limits.accountBytesPerSecond,
-            memoryBytes: limits.accountMemoryBytes
+            memoryBytes: limits.accountMemoryBytes,
+            group: shared?.requests
         )
-        self.scans = ClientBudget(bytesPerSecond: limits.accountScanBytesPerSecond)
+        self.scans = ClientBudget(bytesPerSecond: limits.accountScanBytesPerSecond, group: shared?.scans)
         self.executor = ReadExecutor(charging: self.scans)
     }
+
+    var isShared: Bool { self.shared != nil }
 
     /// Counts a connection, or returns false if there are too many.
     func addConnection() -> Bool { self.add(1, to: \.connections, limit: self.limits.accountConnections) }
 
     func removeConnection() { self.state.withLockedValue { $0.connections -= 1 } }
 
+    /// Counts waits, or throws if there are too many. The account can always use a hundredth of its limit, whatever other users do.
     func addWaits(_ count: Int) throws(RPCFailure) {
-        guard !self.add(count, to: \.waits, limit: self.limits.accountWaits) else { return }
-        throw .tryAgain("the account has reached its limit of \(self.limits.accountWaits) waits", retryAfter: 5_000)
+        let isExhausted =
+            (self.shared?.waits.load(ordering: .relaxed) ?? 0) >= self.limits.usersAtFullRate * self.limits.accountWaits
+        let limit = isExhausted ? self.limits.accountWaits / 100 : self.limits.accountWaits
+        guard self.add(count, to: \.waits, limit: limit) else {
+            throw .tryAgain(
+                isExhausted
+                    ? "the users of this controller have too many waits"
+                    : "the account has reached its limit of \(limit) waits",
+                retryAfter: 5_000
+            )
+        }
+        self.shared?.waits.add(count, ordering: .relaxed)
     }
 
-    func removeWaits(_ count: Int) { self.state.withLockedValue { $0.waits -= count } }
+    func removeWaits(_ count: Int) {
+        self.state.withLockedValue { $0.waits -= count }
+        self.shared?.waits.subtract(count, ordering: .relaxed)
+    }
 
     /// Counts new leases and pins before they are requested. Throws if the account would have too many.
     func add(_ new: Usage) throws(RPCFailure) {

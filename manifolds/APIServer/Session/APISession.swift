@@ -74,6 +74,8 @@ final class APISession: RPCHandler {
             var reply = reply
             if kind == .wait, let quota = client.quota {
                 let count = method.waitCount(request.params)
+                // Even a rejected wait was parsed, which costs more than its few bytes.
+                _ = quota.requests.charge(128 * count)
                 try quota.addWaits(count)
                 reply = RPCReply { [reply] result in
                     quota.removeWaits(count)
