@@ -27,6 +27,7 @@ extension Node {
         self.machine.restore(state)
         self.installing = nil
         self.bytesSinceSnapshot = 0
+        self.sizeInSnapshot = self.machine.size
         self.appliedIndex = index
         self.configurationIndex = snapshot.configurationIndex
         self.actions.append(.restored(index))
@@ -154,6 +155,7 @@ extension Node {
             }
             self.appliedIndex = index
             self.bytesSinceSnapshot += entry.payload.count
+            self.period.bytes += entry.payload.count
         }
     }
 

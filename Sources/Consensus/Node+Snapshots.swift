@@ -6,10 +6,14 @@ extension Node {
     /// After a snapshot, `RaftCore` removes old entries from the log. It must not remove entries that are still being
     /// written. So the node first waits until all applied entries are on its own disk. It also waits until entry 2 is
     /// applied, because libraft cannot handle a snapshot at index 1.
-    mutating func requestSnapshot() {
+    mutating func requestSnapshot(now: Milliseconds) {
+        if now >= self.period.end {
+            self.freesMemory = self.period.bytes < self.options.snapshotBytes / 256 && self.snapshotWouldFreeMemory
+            self.period = (now + self.options.quietPeriod, 0)
+        }
         guard self.encoding == nil, self.installing == nil, self.appliedIndex >= 2 else { return }
         let last = self.log.snapshot?.index ?? 0
-        guard self.appliedIndex > last, self.isSnapshotDue(since: last),
+        guard self.appliedIndex > last, self.freesMemory || self.isSnapshotDue(since: last),
             self.appliedIndex <= self.core.persistedIndex, !self.core.isInstallingSnapshot,
             let term = self.log.term(at: self.appliedIndex)
         else { return }
@@ -20,8 +24,16 @@ extension Node {
             configurationIndex: self.configurationIndex
         )
         self.bytesSinceSnapshot = 0
+        self.sizeInSnapshot = self.machine.size
         self.hasTakenSnapshot = true
         self.actions.append(.takeSnapshot(self.appliedIndex))
+    }
+
+    /// Whether the log is much larger than the state, or the state has become much smaller than its last snapshot.
+    private var snapshotWouldFreeMemory: Bool {
+        let (size, smallest) = (self.log.snapshot?.data.count ?? 0, self.options.snapshotBytes / 12)
+        return self.log.payloadBytes > max(size, smallest)
+            || size > smallest && self.machine.size < self.sizeInSnapshot / 2
     }
 
     /// Whether the node has applied enough entries since the last snapshot, whose index is `last`.
@@ -42,6 +54,7 @@ extension Node {
     mutating func snapshotEncoded(_ index: LogIndex, _ data: [UInt8], now: Milliseconds) {
         guard let metadata = self.encoding, metadata.index == index else { return }
         self.encoding = nil
+        defer { self.freesMemory = false }
         do {
             let trailing = self.trailingEntries(before: index)
             let update = try self.core.step(.snapshotTaken(metadata, trailing: trailing), now: now)
@@ -69,11 +82,14 @@ extension Node {
     private func trailingEntries(before index: LogIndex) -> Int {
         var count = 0
         var bytes = 0
+        let limit =
+            self.freesMemory
+            ? min(self.options.snapshotBytes / 48, self.options.trailingBytes) : self.options.trailingBytes
         while count < self.options.core.snapshotTrailing, LogIndex(count) < index,
             let entry = self.log.entry(at: index - LogIndex(count))
         {
             bytes += entry.payload.count
-            if bytes > self.options.trailingBytes { break }
+            if bytes > limit { break }
             count += 1
         }
         return count

@@ -42,6 +42,12 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// The total size of the payloads that the node has applied since its last snapshot, in bytes.
     var bytesSinceSnapshot = 0
     var hasTakenSnapshot = false
+    /// The size of `machine` in the last snapshot.
+    var sizeInSnapshot: Int
+    /// The end of the current period of `NodeOptions.quietPeriod`, and the bytes that the node has applied in this period.
+    var period: (end: Milliseconds, bytes: Int)
+    /// Whether the purpose of the next snapshot is to free memory after a quiet period.
+    package internal(set) var freesMemory = false
     /// The term in which this node is the leader, and the last index of its log when it was elected. Nil if this node
     /// is not the leader.
     var leadership: (term: Term, electedAt: LogIndex)?
@@ -83,6 +89,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         self.server = server
         self.options = options
         self.machine = machine
+        self.sizeInSnapshot = machine.size
+        self.period = (now + options.quietPeriod, 0)
         self.log = NodeLog(state)
         self.appliedIndex = state.snapshot?.index ?? 0
         self.configurationIndex = state.snapshot?.configurationIndex ?? 0
@@ -182,7 +190,7 @@ extension Node {
     private mutating func finish(now: Milliseconds) -> [Action] {
         if !self.isHalted {
             self.continueLeadershipTransfer(now: now)
-            self.requestSnapshot()
+            self.requestSnapshot(now: now)
         }
         let status = self.status
         if status.differs(from: self.reported) {

@@ -189,6 +189,8 @@ package struct NodeOptions: Sendable {
     /// whole snapshot. This value limits their total size in bytes. `RaftCoreOptions.snapshotTrailing` limits their
     /// number.
     package var trailingBytes: Int
+    /// After a period of this length with few new entries, the node takes a snapshot if that frees much memory.
+    package var quietPeriod: Milliseconds = 4_000
     /// The time limit for a transfer of leadership.
     package var transferTimeout: Milliseconds
     /// How long the node waits for a peer's acknowledgement after a snapshot was sent completely. After this time, it

@@ -12,6 +12,9 @@ package struct NodeLog: Sendable {
     /// The index of the last entry. If no entry follows the snapshot, this is the index of the snapshot.
     package var lastIndex: LogIndex { self.firstIndex + LogIndex(self.entries.count) - 1 }
 
+    /// The total size of the payloads in bytes. This reads all entries.
+    var payloadBytes: Int { self.entries.reduce(0) { $0 + $1.payload.count } }
+
     package init(_ state: DurableState) {
         self.snapshot = state.snapshot
         self.firstIndex = state.firstIndex

@@ -6,6 +6,9 @@ package protocol ReplicatedStateMachine: Sendable {
     /// A state that has been read from a snapshot but is not in use yet.
     associatedtype Restored: Sendable
 
+    /// The size of the state, in any unit.
+    var size: Int { get }
+
     /// Applies a command.
     ///
     /// If the command is damaged, this method must change nothing and report the damage in its output. It must not

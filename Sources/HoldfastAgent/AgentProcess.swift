@@ -84,11 +84,11 @@ package enum AgentProcess {
         setrlimit(resource, &limit)
     }
 
-    /// Configures the C library so that it keeps most freed memory instead of returning it to the kernel.
+    /// Configures the C library so that it reuses most freed memory instead of returning it to the kernel.
     ///
-    /// Each snapshot allocates and frees several megabytes. If the freed memory were returned to the kernel, the next
-    /// snapshot would need new memory. The kernel clears new memory before it can be used, and this would delay Raft's
-    /// event loop.
+    /// Each snapshot allocates and frees several megabytes. The kernel clears new memory before it can be used, and this would
+    /// delay Raft's event loop. Free memory at the end of a thread's heap is still returned, because `releaseFreeMemory` cannot
+    /// release it later.
     ///
     /// `mallopt` is looked up by name, because Swift's module for the C library does not declare it.
     private static func keepMemory() {
@@ -96,7 +96,7 @@ package enum AgentProcess {
         let mallopt = unsafeBitCast(symbol, to: (@convention(c) (Int32, Int32) -> Int32).self)
         let (trimThreshold, mmapThreshold): (Int32, Int32) = (-1, -3)
         _ = mallopt(mmapThreshold, 32 << 20)
-        _ = mallopt(trimThreshold, 512 << 20)
+        _ = mallopt(trimThreshold, 1 << 20)
     }
 
     /// Writes an error message to standard error.

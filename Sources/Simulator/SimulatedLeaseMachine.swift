@@ -18,6 +18,8 @@ package struct SimulatedLeaseMachine: ReplicatedStateMachine {
 
     package init(sabotage: Sabotage? = nil) { self.sabotage = sabotage }
 
+    package var size: Int { self.state.count }
+
     package mutating func apply(_ payload: [UInt8], needsResults: Bool) throws(UnknownFormat) -> Output {
         do {
             // Ignore `needsResults`. All controllers return results, so that the simulation can compare them.

@@ -55,6 +55,24 @@ import Testing
         #expect(most <= 5 + 40 + 2)
     }
 
+    @Test(
+        "after a quiet period, a node frees the memory of a large log, and of a snapshot whose state has become small"
+    )
+    func quiet() throws {
+        let cluster = try NodeTestCluster(1) { $0.snapshotBytes = 48_000 }
+        let controller = cluster.controllers[cluster.elect() - 1]
+        for tag in 1...40 as ClosedRange<UInt64> {
+            cluster.handle(1, .propose(Array(repeating: 1, count: 250), tag: tag))
+        }
+        cluster.advance(5_000)
+        #expect(controller.node.log.snapshot == nil)
+        cluster.advance(4_000)
+        #expect(controller.disk.durable.snapshot?.data.count == 10_041 && controller.disk.durable.entries.count == 4)
+        cluster.handle(1, .propose([254, 254], tag: 41))
+        cluster.advance(4_000)
+        #expect(controller.node.log.snapshot?.data == [42])
+    }
+
     @Test("`snapshotDelayPercent` delays only the first snapshot")
     func delayed() throws {
         var entries: [[Int]] = []

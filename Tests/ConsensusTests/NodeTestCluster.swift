@@ -7,10 +7,13 @@ struct RecordingMachine: ReplicatedStateMachine {
 
     var commands: [[UInt8]] = []
 
+    var size: Int { self.commands.count }
+
     /// Stores the command. Throws an error if its first byte is 255, which simulates a command of a newer version.
+    /// The command `[254, 254]` removes all commands.
     mutating func apply(_ payload: [UInt8], needsResults: Bool) throws(UnknownFormat) -> Int {
         if payload.first == 255 { throw UnknownFormat("command 255 is unknown; upgrade this controller") }
-        self.commands.append(payload)
+        if payload == [254, 254] { self.commands = [] } else { self.commands.append(payload) }
         return self.commands.count
     }
 

@@ -83,3 +83,18 @@ import Utilities
         }
     }
 }
+
+@Suite struct LeaseTextsTests {
+    @Test("a block without texts uses no memory, and can be used again")
+    func emptyBlocks() {
+        var texts = LeaseTexts()
+        let name = [UInt8](repeating: 120, count: 500)
+        func insert() -> UInt32 { name.withUnsafeBytes { texts.insert($0, holder: $0) } }
+        let positions = (0..<100).map { _ in insert() }
+        for position in positions.dropFirst() { texts.remove(at: position) }
+        #expect(texts.bytes == 32 << 10)
+        for position in [positions[0], insert()] {
+            #expect(texts.withTexts(at: position) { name, _ in Array(name) } == name)
+        }
+    }
+}

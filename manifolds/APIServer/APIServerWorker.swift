@@ -1,6 +1,5 @@
 import ClusterIdentity
 package import DependencyEngine
-import Glibc
 package import HoldfastResources
 import Leases
 import Logging
@@ -197,12 +196,10 @@ package struct APIServerWorker: Worker {
             }
             await self.services.checkQuotas()
             self.services.audit.summarize()
-            // The process keeps freed memory for snapshots. But the memory of many closed connections is not needed again soon.
+            // The memory of many closed connections is not needed again soon.
             guard self.server.connectionCount < mostConnections / 2 - 2 else { continue }
             mostConnections = 0
-            if let trim = dlsym(nil, "malloc_trim") {
-                _ = unsafeBitCast(trim, to: (@convention(c) (Int) -> Int32).self)(0)
-            }
+            releaseFreeMemory()
         }
     }
 }
@@ -218,6 +215,7 @@ extension APIServices {
                     .throttled,
                     account: name,
                     "\(name) had to wait because of \"limits.account-\(setting)-per-second\""
+                        + (quota.isShared ? " or \"limits.users-at-full-rate\"" : "")
                 )
             }
             if quota.needsCount { active[Holder.owner(of: name.utf8)] = quota }

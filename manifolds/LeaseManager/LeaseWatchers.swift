@@ -5,8 +5,9 @@ import NIOConcurrencyHelpers
 
 /// The latest changes of lease holders that this controller has applied, in order.
 struct ChangeHistory: Sendable {
-    /// The maximum number of stored changes.
+    /// The maximum number of stored changes. Fewer are stored if their names and holders have more than 128 bytes on average.
     let limit: Int
+    private var textBytes = 0
     private(set) var changes: Deque<LeaseChange> = []
     /// The position at which the history begins. `changes` contains all changes after `start` and before `end`. `nil`
     /// until `append` is called for the first time.
@@ -30,6 +31,7 @@ struct ChangeHistory: Sendable {
             if self.start == nil || known > self.end {
                 gap = self.start != nil
                 self.changes = []
+                self.textBytes = 0
                 self.start = known
                 self.end = known
             }
@@ -40,7 +42,12 @@ struct ChangeHistory: Sendable {
             LeaseChange(event, cursor: WatchCursor(index: entry.index, offset: UInt32(offset) + 1))
         }
         self.changes.append(contentsOf: new)
-        while self.changes.count > self.limit { self.start = self.changes.removeFirst().cursor }
+        for change in new { self.textBytes += change.textBytes }
+        while self.changes.count > self.limit || self.textBytes > 128 * self.limit {
+            let oldest = self.changes.removeFirst()
+            self.textBytes -= oldest.textBytes
+            self.start = oldest.cursor
+        }
         return (new, gap)
     }
 
@@ -222,4 +229,8 @@ extension LeaseChange {
             self.init(kind: .revoked, key: key, holder: holder, token: token, cursor: cursor)
         }
     }
+}
+
+extension LeaseChange {
+    fileprivate var textBytes: Int { self.key.name.utf8.count + self.holder.text.utf8.count }
 }

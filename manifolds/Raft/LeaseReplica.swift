@@ -89,6 +89,8 @@ struct LeaseMachine: ReplicatedStateMachine {
     /// A copy of the lease state, which can be encoded on another thread. Cheap to create.
     var frozen: FrozenState { self.replica.read { $0.frozen } }
 
+    var size: Int { self.replica.read { $0.count + $0.storedResultCount / 8 } }
+
     func apply(_ payload: [UInt8], needsResults: Bool) throws(UnknownFormat) -> Output {
         let timeBefore = self.replica.globalTime
         do {

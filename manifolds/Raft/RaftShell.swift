@@ -216,7 +216,13 @@ final class RaftShell {
                     "took a snapshot",
                     metadata: ["index": "\(index)", "bytes": "\(data.count)"]
                 )
+                let freesMemory = self.node.freesMemory
                 self.handle(.snapshotEncoded(index: index, data: data))
+                guard freesMemory else { return }
+                // Wait until the snapshot is on the disk, because writing it also uses memory.
+                self.parts.eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) {
+                    if !self.isClosed { self.parts.snapshots.submit { _ in releaseFreeMemory() } }
+                }
             }
     }
 

@@ -3,16 +3,21 @@
 ///
 /// The name and the holder of a lease are stored together in a *cell*. It begins with the lengths of both texts, in two
 /// bytes each. The texts follow. The size of a cell is a whole number of 64-bit words. A freed cell is reused for texts
-/// that need the same number of words.
+/// that need the same number of words. A block without texts uses no memory.
 struct LeaseTexts: Sendable {
     private static let wordsPerBlockBits = 12
     private static let largestCell = Self.words(LeaseLimits.nameBytes, LeaseLimits.nameBytes)
 
     private var blocks: ContiguousArray<ContiguousArray<UInt64>> = []
+    /// The number of used cells in each block.
+    private var usedCells: [Int] = []
     /// The position after the last cell. Positions are counted in words from the start of the first block.
     private var end = 0
     /// The positions of freed cells. Element n contains the cells that consist of n words.
     private var freeCells = [[UInt32]](repeating: [], count: Self.largestCell + 1)
+
+    /// The memory that the blocks use, in bytes.
+    var bytes: Int { self.blocks.reduce(0) { $0 + 8 * $1.count } }
 
     /// Stores the texts and returns the position of their cell. Each text may have at most `LeaseLimits.nameBytes`
     /// bytes.
@@ -20,6 +25,10 @@ struct LeaseTexts: Sendable {
         let words = Self.words(name.count, holder.count)
         let position = self.freeCells[words].popLast() ?? self.newCell(words)
         let (block, offset) = Self.split(position)
+        if self.usedCells[block] == 0 {
+            self.blocks[block] = ContiguousArray(repeating: 0, count: 1 << Self.wordsPerBlockBits)
+        }
+        self.usedCells[block] += 1
         self.blocks[block].withUnsafeMutableBytes { bytes in
             let cell = UnsafeMutableRawBufferPointer(rebasing: bytes[offset...])
             cell.storeBytes(of: UInt16(truncatingIfNeeded: name.count), as: UInt16.self)
@@ -52,6 +61,9 @@ struct LeaseTexts: Sendable {
     mutating func remove(at position: UInt32) {
         let words = self.withTexts(at: position) { name, holder in Self.words(name.count, holder.count) }
         self.freeCells[words].append(position)
+        let block = Self.split(position).block
+        self.usedCells[block] -= 1
+        if self.usedCells[block] == 0 { self.blocks[block] = [] }
     }
 
     /// Removes the lists of free cells from a copy that will only be read. If the copy and the original shared these
@@ -62,7 +74,8 @@ struct LeaseTexts: Sendable {
         let wordsPerBlock = 1 << Self.wordsPerBlockBits
         if self.end + words > self.blocks.count * wordsPerBlock {
             self.end = self.blocks.count * wordsPerBlock
-            self.blocks.append(ContiguousArray(repeating: 0, count: wordsPerBlock))
+            self.blocks.append([])
+            self.usedCells.append(0)
         }
         defer { self.end += words }
         return UInt32(self.end)
