@@ -25,7 +25,7 @@ package struct APILimits: Sendable, Hashable {
     package var accountPins = 10_000
 
     /// All accounts of the role `user` together get this many times the rates and the waits of one account.
-    package var usersAtFullRate = 2
+    package var usersAtFullRate = 1
 
     package init() {}
 
