@@ -5,6 +5,7 @@ SEEDS ?= 300
 ROUNDS ?= 200
 ONLY ?=
 DURATION ?= 60
+PREVIOUS ?= HEAD~1
 # The number of comments that Scripts/lint-english accepts. Never raise it.
 UNCLEAR_COMMENTS := 5
 FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*.swift
@@ -16,7 +17,7 @@ PROCESSES := ^IntegrationTests[.]
 # Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 
-.PHONY: deb image test-debian plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api fuzz format
+.PHONY: deb image test-debian test-upgrade plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api fuzz format
 
 setup:
 	@Scripts/setup $(filter test faults bench-api deb image test-debian,$(MAKECMDGOALS))
@@ -27,7 +28,7 @@ clean-run:
 ifeq ($(HOLDFAST_SETUP),print)
 
 # Only print what the setup would do.
-build run test simulate faults bench bench-juju bench-api fuzz docs examples plugin-sdk deb image test-debian: setup
+build run test simulate faults bench bench-juju bench-api fuzz docs examples plugin-sdk deb image test-debian test-upgrade: setup
 
 else
 
@@ -53,6 +54,10 @@ test-debian: image
 	swift build --build-tests
 	Scripts/test-debian holdfast.deb holdfast-image.tar
 
+# Tests an upgrade from the commit PREVIOUS, and the downgrade to it.
+test-upgrade: setup
+	Scripts/test-upgrade $(PREVIOUS)
+
 plugin-sdk: build
 	@Scripts/plugin-sdk --build .build/release --output plugin-sdk
 
@@ -60,6 +65,7 @@ simulate: setup
 	$(SWIFT_RELEASE) --product simulate
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60 --programs
+	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 30 --members
 
 # Runs `holdfast lease run` with random faults, and checks that no two commands overlap.
 faults: build

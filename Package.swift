@@ -127,6 +127,7 @@ let package = Package(
         .systemLibrary(name: "CRaft", pkgConfig: "raft", providers: [.apt(["libraft-dev"])]),
         .systemLibrary(name: "CSystemd", pkgConfig: "libsystemd", providers: [.apt(["libsystemd-dev"])]),
 
+        .target(name: "CFileIdentity"),
         .target(name: "CProcess"),
         .systemLibrary(name: "CChecksum"),
 
@@ -152,7 +153,7 @@ let package = Package(
 
         // Libraries with effects
         library("Prometheus", ["Utilities", metrics]),
-        library("LogStore", ["Checksum", "Consensus", grdb]),
+        library("LogStore", ["CFileIdentity", "Checksum", "Consensus", grdb]),
         library("ClusterIdentity", ["Utilities", nioSSL, openSSL]),
         library(
             "RPC",
@@ -177,7 +178,7 @@ let package = Package(
         ),
 
         // Workers
-        manifold("DataDirectory"),
+        manifold("DataDirectory", ["LogStore"]),
         manifold("Identity", ["ClusterIdentity"]),
         manifold("OperationHub", ["LeaseQueue", "Leases", nioConcurrency]),
         manifold("PeerLinks", ["ClusterIdentity", "PeerLink", nioPosix]),
@@ -209,7 +210,7 @@ let package = Package(
                 "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
                 "HoldfastClient",
                 "HoldfastResources", "Holding", "IdentityManifold", "LeaderFlagManifold", "LeaseManagerManifold",
-                "Leases",
+                "Leases", "LogStore",
                 "LeaseTransportManifold", "MetricsManifold", "OperationHubManifold", "PeerLink", "PeerLinksManifold",
                 "Prometheus", "RaftManifold", "RPC", "ServiceNotifierManifold", "Systemd", "Utilities", lifecycle,
                 logging, metrics, nioConcurrency, nioCore, nioPosix, unixSignals,

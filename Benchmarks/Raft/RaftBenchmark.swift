@@ -81,7 +81,7 @@ struct RaftCluster: Sendable {
     ) async throws -> Controller {
         let directory = try BenchmarkDirectory()
         let data = DataDirectory(path: directory.path)
-        try RaftLogFile.create(in: data, cluster: identity.cluster, lastToken: FencingToken(0))
+        try RaftLogFile.create(in: data, cluster: identity.cluster, snapshot: LeaseState().encodedSnapshot())
         let service = NIOLockedValueBox<(any RaftService)?>(nil)
         let operations = BusyOperations { service.withLockedValue { $0 }?.globalTime ?? .zero }
         let worker = try await RaftWorker.open(

@@ -83,6 +83,6 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The journal does not accept all lines."}
       - alert: HoldfastRaftWorkaround
-        expr: increase(holdfast_raft_guard_trips_total{guard!~"late_votes|pre_vote_term|sole_voter_term"}[10m]) > 0
+        expr: increase(holdfast_raft_guard_trips_total{guard!~"late_votes|pre_vote_term|sole_voter_term|change_.*|settle_previous|standby_votes"}[10m]) > 0
         labels: {severity: info}
         annotations: {summary: "A workaround for a bug in the Raft library was applied."}

@@ -38,6 +38,24 @@ package final class CertificateStore: Sendable {
         try self.change(now: now) { try $0.issue(to: self.cluster, by: $0.signer(of: self.cluster), now: now) }
     }
 
+    /// Creates the identity of the new controller `cluster.controllerID`. Returns the contents of its files, by their paths in its data
+    /// directory.
+    package func identityFiles(for cluster: ClusterDescription, now: Date) throws -> [String: String] {
+        try cluster.validate()
+        guard let files = self.files, self.current.authorities.count == 1 else {
+            throw IdentityError(
+                .invalidCluster,
+                "the authority is being replaced: finish 'holdfast cluster certificates rotate-authority' first"
+            )
+        }
+        let (signer, new) = (try files.signer(of: self.cluster), IdentityFiles(directory: "identity"))
+        var contents = try new.issue(to: cluster, by: signer, now: now)
+        contents[new.authority] = signer.pem.certificate
+        contents[new.authorityKey] = signer.pem.privateKey
+        contents[new.description] = try cluster.text()
+        return contents
+    }
+
     /// The fingerprint of the authority that was last passed to `trust`. `nil` after `removeOtherAuthorities`.
     package var nextAuthority: String? {
         self.files.flatMap {

@@ -119,9 +119,9 @@ package struct ClusterBootstrap: Sendable {
     /// The name of the administrator's account.
     package static let administrator = "user-admin"
 
-    package init(controllers: [ClusterController], now: Date = Date()) throws {
+    package init(controllers: [ClusterController], model: String? = nil, now: Date = Date()) throws {
         let clusterID = UUID().uuidString.lowercased()
-        let model = UUID().uuidString.lowercased()
+        let model = model ?? UUID().uuidString.lowercased()
         let token = Account.randomToken()
         let authority = try ClusterAuthority(clusterID: clusterID, now: now)
         let accounts = [Account(name: Self.administrator, tokenHash: Account.hash(of: token))]

@@ -15,6 +15,22 @@ package struct ClusterController: Sendable, Hashable, Codable {
         self.peerAddress = peerAddress
     }
 
+    /// Creates a controller from `HOST:PORT`, optionally followed by a comma and the address for other controllers. That address
+    /// is `PORT + 100` by default.
+    package init(id: UInt64, addresses: Substring) {
+        let parts = addresses.split(separator: ",", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+        let usual = (try? HostAndPort(parts[0])).map { HostAndPort(host: $0.host, port: $0.port + 100).description }
+        self.init(id: id, address: parts[0], peerAddress: parts.dropFirst().first ?? usual)
+    }
+
+    /// The contents of a new `holdfastd.json` for this controller.
+    package func configuration(faultInjection: Bool = false) -> String {
+        var text = #"{"data-directory": "data", "listen": "\#(self.address)""#
+        if let address = self.peerAddress { text += #", "peer-listen": "\#(address)""# }
+        if faultInjection { text += #", "fault-injection": true"# }
+        return text + "}\n"
+    }
+
     private enum CodingKeys: String, CodingKey {
         case id, address
         case peerAddress = "peer-address"
@@ -65,6 +81,8 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
     package var model: String
     package var controllers: [ClusterController]
     package var accounts: [Account]
+    /// The largest id that the cluster has used. `nil` if its members have never changed.
+    package var lastID: UInt64?
 
     package init(
         clusterID: String,
@@ -85,9 +103,17 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
         case version, model, controllers, accounts
         case clusterID = "cluster-id"
         case controllerID = "controller-id"
+        case lastID = "last-id"
     }
 
-    /// Checks the description. For example, a cluster must have one, three or five controllers with different ids and
+    /// The contents of `cluster.json`.
+    package func text() throws -> String {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
+        return String(decoding: try encoder.encode(self), as: UTF8.self) + "\n"
+    }
+
+    /// Checks the description. For example, a new cluster must have one, three or five controllers with different ids and
     /// addresses.
     package func validate() throws(IdentityError) {
         guard self.version == Self.currentVersion else {
@@ -97,7 +123,7 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
                     + "\(Self.currentVersion): install the program that wrote the file, or a newer one"
             )
         }
-        guard [1, 3, 5].contains(self.controllers.count) else {
+        guard self.lastID != nil || [1, 3, 5].contains(self.controllers.count) else {
             throw IdentityError(
                 .invalidCluster,
                 "a cluster must have one, three or five controllers, not \(self.controllers.count)"

@@ -3,7 +3,11 @@ package import NIOSSL
 
 /// The identity of this controller: its cluster, and its certificates. Copies share the certificates, which can be renewed.
 package struct ControllerIdentity: Sendable {
+    /// The description at the time of loading. `members` has the current controllers.
     package let cluster: ClusterDescription
+    package let members: MemberList
+    /// `nil` if the controller has no data directory, as in tests.
+    package var starts: StartHistory?
     package let certificates: CertificateStore
 
     /// The TLS context for a new connection to the API server. Clients can connect without a certificate. But if a client sends a
@@ -16,7 +20,7 @@ package struct ControllerIdentity: Sendable {
     package var clusterID: String { self.cluster.clusterID }
     package var id: UInt64 { self.cluster.controllerID }
     package var model: String { self.cluster.model }
-    package var controllers: [ClusterController] { self.cluster.controllers }
+    package var controllers: [ClusterController] { self.members.current.controllers }
     package var accounts: [Account] { self.cluster.accounts }
     /// The address of this controller, which clients use.
     package var address: String { self.cluster.controllers.first { $0.id == self.id }?.address ?? "" }
@@ -34,6 +38,7 @@ package struct ControllerIdentity: Sendable {
         files: IdentityFiles? = nil
     ) throws(IdentityError) {
         self.cluster = cluster
+        self.members = MemberList(cluster, files: files)
         let current = try Certificates(cluster: cluster, authority: authority, controller: controller, now: now)
         self.certificates = CertificateStore(current, cluster: cluster, files: files)
     }
@@ -57,11 +62,8 @@ package struct ControllerIdentity: Sendable {
         else {
             throw IdentityError(.foreign, "the authority of the peer's certificate is no longer trusted")
         }
-        guard self.controllers.contains(where: { $0.id == name.controllerID }) else {
-            throw IdentityError(
-                .foreign,
-                "the peer's certificate belongs to controller \(name.controllerID), which is not a member of the cluster"
-            )
+        guard !self.members.current.excludes(name.controllerID) else {
+            throw IdentityError(.foreign, Refusal.removed(name.controllerID))
         }
         return name.controllerID
     }
@@ -84,6 +86,8 @@ package struct IdentityError: Error, Sendable, CustomStringConvertible {
         case mismatched
         /// The list of controllers is not valid. For example, a cluster cannot have four controllers.
         case invalidCluster
+        /// The controller was removed from the cluster, or its disk is outdated.
+        case refused
         /// An identity already exists and is not overwritten.
         case alreadyExists
     }

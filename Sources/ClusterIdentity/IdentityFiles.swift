@@ -42,35 +42,18 @@ package struct IdentityFiles: Sendable, Hashable {
                 cause: error
             )
         }
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
         try self.writing {
             try writePrivate(controller.privateKey, to: self.privateKey)
             try writePrivate(controller.certificate, to: self.certificate)
             try writePrivate(authority, to: self.authority)
-            try writePrivate(String(decoding: encoder.encode(cluster), as: UTF8.self) + "\n", to: self.description)
+            try writePrivate(cluster.text(), to: self.description)
         }
     }
 
     /// Reads and checks the identity. Renews the certificate if it has expired while the controller was stopped.
     package func load(now: Date = Date()) throws(IdentityError) -> ControllerIdentity {
         try self.finishReplacing()
-        let cluster: ClusterDescription
-        do {
-            cluster = try JSONDecoder().decode(
-                ClusterDescription.self,
-                from: Data(self.read(self.description).utf8)
-            )
-        } catch let error as IdentityError {
-            throw error
-        } catch {
-            throw IdentityError(
-                .malformed,
-                "\(self.description) is not a valid cluster description: restore it from a backup",
-                cause: error
-            )
-        }
-        try cluster.validate()
+        let cluster = try self.readDescription()
         if let old = try? Certificate(pem: self.read(self.certificate)), old.notAfter < now,
             (try? ControllerURI(of: old))?.controllerID == cluster.controllerID,
             let renewed = try? self.issue(to: cluster, by: self.signer(of: cluster), now: now)
@@ -87,6 +70,26 @@ package struct IdentityFiles: Sendable, Hashable {
             now: now,
             files: self
         )
+    }
+
+    func readDescription() throws(IdentityError) -> ClusterDescription {
+        let cluster: ClusterDescription
+        do {
+            cluster = try JSONDecoder().decode(
+                ClusterDescription.self,
+                from: Data(self.read(self.description).utf8)
+            )
+        } catch let error as IdentityError {
+            throw error
+        } catch {
+            throw IdentityError(
+                .malformed,
+                "\(self.description) is not a valid cluster description: restore it from a backup",
+                cause: error
+            )
+        }
+        try cluster.validate()
+        return cluster
     }
 
     // MARK: Renewing

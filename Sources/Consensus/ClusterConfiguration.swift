@@ -21,35 +21,48 @@ package typealias LogIndex = UInt64
 /// suspended.
 package typealias Milliseconds = UInt64
 
-/// A controller of the cluster. Every controller can vote in elections.
+/// A controller of the cluster.
 package struct Server: Hashable, Sendable {
     package var id: ServerID
-    /// The address of the controller's API server, as `host:port`.
+    /// The address of the controller's API server, as `host:port`. It never changes.
     package var address: String
+    /// The address to which other controllers connect. Empty if it is `address`, or if the members have never changed.
+    package var peerAddress: String
+    /// False while a new controller receives the log. It then does not count for a majority.
+    package var isVoter: Bool
 
-    package init(id: ServerID, address: String) {
+    package init(id: ServerID, address: String, peerAddress: String = "", isVoter: Bool = true) {
         self.id = id
         self.address = address
+        self.peerAddress = peerAddress
+        self.isVoter = isVoter
     }
 }
 
-/// The controllers of a cluster, in the order in which they were listed when the cluster was created. The list never
-/// changes.
+/// The controllers of a cluster, in the order in which they were added.
 package struct ClusterConfiguration: Hashable, Sendable {
-    /// The largest number of servers that the decoder accepts. Real clusters have at most five.
+    /// The largest number of servers that the decoder accepts.
     package static let maximumServers = 15
     package static let maximumAddressLength = 255
 
     package var servers: [Server]
 
-    package init(servers: [Server]) { self.servers = servers }
+    /// The largest id that the cluster has ever used, or 0 if its members have never changed. Ids are not used again.
+    package var lastID: UInt64
+
+    package init(servers: [Server], lastID: UInt64 = 0) {
+        self.servers = servers
+        self.lastID = lastID
+    }
+
+    package var voters: [Server] { self.servers.filter(\.isVoter) }
 
     package subscript(id: ServerID) -> Server? { self.servers.first { $0.id == id } }
 
-    /// Checks the configuration. There must be at least one server. Each server must have a valid id and a valid
+    /// Checks the configuration. There must be at least one voter. Each server must have a valid id and a valid
     /// address, and no two servers can have the same id or the same address.
     package func validate() throws(MessageCodecError) {
-        guard !self.servers.isEmpty else { throw .badConfiguration("it has no servers") }
+        guard !self.voters.isEmpty else { throw .badConfiguration("it has no voters") }
         var ids: Set<ServerID> = []
         var addresses: Set<String> = []
         for server in self.servers {
@@ -67,12 +80,15 @@ package struct ClusterConfiguration: Hashable, Sendable {
 // MARK: Encoding
 
 extension ClusterConfiguration {
+    private static let versionWithChanges: UInt8 = 2
+
     /// Encodes the configuration for a log entry. The same servers in the same order always result in the same bytes.
     package func encoded() -> [UInt8] {
         var writer = MessageWriter()
         var configuration = self
-        writer.write(byte: FormatVersion.clusterConfiguration.written)
+        writer.write(byte: self.lastID == 0 ? FormatVersion.clusterConfiguration.written : Self.versionWithChanges)
         configuration.code(with: &writer)
+        if self.lastID != 0 { configuration.codeChanges(with: &writer) }
         return writer.bytes
     }
 
@@ -82,8 +98,25 @@ extension ClusterConfiguration {
         guard FormatVersion.clusterConfiguration.readable.contains(version) else { throw .unknownVersion(version) }
         self.init(servers: [])
         try self.code(with: &reader)
+        if version == Self.versionWithChanges { try self.decodeChanges(with: &reader) }
         try reader.finish()
         try self.validate()
+    }
+
+    mutating func decodeChanges(with reader: inout MessageReader) throws(MessageCodecError) {
+        try self.codeChanges(with: &reader)
+        guard self.servers.allSatisfy({ $0.id.rawValue <= self.lastID }), self.lastID < 1 << 62 else {
+            throw .badConfiguration("its last id is not valid")
+        }
+    }
+
+    /// Codes the fields that exist only after the first change of the members. They follow all other fields.
+    mutating func codeChanges<Coder: FieldCoder>(with coder: inout Coder) throws(Coder.Failure) {
+        try coder.code(&self.lastID)
+        for index in self.servers.indices {
+            try coder.code(&self.servers[index].peerAddress)
+            try coder.code(&self.servers[index].isVoter, "voter")
+        }
     }
 
     mutating func code<Coder: FieldCoder>(with coder: inout Coder) throws(Coder.Failure) {

@@ -18,6 +18,11 @@ package struct Entry: Hashable, Sendable {
         self.kind = kind
         self.payload = payload
     }
+
+    /// The configuration in this entry. Nil if the entry has another kind or is not valid.
+    package var configuration: ClusterConfiguration? {
+        self.kind == .configuration ? try? ClusterConfiguration(decoding: self.payload) : nil
+    }
 }
 
 /// The state of the replicated state machine after it has applied the entry at `index`.
@@ -96,6 +101,9 @@ package struct DurableState: Hashable, Sendable {
         self.firstIndex = firstIndex
         self.entries = entries
     }
+
+    /// The state with which a controller joins an existing cluster.
+    package static let empty = DurableState(term: 0, votedFor: nil, snapshot: nil, firstIndex: 1, entries: [])
 
     /// Returns the state with which each controller of a new cluster starts. All controllers must use the same
     /// configuration, with the servers in the same order.

@@ -69,7 +69,9 @@ extension Message {
         case .requestVoteResult(let message): writer.write(Kind.requestVoteResult.rawValue, message)
         case .appendEntries(let message): writer.write(Kind.appendEntries.rawValue, message)
         case .appendEntriesResult(let message): writer.write(Kind.appendEntriesResult.rawValue, message)
-        case .installSnapshot(let message): writer.write(Kind.installSnapshot.rawValue, message)
+        case .installSnapshot(var message):
+            writer.write(Kind.installSnapshot.rawValue, message)
+            if message.snapshot.configuration.lastID != 0 { message.snapshot.configuration.codeChanges(with: &writer) }
         case .timeoutNow(let message): writer.write(Kind.timeoutNow.rawValue, message)
         }
         guard writer.bytes.count <= limits.maximumBytes else {
@@ -107,7 +109,8 @@ extension Message {
         case .appendEntriesResult:
             self = .appendEntriesResult(try reader.read(AppendEntriesResult(term: 0, rejectedIndex: 0, lastIndex: 0)))
         case .installSnapshot:
-            let message = try reader.read(InstallSnapshot(term: 0, snapshot: .empty))
+            var message = try reader.read(InstallSnapshot(term: 0, snapshot: .empty))
+            if reader.remaining > 0 { try message.snapshot.configuration.decodeChanges(with: &reader) }
             try message.snapshot.configuration.validate()
             self = .installSnapshot(message)
         case .timeoutNow:

@@ -65,7 +65,7 @@ struct MessageReader: FieldCoder {
         self.limits = limits
     }
 
-    private var remaining: Int { self.bytes.count - self.position }
+    var remaining: Int { self.bytes.count - self.position }
 
     /// Decodes a message. `blank` is a message of the expected type with empty arrays. The result is a copy of `blank`
     /// with the decoded fields.

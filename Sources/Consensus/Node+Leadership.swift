@@ -20,6 +20,7 @@ extension Node {
         if let leadership = self.leadership, !isLeader || leadership.term != self.core.term {
             self.leadership = nil
             self.snapshotTransfers.removeAll()
+            self.forgetfulPeers = [:]
             self.failProposals()
         }
         if isLeader, self.leadership == nil {
@@ -39,7 +40,7 @@ extension Node {
             self.actions.append(.transferEnded(true))
             return
         }
-        let peers = self.core.configuration.servers.map(\.id).filter { $0 != self.server.id }
+        let peers = self.core.configuration.voters.map(\.id).filter { $0 != self.server.id }
         guard !peers.isEmpty, target.map(peers.contains) ?? true else {
             self.actions.append(.transferEnded(false))
             return
@@ -77,12 +78,9 @@ extension Node {
     /// is not nil, only that peer can be chosen. Otherwise this method chooses the suitable peer that has sent a
     /// message most recently.
     private func successor(_ target: ServerID?, now: Milliseconds) -> ServerID? {
-        let candidates = self.core.configuration.servers.map(\.id).filter { peer in
-            guard peer != self.server.id, target == nil || target == peer, let contact = self.contacts[peer] else {
-                return false
-            }
-            return contact + self.options.core.electionTimeout > now
-                && self.core.matchIndex(of: peer) == self.core.lastIndex
+        let candidates = self.core.configuration.voters.map(\.id).filter { peer in
+            guard peer != self.server.id, target == nil || target == peer else { return false }
+            return self.isReachable(peer, now: now) && self.core.matchIndex(of: peer) == self.core.lastIndex
         }
         return candidates.max { self.contacts[$0, default: 0] < self.contacts[$1, default: 0] }
     }

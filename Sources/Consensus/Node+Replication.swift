@@ -4,12 +4,37 @@ extension Node {
     // MARK: Events
 
     mutating func received(_ message: Message, from peer: ServerID, now: Milliseconds) {
-        guard let server = self.core.configuration[peer], peer != self.server.id else { return }
+        let applied = self.appliedConfiguration
+        let isRemoved = peer.rawValue <= applied.lastID && applied[peer] == nil
+        guard peer != self.server.id, !isRemoved else { return }
         self.contacts[peer] = now
-        if case .appendEntriesResult(let result) = message, result.rejectedIndex == 0 {
-            self.snapshotTransfers.acknowledged(by: peer, upTo: result.lastIndex)
+        let server = Server(id: peer, address: "")
+        switch message {
+        case .appendEntriesResult(let result):
+            if result.rejectedIndex == 0 { self.snapshotTransfers.acknowledged(by: peer, upTo: result.lastIndex) }
+            self.checkForLostEntries(result, from: peer, now: now)
+        case .appendEntries(let append):
+            if let heartbeat = self.heartbeatThatSettlesChange(before: append) {
+                self.step(.receive(.appendEntries(heartbeat), from: server), now: now)
+            }
+        default: break
         }
         self.step(.receive(message, from: server), now: now)
+    }
+
+    /// Detects a peer that keeps rejecting entries which it has acknowledged. A single rejection can be a delayed message.
+    private mutating func checkForLostEntries(_ result: AppendEntriesResult, from peer: ServerID, now: Milliseconds) {
+        guard result.term == self.core.term, result.rejectedIndex > 0, result.lastIndex < self.matchIndex(of: peer) ?? 0
+        else {
+            if !self.forgetfulPeers.isEmpty { self.forgetfulPeers[peer] = nil }
+            return
+        }
+        let since = self.forgetfulPeers[peer] ?? now
+        self.forgetfulPeers[peer] = since
+        guard now >= since + 5 * self.options.core.electionTimeout else { return }
+        self.forgetfulPeers[peer] = nil
+        self.actions.append(.peerLostEntries(peer))
+        self.transferLeadership(to: nil, now: now)
     }
 
     mutating func written(_ ticket: WriteTicket, now: Milliseconds) {
@@ -29,10 +54,9 @@ extension Node {
         self.bytesSinceSnapshot = 0
         self.sizeInSnapshot = self.machine.size
         self.appliedIndex = index
-        self.configurationIndex = snapshot.configurationIndex
         self.actions.append(.restored(index))
         self.step(.persistedSnapshot(index), now: now)
-        self.applyCommitted()
+        self.applyCommitted(now: now)
     }
 
     mutating func propose(_ payload: [UInt8], tag: UInt64, now: Milliseconds) {
@@ -95,7 +119,7 @@ extension Node {
         }
         for outgoing in update.messages { self.send(outgoing.message, to: outgoing.to, now: now) }
         self.updateLeadership(now: now)
-        if update.commitIndex != nil { self.applyCommitted() }
+        if update.commitIndex != nil { self.applyCommitted(now: now) }
     }
 
     /// Decodes a snapshot that the leader has sent, before it is written to the disk. If the snapshot cannot be
@@ -130,7 +154,7 @@ extension Node {
 
     /// Applies the entries that are committed but not applied yet, in order. Some of them may not be on this node's own
     /// disk yet, because an entry is committed when a majority of the controllers has stored it.
-    mutating func applyCommitted() {
+    mutating func applyCommitted(now: Milliseconds) {
         guard self.installing == nil else { return }
         let commit = self.core.commitIndex
         while self.appliedIndex < commit, !self.isHalted {
@@ -151,7 +175,12 @@ extension Node {
                     return
                 }
             case .barrier: break
-            case .configuration: self.configurationIndex = index
+            case .configuration:
+                do { _ = try self.core.step(.configurationCommitted(index), now: now) } catch { self.rejected(error) }
+                if let change = self.pendingChange, change.index == index {
+                    self.pendingChange = nil
+                    self.actions.append(.changeEnded(tag: change.tag, nil))
+                }
             }
             self.appliedIndex = index
             self.bytesSinceSnapshot += entry.payload.count
@@ -165,6 +194,11 @@ extension Node {
     /// adds them to the messages that need them.
     private mutating func send(_ message: Message, to peer: ServerID, now: Milliseconds) {
         switch message {
+        case .appendEntries(let append) where append.previousIndex == 0 && self.log.firstIndex > 1:
+            // libraft asks for entry 1 even if a snapshot at index 1 has replaced it.
+            var snapshot = Snapshot.empty
+            snapshot.index = 1
+            self.send(InstallSnapshot(term: append.term, snapshot: snapshot), to: peer, now: now)
         case .appendEntries(let append): self.send(append, to: peer)
         case .installSnapshot(let install): self.send(install, to: peer, now: now)
         case .requestVote, .requestVoteResult, .appendEntriesResult, .timeoutNow:
@@ -188,6 +222,10 @@ extension Node {
                 }
                 bytes += entry.payload.count
                 if bytes > self.options.maximumMessageBytes, !entries.isEmpty { break }
+                if entry.kind == .configuration, !entries.isEmpty, self.core.isOn(.changeFirst) {
+                    self.core.workaroundCounts.count(.changeFirst)
+                    break
+                }
                 entries.append(entry)
             }
             message.fill(with: entries)

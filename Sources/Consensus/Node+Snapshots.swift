@@ -17,11 +17,12 @@ extension Node {
             self.appliedIndex <= self.core.persistedIndex, !self.core.isInstallingSnapshot,
             let term = self.log.term(at: self.appliedIndex)
         else { return }
+        let members = self.core.configurations.item(at: self.appliedIndex)
         self.encoding = SnapshotMetadata(
             index: self.appliedIndex,
             term: term,
-            configuration: self.core.configuration,
-            configurationIndex: self.configurationIndex
+            configuration: members.configuration,
+            configurationIndex: members.index
         )
         self.bytesSinceSnapshot = 0
         self.sizeInSnapshot = self.machine.size

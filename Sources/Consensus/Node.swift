@@ -32,8 +32,10 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     var isDraining = false
     var isHalted = false
     var appliedIndex: LogIndex
-    /// The index of the log entry that contains the cluster's configuration.
-    var configurationIndex: LogIndex
+    /// The change of the members that this leader has appended but not applied yet.
+    var pendingChange: (index: LogIndex, tag: UInt64)?
+    /// The peers that reject entries which they have acknowledged, and since when.
+    var forgetfulPeers: [ServerID: Milliseconds] = [:]
     /// A snapshot from the leader that is being written to the disk, and the state that was decoded from it. Nil if
     /// there is none. During the write, the node applies no entries.
     var installing: (snapshot: Snapshot, state: Machine.Restored)?
@@ -93,7 +95,6 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         self.period = (now + options.quietPeriod, 0)
         self.log = NodeLog(state)
         self.appliedIndex = state.snapshot?.index ?? 0
-        self.configurationIndex = state.snapshot?.configurationIndex ?? 0
         self.dropsObsoleteLog = state.firstIndex != start.firstIndex
         self.reported = NodeStatus(
             id: server.id,
@@ -113,7 +114,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
             self.actions.append(.write(.install(snapshot), self.writes.addUnreported()))
         }
         self.carryOut(self.core.startUpdate, now: now)
-        self.applyCommitted()
+        self.applyCommitted(now: now)
         return self.finish(now: now)
     }
 
@@ -127,6 +128,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         case .written(let ticket): self.written(ticket, now: now)
         case .writeFailed(let reason): self.halt("Writing the Raft log failed: \(reason)")
         case .propose(let payload, let tag): self.propose(payload, tag: tag, now: now)
+        case .changeMembers(let change, let tag): self.changeMembers(change, tag: tag, now: now)
         case .transferLeadership(let target): self.transferLeadership(to: target, now: now)
         case .drain:
             self.isDraining = true
@@ -159,7 +161,13 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
 
     package var workaroundCounts: WorkaroundCounts { self.core.workaroundCounts }
 
+    /// The newest configuration in the log, even if it is not committed.
     package var configuration: ClusterConfiguration { self.core.configuration }
+
+    /// The configuration after the last applied entry.
+    package var appliedConfiguration: ClusterConfiguration {
+        self.core.configurations.item(at: self.appliedIndex).configuration
+    }
 
     /// The index of the last entry that a peer has acknowledged. Nil if this node is not the leader, or if there is no
     /// such peer.
@@ -183,6 +191,7 @@ extension Node {
     mutating func failProposals() {
         for proposal in self.proposals { self.actions.append(.proposalFailed(tag: proposal.tag, .unknown)) }
         self.proposals.removeAll()
+        if let change = self.pendingChange.take() { self.actions.append(.changeEnded(tag: change.tag, .unknown)) }
     }
 
     /// Completes the handling of an event. Continues a transfer of leadership, requests a snapshot if one is due, and
@@ -190,6 +199,7 @@ extension Node {
     private mutating func finish(now: Milliseconds) -> [Action] {
         if !self.isHalted {
             self.continueLeadershipTransfer(now: now)
+            self.promoteStandby(now: now)
             self.requestSnapshot(now: now)
         }
         let status = self.status

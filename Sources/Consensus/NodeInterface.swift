@@ -13,6 +13,8 @@ package enum NodeEvent: Sendable {
     /// Append a command to the log. The driver chooses the tag. The node later returns exactly one action with the same
     /// tag, either `applied` or `proposalFailed`. Only a node that has already halted returns none.
     case propose([UInt8], tag: UInt64)
+    /// Add or remove a controller. The node later returns exactly one `changeEnded` with the same tag, unless it has halted.
+    case changeMembers(MemberChange, tag: UInt64)
     /// Transfer leadership to the server `to`, or to the most suitable follower if `to` is nil. The node rejects
     /// proposals until it returns the action `transferEnded`.
     case transferLeadership(to: ServerID?)
@@ -57,6 +59,11 @@ package enum NodeAction<Output: Sendable>: Sendable {
     case applied(index: LogIndex, tag: UInt64?, Output)
     /// A proposal has failed, or its outcome is unknown.
     case proposalFailed(tag: UInt64, ProposalFailure)
+    /// A change of the members was applied, or has failed for this reason.
+    case changeEnded(tag: UInt64, MemberChangeFailure?)
+    /// A peer no longer has entries that it has acknowledged, so its disk was replaced by an older copy. The node transfers its
+    /// leadership, because only a new leader sends these entries again.
+    case peerLostEntries(ServerID)
     /// The role, the term, the leader or `isServing` has changed.
     case statusChanged(NodeStatus)
     /// The state of `Node.machine` was replaced by a snapshot from the leader. The value is the index of the snapshot.

@@ -2,8 +2,10 @@ package import ClusterIdentity
 import FoundationEssentials
 import HoldfastResources
 import Leases
+import LogStore
 import RPC
 import RaftManifold
+import Utilities
 
 /// Creates the files of a new cluster: a directory for each controller, one for the certificate authority, and a client
 /// configuration.
@@ -13,6 +15,8 @@ package struct Bootstrap: Sendable {
     package var faultInjection: Bool
     /// All fencing tokens of the cluster will be larger than this one.
     package var tokensAbove: UInt64
+    /// The path of the backup with which the cluster starts. If it is `nil`, the cluster has no leases.
+    package var backup: String?
 
     package init(
         directory: String,
@@ -35,16 +39,45 @@ package struct Bootstrap: Sendable {
                     + "remove it with all its leases"
             )
         }
-        let cluster = try ClusterBootstrap(controllers: self.controllers)
         let lastToken = FencingToken(max(self.tokensAbove, Self.microsecondsSince1970))
+        let restored = try self.backup.map { try self.restore($0, tokensAbove: lastToken) }
+        let snapshot = (restored?.state ?? LeaseState(lastToken: lastToken)).encodedSnapshot()
+        let cluster = try ClusterBootstrap(controllers: self.controllers, model: restored?.model)
         for (description, certificate) in cluster.controllers {
-            try self.writeController(description, certificate, cluster.authority, lastToken)
+            try self.writeController(description, certificate, cluster.authority, snapshot)
         }
         try self.makeDirectory(self.authorityDirectory)
         try writePrivate(cluster.authority.certificate, to: "\(self.authorityDirectory)/ca.pem")
         try writePrivate(cluster.authority.privateKey, to: "\(self.authorityDirectory)/ca.key")
         // Write the client configuration last, because its existence means that the cluster is complete.
         try writePrivate(self.clientConfiguration(of: cluster), to: self.clientFile)
+    }
+
+    private func restore(_ path: String, tokensAbove: FencingToken) throws -> (state: LeaseState, model: String) {
+        guard let file = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped), file.count <= 1 << 30,
+            let header = BackupHeader(file)
+        else {
+            throw ConfigurationError(
+                "\(path) cannot be read, or is not a backup: name a file that 'holdfast backup' has written"
+            )
+        }
+        let state: LeaseState
+        do { state = try LeaseState(decoding: Array(file.dropFirst(header.line.utf8.count))) } catch {
+            throw ConfigurationError("\(path) cannot be restored (\(error)): use another backup")
+        }
+        // The clock is the only protection against the tokens that were issued after the backup.
+        let isClockValid = Self.microsecondsSince1970 > max(state.lastToken.rawValue, header.seconds * 1_000_000)
+        guard isClockValid || self.tokensAbove > state.lastToken.rawValue else {
+            throw ConfigurationError(
+                "this host's clock is behind the backup or its last token \(state.lastToken.rawValue): correct the clock, or set "
+                    + "--tokens-above to a token that the old cluster cannot have reached"
+            )
+        }
+        // The administrator of the new cluster gets a new token.
+        let restored = state.restored(tokensAbove: tokensAbove) {
+            $0 != ClusterBootstrap.administrator && !$0.hasPrefix(joinAccountPrefix)
+        }
+        return (restored, header.model)
     }
 
     /// The path of the client configuration. Clients find it if the environment variable `HOLDFAST_CONFIG` contains
@@ -57,7 +90,7 @@ package struct Bootstrap: Sendable {
         _ description: ClusterDescription,
         _ certificate: CertificateAndKey,
         _ authority: CertificateAndKey,
-        _ lastToken: FencingToken
+        _ snapshot: [UInt8]
     ) throws {
         let controller = "\(self.directory)/\(description.controllerID)"
         try self.makeDirectory("\(controller)/data")
@@ -67,13 +100,13 @@ package struct Bootstrap: Sendable {
         try RaftLogFile.create(
             in: DataDirectory(path: "\(controller)/data"),
             cluster: description,
-            lastToken: lastToken
+            snapshot: snapshot
         )
         let own = self.controllers.first { $0.id == description.controllerID }
-        var configuration = #"{"data-directory": "data", "listen": "\#(own?.address ?? "")""#
-        if let address = own?.peerAddress { configuration += #", "peer-listen": "\#(address)""# }
-        if self.faultInjection { configuration += #", "fault-injection": true"# }
-        try writePrivate(configuration + "}\n", to: "\(controller)/holdfastd.json")
+        try writePrivate(
+            own?.configuration(faultInjection: self.faultInjection) ?? "",
+            to: "\(controller)/holdfastd.json"
+        )
     }
 
     /// A new cluster starts with this fencing token. So its tokens are larger than those of an earlier cluster with the
@@ -101,4 +134,9 @@ package struct Bootstrap: Sendable {
             throw ConfigurationError("cannot create \(path): choose a directory with write permission")
         }
     }
+}
+
+extension AgentConfiguration {
+    /// Accepts a data directory that was moved while its controller was stopped.
+    package func adoptDataDirectory() throws { try LogOrigin.adopt(DataDirectory(path: self.dataDirectory).raftLog) }
 }

@@ -35,6 +35,12 @@ package enum JournalEvents {
         "worker-changed": "98ac1c16d97546da89638db2f8acf2d4",
         "account-changed": "920202883d5641bb84f1480ea5109e78",
         "certificates-requested": "5b89beffcb0a4f0593985e8987ef297c",
+        "members-changed": "97e5289eb2454118ba1d86b84afa7333",
+        "members-requested": "e55ad9340cb548ac949c951b4de474c2",
+        "backup-taken": "82eedb5b0b65499abb1e7de273fce4bb",
+        "controller-behind": "e6343c2c8c1e4eeaba02cc58e83c1d36",
+        "controller-caught-up": "97fcd6b987e24e46a80301407d419601",
+        "controller-lost-entries": "aca49210274d4690834a5a6ab1554e8f",
         "certificate-changed": "6210aeefafee403aa3b673c8b23933e7",
         "identity-invalid": "541aab3e3d2a4bb082c1fa217dd3620b",
     ]

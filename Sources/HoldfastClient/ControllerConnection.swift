@@ -13,17 +13,20 @@ public final class ControllerConnection: Sendable {
     public let serverVersion: String?
     private let rpc: RPCClient
     private let globalTime: GlobalTimeEstimate
+    /// Called with the largest id of a controller, if the members of the cluster have ever changed.
+    private let foundLastID: @Sendable (Int64, ControllerConnection) -> Void
     private let pings: Task<Void, Never>
     /// The waits and watches in progress.
     private let polls = NIOLockedValueBox<Set<Task<JSONValue, any Error>>>([])
     private let nextCancellation = NIOLockedValueBox(ContinuousClock.now)
     private let hasTimedOut = NIOLockedValueBox(false)
 
-    private init(address: String, serverVersion: String?, rpc: RPCClient, globalTime: GlobalTimeEstimate) {
+    private init(address: String, serverVersion: String?, rpc: RPCClient, connector: ControllerConnector) {
         self.address = address
         self.serverVersion = serverVersion
         self.rpc = rpc
-        self.globalTime = globalTime
+        self.globalTime = connector.globalTime
+        self.foundLastID = { [weak connector] in connector?.found(lastID: $0, on: $1) }
         self.pings = Task { await Self.sendPings(rpc) }
     }
 
@@ -58,12 +61,14 @@ public final class ControllerConnection: Sendable {
             let login = try await Self.logIn(rpc, settings.configuration)
             if let time = login["global-time-ms"]?.int { connector.globalTime.update(time) }
             let version = (login["holdfast-version"] ?? login["server-version"])?.string
-            return ControllerConnection(
+            let connection = ControllerConnection(
                 address: address,
                 serverVersion: version,
                 rpc: rpc,
-                globalTime: connector.globalTime
+                connector: connector
             )
+            if let id = login["last-id"]?.int { connector.found(lastID: id, on: connection) }
+            return connection
         } catch {
             await rpc.close()
             throw error
@@ -118,6 +123,7 @@ public final class ControllerConnection: Sendable {
                 timeout: timeout
             )
             if facade == "Lease", let time = response["global-time-ms"]?.int { self.globalTime.update(time) }
+            if facade == "Lease", let id = response["last-id"]?.int { self.foundLastID(id, self) }
             return response
         } catch {
             if (error as? RPCCallError)?.code == .timedOut { self.hasTimedOut.withLockedValue { $0 = true } }
@@ -234,6 +240,10 @@ actor ControllerConnector {
     /// The attempt to find a controller, if one is in progress. Concurrent callers share it.
     private var search: Task<Void, any Error>?
     private var isClosed = false
+    /// The addresses that the cluster has reported after a change of its members. They are used in addition to the configured ones.
+    private var memberAddresses: [String] = []
+    /// The largest id of a controller that the client has asked the cluster about.
+    private nonisolated let lastID = NIOLockedValueBox<Int64>(0)
 
     init(_ settings: ConnectionSettings, monitor: ClientMonitor) {
         self.settings = NIOLockedValueBox(settings)
@@ -270,6 +280,8 @@ actor ControllerConnector {
         let connection = try await self.findController(self.addresses, known: self.connections)
         try Task.checkCancellation()
         self.connections[connection.address] = connection
+        // The members may have changed during the search.
+        if !self.addresses.contains(connection.address) { self.addresses.append(connection.address) }
         while self.addresses[0] != connection.address { self.addresses.append(self.addresses.removeFirst()) }
     }
 
@@ -289,12 +301,35 @@ actor ControllerConnector {
         self.search.take()?.cancel()
         // Keep the connections if possible, because the controllers may not accept a new token yet. The other connections close
         // when their last call has ended.
-        for address in self.connections.keys where !new.controllers.contains(address) || new.account != old.account {
+        self.updateAddresses(keepingConnections: new.account == old.account)
+    }
+
+    private func updateAddresses(keepingConnections: Bool) {
+        let all = Set(self.configuration.controllers + self.memberAddresses)
+        for address in self.connections.keys where !all.contains(address) || !keepingConnections {
             self.connections.removeValue(forKey: address)?.cancelPolls()
         }
-        self.addresses =
-            self.addresses.filter(new.controllers.contains)
-            + new.controllers.filter { !self.addresses.contains($0) }.shuffled()
+        self.addresses = self.addresses.filter(all.contains) + all.subtracting(self.addresses).shuffled()
+    }
+
+    /// Asks a controller for the addresses of all members, if one was added since the last time.
+    fileprivate nonisolated func found(lastID: Int64, on connection: ControllerConnection) {
+        guard self.lastID.withLockedValue({ exchange(&$0, with: max($0, lastID)) }) < lastID else { return }
+        Task {
+            guard let status = try? await connection.call(facade: "Cluster", version: 1, method: "Status") else {
+                return self.lastID.withLockedValue { $0 = 0 }
+            }
+            await self.use(
+                members: status["controllers"]?.array?.compactMap { $0["address"]?.string } ?? [],
+                lastID: lastID
+            )
+        }
+    }
+
+    private func use(members: [String], lastID: Int64) {
+        guard self.lastID.withLockedValue({ $0 }) <= lastID else { return }
+        self.memberAddresses = members
+        self.updateAddresses(keepingConnections: true)
     }
 
     func close() async {

@@ -30,6 +30,8 @@ public struct ControllerStatus: Sendable, Hashable {
     public var problem: String?
     /// The ids of all controllers of the cluster, by address.
     var memberIDs: [String: UInt64] = [:]
+    /// Whether the members of the cluster have ever changed.
+    var hasChangedMembers = false
 
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
@@ -48,6 +50,7 @@ public struct ControllerStatus: Sendable, Hashable {
         self.leaderID = number(response["leader"]?["id"])
         self.leaderAddress = response["leader"]?["address"]?.string
         self.clusterID = response["cluster-id"]?.string
+        self.hasChangedMembers = response["last-id"] != nil
         self.version = response["version"]?.string
         for member in response["controllers"]?.array ?? [] {
             if let address = member["address"]?.string { self.memberIDs[address] = number(member["id"]) }
@@ -57,18 +60,35 @@ public struct ControllerStatus: Sendable, Hashable {
 
 extension LeaseClient {
     /// Requests the status of all controllers at the same time, and returns it in the order of the configuration.
+    ///
+    /// After a change of the cluster's members, the result contains the current members in the order of their ids instead.
     public func controllerStatuses() async -> [ControllerStatus] {
-        let addresses = self.configuration.controllers
-        var statuses = await withTaskGroup(of: (Int, ControllerStatus).self) { group in
-            for (index, address) in addresses.enumerated() {
-                group.addTask { (index, await self.status(of: address)) }
+        var statuses = await self.statuses(of: self.configuration.controllers)
+        if let newest = statuses.filter(\.hasChangedMembers).max(by: { $0.appliedIndex ?? 0 < $1.appliedIndex ?? 0 }) {
+            let members = newest.memberIDs
+            statuses.removeAll { members[$0.address] == nil && !members.values.contains($0.id ?? 0) }
+            let missing = members.filter { member in
+                !statuses.contains { $0.address == member.key || $0.id == member.value }
             }
-            return await group.reduce(into: addresses.map { ControllerStatus(address: $0) }) { $0[$1.0] = $1.1 }
+            statuses += await self.statuses(of: Array(missing.keys))
+            for index in statuses.indices {
+                statuses[index].id = statuses[index].id ?? members[statuses[index].address]
+            }
+            return statuses.sorted { $0.id ?? 0 < $1.id ?? 0 }
         }
         // If a controller does not answer, take its id from the responses of the other controllers.
         let ids = statuses.reduce(into: [:]) { $0.merge($1.memberIDs) { first, _ in first } }
         for index in statuses.indices { statuses[index].id = statuses[index].id ?? ids[statuses[index].address] }
         return statuses
+    }
+
+    private func statuses(of addresses: [String]) async -> [ControllerStatus] {
+        await withTaskGroup(of: (Int, ControllerStatus).self) { group in
+            for (index, address) in addresses.enumerated() {
+                group.addTask { (index, await self.status(of: address)) }
+            }
+            return await group.reduce(into: addresses.map { ControllerStatus(address: $0) }) { $0[$1.0] = $1.1 }
+        }
     }
 
     private func status(of address: String) async -> ControllerStatus {

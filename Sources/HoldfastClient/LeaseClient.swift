@@ -98,7 +98,7 @@ public final class LeaseClient: Sendable {
     ///
     /// - Throws: the error of the last attempt. This happens if the error is not temporary, if `deadline` would pass
     ///   before the next attempt, or if `RetryBudget` allows no more retries. Also throws `CancellationError`.
-    func retrying<Value>(
+    package func retrying<Value>(
         until deadline: ContinuousClock.Instant,
         reserving reserve: Duration = .zero,
         _ attempt: (ControllerConnection, Duration) async throws -> Value

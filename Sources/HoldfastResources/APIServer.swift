@@ -20,3 +20,6 @@ package protocol APIServer: Sendable {
     /// with HTTP status 503.
     func acceptPeers(_ acceptor: PeerAcceptor?)
 }
+
+/// A join token is the token of an account whose name consists of this prefix and the id of the new controller.
+package let joinAccountPrefix = "user-join-"

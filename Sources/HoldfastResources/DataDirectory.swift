@@ -6,6 +6,9 @@ package struct DataDirectory: Sendable, Hashable {
 
     package init(path: String) { self.path = path }
 
+    /// The path of the Raft log.
+    package var raftLog: String { self.file("raft.db") }
+
     /// The path of `name` inside the directory.
     package func file(_ name: String) -> String { "\(self.path)/\(name)" }
 }

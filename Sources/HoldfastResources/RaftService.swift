@@ -94,4 +94,48 @@ package protocol RaftService: Sendable {
     func tickClock()
     /// Returns when Raft's event loop has responded and the current write to the disk has ended, or if Raft has stopped.
     func ping() async
+    /// The functions for administrators, if this service has them.
+    var administration: (any RaftAdministration)? { get }
+}
+
+extension RaftService {
+    package var administration: (any RaftAdministration)? { nil }
+}
+
+/// Changes the members of the cluster, and copies its state. Thread-safe.
+package protocol RaftAdministration: Sendable {
+    /// Adds a controller with a new id, and returns when this is committed. Only the leader can do this.
+    func add(address: String, peerAddress: String?) async throws(AdministrationError)
+    /// Removes a controller, and returns when this is committed. Only the leader can do this.
+    ///
+    /// - Parameter isConfirmed: whether to remove a working controller even if only two remain.
+    func remove(_ id: UInt64, isConfirmed: Bool) async throws(AdministrationError)
+    /// Tries to make another controller the leader, and returns when the attempt has ended. With `nil`, the leader chooses one.
+    func transferLeadership(to id: UInt64?) async
+    /// Encodes this controller's state. Returns `nil` if it cannot do so at the moment.
+    ///
+    /// - Parameter includingUncommitted: whether to apply the rest of the log to the copy.
+    func backup(includingUncommitted: Bool) async -> StateBackup?
+}
+
+package enum AdministrationError: Error, Sendable, Hashable {
+    /// Nothing has changed, because this controller is not the leader or is busy with another change.
+    case tryAgain
+    /// The change is not valid or not safe. The text contains the reason and a remedy.
+    case refused(String)
+    /// The change may or may not be applied.
+    case unknown
+}
+
+/// An encoded `LeaseState`, with the index and the term of the last entry that it includes.
+package struct StateBackup: Sendable {
+    package var snapshot: [UInt8]
+    package var index: UInt64
+    package var term: UInt64
+
+    package init(snapshot: [UInt8], index: UInt64, term: UInt64) {
+        self.snapshot = snapshot
+        self.index = index
+        self.term = term
+    }
 }

@@ -59,6 +59,8 @@ package struct RaftStatistics: Sendable, Hashable {
     /// The time since each other controller last sent a Raft message to this one, in seconds. The keys are controller
     /// ids. Controllers that have never sent a message are missing.
     package var peerSilence: [UInt64: Double] = [:]
+    /// On the leader, how many committed entries each other controller lacks. The keys are controller ids.
+    package var peerLag: [UInt64: UInt64] = [:]
 
     package init(status: RaftStatus) { self.status = status }
 }

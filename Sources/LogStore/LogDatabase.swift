@@ -180,6 +180,24 @@ struct LogDatabase {
         try self.append(start.entries, at: start.firstIndex)
     }
 
+    /// Increases the number of uses, and returns it. Throws if it is less than `expected`. See `LogOrigin.uses`.
+    func countUse(after expected: Int64) throws -> Int64 {
+        // This table needs no new version of the schema, because older programs can ignore it.
+        try self.database.execute(
+            sql:
+                "CREATE TABLE IF NOT EXISTS use (only INTEGER PRIMARY KEY CHECK (only = 1), count INTEGER NOT NULL) STRICT"
+        )
+        let uses = try Int64.fetchOne(self.database, sql: "SELECT count FROM use") ?? 0
+        guard uses >= expected, uses < .max else {
+            throw LogStoreError(
+                .copied,
+                "the log \(self.path) was overwritten with an older copy: \(damagedControllerRemedy)"
+            )
+        }
+        try self.run("INSERT OR REPLACE INTO use (only, count) VALUES (1, ?)", [uses + 1])
+        return uses + 1
+    }
+
     func save(term: Term, vote: ServerID?) throws {
         try self.run(
             "INSERT OR REPLACE INTO vote (only, term, candidate, checksum) VALUES (1, ?, ?, ?)",

@@ -23,6 +23,8 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
         /// A newer version of Holdfast has written the log.
         case newerSchema
         case corrupt
+        /// The file is a copy of the log that the controller has used.
+        case copied
         case diskFull
         /// A read or write failed.
         case ioFailed = "writeFailed"
@@ -36,7 +38,7 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
             switch self {
             case .permission, .inUse, .diskFull, .ioFailed, .closed, .invalidWrite: true
             case .missingDirectory, .missingFile, .alreadyExists, .notALog, .otherCluster, .otherServer, .newerSchema,
-                .corrupt:
+                .corrupt, .copied:
                 false
             }
         }

@@ -1,5 +1,6 @@
 package import Consensus
 import GRDB
+import Synchronization
 
 /// A Raft log in a SQLite file.
 ///
@@ -8,13 +9,15 @@ import GRDB
 package final class SQLiteLogStore: LogStore {
     package let path: String
     private let queue: DatabaseQueue
+    private let isInUse = Atomic(false)
 
     private init(path: String, queue: DatabaseQueue) {
         self.path = path
         self.queue = queue
     }
 
-    /// Creates the log of one controller of a new cluster; see `DurableState.bootstrap`.
+    /// Creates the log of one controller of a new cluster; see `DurableState.bootstrap`. Without a configuration, the log is
+    /// empty, for a controller that joins a cluster.
     ///
     /// The file has a temporary name until it is complete and on the disk. So a crash never leaves an incomplete log at
     /// `path`.
@@ -22,7 +25,7 @@ package final class SQLiteLogStore: LogStore {
         path: String,
         clusterID: String,
         serverID: ServerID,
-        configuration: ClusterConfiguration,
+        configuration: ClusterConfiguration?,
         machineState: [UInt8]? = nil
     ) throws(LogStoreError) {
         try LogFile.requireDirectory(of: path)
@@ -39,7 +42,7 @@ package final class SQLiteLogStore: LogStore {
             let store = SQLiteLogStore(path: unfinished, queue: queue)
             try LogDatabase.migrator.migrate(queue)
             try store.inTransaction { database throws in
-                let start = DurableState.bootstrap(configuration, machineState: machineState)
+                let start = configuration.map { DurableState.bootstrap($0, machineState: machineState) } ?? .empty
                 try database.bootstrap(clusterID: clusterID, serverID: serverID, start: start)
             }
             try store.close()
@@ -99,8 +102,24 @@ package final class SQLiteLogStore: LogStore {
         return settings
     }
 
+    /// Records that a controller begins to use this file; see `LogOrigin`. Throws if the file was overwritten with an older copy.
+    package func beginUse() throws(LogStoreError) {
+        try self.countUse()
+        self.isInUse.store(true, ordering: .relaxed)
+    }
+
+    private func countUse() throws(LogStoreError) {
+        let expected = try LogOrigin.load(of: self.path)?.uses ?? 0
+        var uses: Int64 = 0
+        try self.inTransaction { database throws in uses = try database.countUse(after: expected) }
+        // On a full disk, the previous origin stays valid.
+        do { try LogOrigin.save(of: self.path, uses: uses) } catch { if expected == 0 { throw error } }
+    }
+
     /// Closes the file. Later calls throw, except for `close`.
     package func close() throws(LogStoreError) {
+        // After this, a copy that was made while the controller was running is recognized as older.
+        if self.isInUse.exchange(false, ordering: .relaxed) { try? self.countUse() }
         do {
             try self.queue.close()
         } catch {
@@ -125,9 +144,16 @@ package final class SQLiteLogStore: LogStore {
 
     private func inTransaction(_ body: (LogDatabase) throws -> Void) throws(LogStoreError) {
         try self.perform { database throws in
-            try database.database.inTransaction(.immediate) {
-                try body(database)
-                return .commit
+            func run() throws {
+                try database.database.inTransaction(.immediate) {
+                    try body(database)
+                    return .commit
+                }
+            }
+            do { try run() } catch DatabaseError.SQLITE_FULL {
+                // Each change needs new space at the end of the WAL, until a checkpoint lets SQLite reuse that file.
+                try database.database.checkpoint(.restart)
+                try run()
             }
         }
     }

@@ -31,7 +31,8 @@ final class Link: Sendable {
 
     /// The hello that this controller sends to the other one on a new connection.
     let hello: PeerHello
-    private let controller: ClusterController
+    let controller: ClusterController
+    let starts: StartHistory?
     private let eventLoop: any EventLoop
     private let dial: PeerLinks.Dial
     private let receivers: PeerReceivers
@@ -41,6 +42,7 @@ final class Link: Sendable {
     init(
         to controller: ClusterController,
         hello: PeerHello,
+        starts: StartHistory?,
         eventLoop: any EventLoop,
         dial: @escaping PeerLinks.Dial,
         receivers: PeerReceivers,
@@ -48,6 +50,7 @@ final class Link: Sendable {
     ) {
         self.controller = controller
         self.hello = hello
+        self.starts = starts
         self.eventLoop = eventLoop
         self.dial = dial
         self.receivers = receivers
@@ -117,6 +120,7 @@ final class Link: Sendable {
 
     /// Handles the end of a connection, or a failed attempt to connect. `channel` can be `nil` after a failed attempt.
     func ended(_ channel: (any Channel)?, _ reason: String) {
+        if let refusal = Refusal.find(in: reason, of: self.hello.sender) { self.starts?.refuse(refusal) }
         let (dropped, level) = self.state.withLockedValue { state -> ([OutgoingMessage], Logger.Level?) in
             // Ignore this if the link already uses another connection, or if the same failure has been handled before.
             guard state.channel.map({ $0 === channel }) ?? state.isConnecting else { return ([], nil) }
@@ -135,12 +139,16 @@ final class Link: Sendable {
     }
 
     /// Closes the connection and prevents new ones. The future completes when the connection is closed.
-    func close() -> EventLoopFuture<Void> {
+    ///
+    /// - Parameter isRemoved: whether to tell the other controller that it is no longer a member.
+    @discardableResult
+    func close(isRemoved: Bool = false) -> EventLoopFuture<Void> {
         let channel = self.state.withLockedValue { state in
             state.isClosed = true
             state.retry?.cancel()
             return state.channel
         }
+        if isRemoved { channel?.pipeline.fireUserInboundEventTriggered(LinkHandler.Removed()) }
         channel?.close(promise: nil)
         return channel?.closeFuture ?? self.eventLoop.makeSucceededVoidFuture()
     }

@@ -1,3 +1,4 @@
+import ClusterIdentity
 import Logging
 import NIOCore
 
@@ -139,6 +140,14 @@ final class LinkHandler: ChannelInboundHandler {
         self.end("the connection to another controller was closed", context)
     }
 
+    /// The event that closes the connection, because the other controller was removed from the cluster.
+    struct Removed {}
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard event is Removed else { return context.fireUserInboundEventTriggered(event) }
+        self.reject(Refusal.removed(self.peer), context)
+    }
+
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if error is FrameError {
             self.reject("controller \(self.peer) sent \(error)", context)
@@ -184,6 +193,9 @@ final class LinkHandler: ChannelInboundHandler {
         let hello = try PeerHello(reading: &content)
         if let objection = hello.objection(from: self.peer, own: self.link.hello) {
             return self.reject(objection, context)
+        }
+        guard self.link.starts?.accept(hello.starts, from: self.peer) ?? true else {
+            return self.reject(Refusal.outdated(self.peer), context)
         }
         if !self.isInitiator {
             guard !self.link.hasLargerID else {

@@ -1,3 +1,4 @@
+import ClusterIdentity
 import NIOCore
 
 /// The first message that a controller sends on a new connection to another controller. It contains the sender's
@@ -12,6 +13,8 @@ struct PeerHello: Hashable, Sendable {
     var sender: UInt64
     /// The id of the controller that the sender wants to reach. It is used to detect wrong addresses.
     var receiver: UInt64
+    /// The sender's latest starts. Older versions send none, and ignore them.
+    var starts: Starts?
 
     /// The newest version that both controllers support, or `nil` if they have no version in common.
     func commonVersion(with other: ClosedRange<UInt16> = Self.supportedVersions) -> UInt16? {
@@ -53,6 +56,9 @@ extension PeerHello {
             UInt16(min(self.clusterID.utf8.count, Self.textLimit))
         )
         buffer.writeBytes(self.clusterID.utf8.prefix(Self.textLimit))
+        guard let starts = self.starts else { return }
+        buffer.writeMultipleIntegers(starts.count, UInt8(starts.ids.count))
+        for id in starts.ids { buffer.writeInteger(id) }
     }
 
     /// Reads a hello. It always begins with the range of supported versions. What follows can differ in future
@@ -66,6 +72,10 @@ extension PeerHello {
             length <= Self.textLimit, let clusterID = try? buffer.readUTF8ValidatedString(length: Int(length))
         else { throw .malformed }
         self.init(versions: oldest...newest, clusterID: clusterID, sender: sender, receiver: receiver)
+        guard let (count, length) = buffer.readMultipleIntegers(as: (UInt64, UInt8).self) else { return }
+        let ids = (0..<length).compactMap { _ in buffer.readInteger(as: UInt64.self) }
+        guard ids.count == length, (1...Starts.limit).contains(ids.count) else { throw .malformed }
+        self.starts = Starts(count: count, ids: ids)
     }
 }
 

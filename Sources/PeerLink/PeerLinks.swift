@@ -34,7 +34,10 @@ package final class PeerLinks: Sendable {
     package let local: UInt64
     /// The event loop of the connections that this controller opens. Raft runs on it too.
     package let eventLoop: any EventLoop
-    private let links: [UInt64: Link]
+    /// The links by id. `nil` after `close`.
+    private let openLinks: NIOLockedValueBox<[UInt64: Link]?>
+    private let members: MemberList
+    private let makeLink: @Sendable (ClusterController) -> Link
     private let receivers = PeerReceivers()
     /// Publish/subscribe messaging with the other controllers.
     package let topics: Topics
@@ -51,30 +54,55 @@ package final class PeerLinks: Sendable {
     ) {
         self.local = identity.id
         self.eventLoop = eventLoop
-        let peers = identity.controllers.filter { $0.id != identity.id }
         let receivers = self.receivers
-        let links = Dictionary(
-            uniqueKeysWithValues: peers.map { peer in
-                let link = Link(
-                    to: peer,
-                    hello: PeerHello(clusterID: identity.clusterID, sender: identity.id, receiver: peer.id),
-                    eventLoop: eventLoop,
-                    dial: dial ?? { identity.dialPeer($0, $1, $2) },
-                    receivers: receivers,
-                    logger: logger
-                )
-                return (peer.id, link)
-            }
+        let makeLink = { @Sendable (peer: ClusterController) in
+            Link(
+                to: peer,
+                hello: PeerHello(
+                    clusterID: identity.clusterID,
+                    sender: identity.id,
+                    receiver: peer.id,
+                    starts: identity.starts?.own
+                ),
+                starts: identity.starts,
+                eventLoop: eventLoop,
+                dial: dial ?? { identity.dialPeer($0, $1, $2) },
+                receivers: receivers,
+                logger: logger
+            )
+        }
+        let peers = identity.controllers.filter { $0.id != identity.id }
+        let links = NIOLockedValueBox<[UInt64: Link]?>(
+            Dictionary(uniqueKeysWithValues: peers.map { ($0.id, makeLink($0)) })
         )
         let topics = Topics(local: identity.id) { message, target in
-            links.reduce(false) { isSent, peer in
+            (links.withLockedValue { $0 } ?? [:]).reduce(false) { isSent, peer in
                 guard target == nil || target == peer.key else { return isSent }
                 return peer.value.send(OutgoingMessage(message), on: .topics) || isSent
             }
         }
         receivers.set({ [weak topics] in try topics?.receive($0, from: $1) }, for: .topics)
-        self.links = links
+        self.openLinks = links
+        self.members = identity.members
+        self.makeLink = makeLink
         self.topics = topics
+    }
+
+    private var links: [UInt64: Link] { self.openLinks.withLockedValue { $0 } ?? [:] }
+
+    /// Connects to the controllers that were added to the identity's members, and disconnects those that were removed.
+    package func membersChanged() {
+        let members = self.members.current
+        let (old, new) = self.openLinks.withLockedValue { links in
+            let old = links ?? [:]
+            links = links?.filter { !members.excludes($0.key) }
+            for peer in members.controllers where peer.id != self.local && old[peer.id]?.controller != peer {
+                links?[peer.id] = self.makeLink(peer)
+            }
+            return (old, links ?? [:])
+        }
+        for (id, link) in old where new[id] !== link { link.close(isRemoved: new[id] == nil) }
+        for (id, link) in new where old[id] !== link { link.connect() }
     }
 
     /// Connects to all other controllers that are not connected yet. Call this again when this controller becomes
@@ -84,7 +112,15 @@ package final class PeerLinks: Sendable {
     /// Uses a connection that the controller `peer` has opened. The caller must have checked that controller's
     /// certificate. Call this on the channel's event loop.
     package func accept(_ channel: any Channel, from peer: UInt64) -> EventLoopFuture<Void> {
-        guard let link = self.links[peer] else { return channel.close() }
+        let link = self.openLinks.withLockedValue { links in
+            // This controller may not have received the entry that adds the other one, which can be the leader by now. The address
+            // is not needed yet, because the controller with the larger id opens the connection.
+            if links?[peer] == nil, peer > self.local, !self.members.current.excludes(peer) {
+                links?[peer] = self.makeLink(ClusterController(id: peer, address: ""))
+            }
+            return links?[peer]
+        }
+        guard let link else { return channel.close() }
         return link.addHandlers(to: channel, isInitiator: false)
     }
 
@@ -120,7 +156,8 @@ package final class PeerLinks: Sendable {
 
     /// Closes all connections and prevents new ones. Returns when all are closed.
     package func close() async {
-        for closed in self.links.values.map({ $0.close() }) { try? await closed.get() }
+        let links = self.openLinks.withLockedValue { $0.take() } ?? [:]
+        for closed in links.values.map({ $0.close() }) { try? await closed.get() }
     }
 }
 

@@ -31,6 +31,8 @@ final class SimulatedController {
     var node: Node<SimulatedLeaseMachine>?
     /// How often the controller has been started. See `Simulation.Event`.
     var startCount = 0
+    /// Whether the controller has lost its disk, or was switched off after its removal. It never starts again.
+    var isGone = false
 
     // The disk
     var isDiskBusy = false

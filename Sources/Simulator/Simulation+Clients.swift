@@ -24,7 +24,7 @@ extension Simulation {
         }
         // Choose a random controller for the next attempt. If a reply names the leader, the client uses the leader
         // instead.
-        self.clients[index].current?.target = self.random.below(self.controllers.count)
+        self.clients[index].current?.target = self.randomMember()
         self.sleep(index, self.random.pick(300...1500))
     }
 
@@ -51,7 +51,7 @@ extension Simulation {
         self.clients[index].current = SimulatedClient.Current(
             operation: LeaseOperation(id: id, notAfter: notAfter, command: command),
             firstSent: local,
-            target: self.random.below(self.controllers.count),
+            target: self.randomMember(),
             resolves: unresolved
         )
     }

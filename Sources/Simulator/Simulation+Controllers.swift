@@ -63,6 +63,7 @@ extension Simulation {
             case .send(let message, let peer): try self.send(message, from: controller, to: peer)
             case .applied(let index, let tag, let output): try self.applied(index, tag, output, controller)
             case .proposalFailed(let tag, let failure): self.failed(tag, failure, controller)
+            case .changeEnded, .peerLostEntries: break
             case .statusChanged(let status): self.statusChanged(status, controller)
             case .restored(let index):
                 self.report.totals[.installs] += 1
@@ -84,6 +85,7 @@ extension Simulation {
         guard let status = controller.node?.status else { return }
         let id = controller.server.id
         try self.committed(status.commitIndex, controller)
+        if self.options.changesMembers { try self.followMembers(controller) }
         if status.role == .leader, controller.ledTerm != status.term {
             controller.ledTerm = status.term
             try self.consensus.leads(

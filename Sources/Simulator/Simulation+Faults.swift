@@ -25,6 +25,11 @@ struct FaultProfile {
         self.blocked = Array(repeating: Array(repeating: false, count: controllers), count: controllers)
     }
 
+    mutating func addController() {
+        for from in self.blocked.indices { self.blocked[from].append(false) }
+        self.blocked.append(Array(repeating: false, count: self.blocked.count + 1))
+    }
+
     /// Divides the controllers into two groups, and blocks all messages between the groups. `group` is true for the
     /// controllers of the first group.
     mutating func divide(_ group: [Bool]) {
@@ -95,7 +100,7 @@ extension Simulation {
         guard let leader = self.leader else { return }
         switch self.random.below(100) {
         case 0..<15:
-            let target = self.random.choose(self.configuration.servers).id
+            let target = self.random.choose(self.members.servers).id
             let isLeader = target == leader.server.id
             try self.drive(leader, .transferLeadership(to: isLeader ? nil : target))
         case 15..<22:
@@ -134,7 +139,7 @@ extension Simulation {
             throw Violation("no leader serves \(self.endAt - self.healAt) ms after the last fault")
         }
         let digest = leader.node?.machine.state.digest
-        for controller in self.controllers {
+        for controller in self.controllers where self.members[controller.server.id] != nil {
             guard let other = controller.node?.status else { throw Violation("\(controller.server.id) is still down") }
             guard other.appliedIndex == leader.node?.log.lastIndex, other.commitIndex == other.appliedIndex else {
                 throw Violation(
@@ -146,6 +151,9 @@ extension Simulation {
                 throw Violation("\(controller.server.id) has another state than the leader")
             }
             try self.checkLog(controller)
+        }
+        guard self.members.voters == self.members.servers || self.members.servers.count == 2 else {
+            throw Violation("a new controller has not become a voter")
         }
         try self.leases.compare(leader.node?.machine.state.allLeases ?? [])
         guard self.appliedAfterHeal > 0 else { throw Violation("no operation was applied after the last fault") }

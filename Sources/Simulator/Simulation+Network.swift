@@ -8,6 +8,8 @@ extension Simulation {
         self.report.totals[.messages] += 1
         try self.check(message, from: controller, to: peer)
         let to = Int(peer.rawValue) - 1
+        // The operator starts a new controller only after its addition is committed.
+        guard to < self.controllers.count else { return }
         var isSnapshot = false
         if case .installSnapshot = message { isSnapshot = true }
         let isBlocked = self.faults.blocked[controller.index][to]

@@ -28,6 +28,7 @@ package final class Simulation {
         case stop(Int, startCount: Int)
         case restart(Int, startCount: Int)
         case changeFaults
+        case changeMembers
         case heal
         case request(Int, SimulatedController.ClientOperation)
         case reply(Int, OperationID, Reply)
@@ -86,6 +87,9 @@ package final class Simulation {
     var lastCommand: LogIndex = 0
     var report: SimulationReport
     var appliedAfterHeal = 0
+    /// The configuration with the highest index that any controller has applied.
+    var members: ClusterConfiguration
+    var membersIndex: LogIndex = 0
 
     package init(_ options: SimulationOptions) {
         self.options = options
@@ -94,6 +98,7 @@ package final class Simulation {
         self.configuration = ClusterConfiguration(
             servers: (1...count).map { Server(id: ServerID(UInt64($0)), address: "10.0.0.\($0):17070") }
         )
+        self.members = self.configuration
         var core = RaftCoreOptions(seed: 0)
         core.preVote = !random.chance(permille: 150)
         core.snapshotTrailing = random.choose([0, 0, 2, 8, 50])
@@ -124,7 +129,10 @@ package final class Simulation {
         self.random = random
         self.faults = FaultProfile(controllers: count)
         self.report = SimulationReport(seed: options.seed, controllers: count)
-        let start = DurableState.bootstrap(self.configuration)
+        // Real clusters begin with a snapshot, which a new member must install.
+        let state = options.changesMembers && self.random.chance(permille: 500) ? LeaseState().encodedSnapshot() : nil
+        if let state { try? self.consensus.snapshot(state, at: 1, by: ServerID(1)) }
+        let start = DurableState.bootstrap(self.configuration, machineState: state)
         for (index, server) in self.configuration.servers.enumerated() {
             self.controllers.append(
                 SimulatedController(
@@ -166,6 +174,7 @@ package final class Simulation {
         }
         if self.options.runsPrograms { self.startPrograms() }
         if !self.options.isCalm { self.queue.schedule(.changeFaults, at: self.random.pick(500...2000)) }
+        if self.options.changesMembers { self.queue.schedule(.changeMembers, at: 1_000) }
         self.queue.schedule(.heal, at: self.healAt)
         while let (time, event) = self.queue.next(until: self.endAt) {
             self.now = time
@@ -203,10 +212,13 @@ package final class Simulation {
         case .stop(let index, let startCount):
             if let controller = self.running(index, startCount) { try self.crash(controller) }
         case .restart(let index, let startCount):
-            if !self.controllers[index].isUp, self.controllers[index].startCount == startCount {
+            if !self.controllers[index].isUp, !self.controllers[index].isGone,
+                self.controllers[index].startCount == startCount
+            {
                 try self.start(self.controllers[index])
             }
         case .changeFaults: try self.changeFaults()
+        case .changeMembers: try self.changeMembers()
         case .heal: self.heal()
         case .request(let index, let waiting): try self.request(self.controllers[index], waiting)
         case .program(let index, let event): try self.handle(event, self.programs[index])

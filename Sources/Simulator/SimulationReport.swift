@@ -15,6 +15,8 @@ package struct SimulationOptions: Sendable {
     package var isCalm: Bool
     /// Whether the run also has programs that use the client library; see `SimulatedProgram`.
     package var runsPrograms: Bool
+    /// Whether an operator adds and removes controllers, and replaces those that lose their disks.
+    package var changesMembers = false
 
     package init(
         seed: UInt64,
@@ -125,6 +127,9 @@ package struct SimulationTotals: Sendable, Hashable {
         case cancelledPrograms = "cancelled programs"
         case killedPrograms = "killed programs"
         case frozenPrograms = "frozen programs"
+        case memberChanges = "changes of members"
+        case lostDisks = "lost disks"
+        case backups
         case lostControllers = "controllers lost by programs"
     }
 

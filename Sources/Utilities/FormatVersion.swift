@@ -25,6 +25,6 @@ package struct FormatVersion: Sendable {
     package static let raftMessage = FormatVersion(written: 1, readable: 1...1)
     /// A lease request or response between two controllers.
     package static let leaseMessage = FormatVersion(written: 2, readable: 2...2)
-    /// The controllers of a cluster, in the first entry of the Raft log and in each snapshot.
-    package static let clusterConfiguration = FormatVersion(written: 1, readable: 1...1)
+    /// The controllers of a cluster, in the Raft log and in each snapshot. It has version 2 after the first change of the members.
+    package static let clusterConfiguration = FormatVersion(written: 1, readable: 1...2)
 }

@@ -4,14 +4,6 @@ import FoundationEssentials
 import HoldfastClient
 import RPC
 
-struct ClusterGroup: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "cluster",
-        abstract: "Manage the certificates of the controllers.",
-        subcommands: [CertificatesCommand.self]
-    )
-}
-
 struct CertificatesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "certificates",

@@ -14,7 +14,8 @@ struct Holdfast: AsyncParsableCommand {
         discussion: "Set HOLDFAST_CONFIG to the path of the client.json that 'holdfastd bootstrap' has written.",
         version: programVersion,
         subcommands: [
-            LeaseCommand.self, StatusCommand.self, AccountCommand.self, ClusterGroup.self, EngineCommand.self,
+            LeaseCommand.self, StatusCommand.self, AccountCommand.self, ClusterGroup.self, BackupCommand.self,
+            EngineCommand.self,
             LogsCommand.self,
         ]
     )

@@ -7,7 +7,8 @@ struct StatusCommand: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
         abstract: "Show the state of each controller.",
-        discussion: "Exit status: 0 if there is a leader and a majority of the controllers answers, 1 otherwise."
+        discussion:
+            "BEHIND counts the committed entries that a controller has not applied. Exit status: 0 if there is a leader, 1 otherwise."
     )
 
     @OptionGroup var output: OutputOptions
@@ -17,24 +18,30 @@ struct StatusCommand: ClusterCommand {
         // Print only these three roles, because scripts compare them. All other roles, such as `candidate`, are printed
         // as `unknown`.
         let roles = statuses.map { ["leader", "follower", "standby"].contains($0.role) ? $0.role : "unknown" }
+        let newest = statuses.compactMap(\.commitIndex).max() ?? 0
+        func behind(_ status: ControllerStatus) -> UInt64? { status.appliedIndex.map { newest - min($0, newest) } }
         let controllers = zip(statuses, roles).map { status, role in
             // If `id`, `term` or `commit-index` is unknown, it is `null` and not omitted.
             JSONValue.members([
                 "id": .number(status.id) ?? .null, "address": .string(status.address), "role": .string(role),
                 "term": .number(status.term) ?? .null, "commit-index": .number(status.commitIndex) ?? .null,
+                "behind": .number(behind(status)) ?? .null, "version": .text(status.version),
                 "reachable": .bool(status.isReachable), "problem": .text(status.problem),
             ])
         }
         let rows = zip(statuses, roles).map { status, role -> [String] in
             func text(_ number: UInt64?) -> String { number.map { "\($0)" } ?? "-" }
             let reachable = status.isReachable ? "yes" : "no: \(status.problem ?? "no answer")"
-            return [text(status.id), status.address, role, text(status.term), text(status.commitIndex), reachable]
+            return [
+                text(status.id), status.address, role, text(status.term), text(status.commitIndex),
+                text(behind(status)), status.version ?? "-", reachable,
+            ]
         }
         try self.output.print(
             ["controllers": .array(controllers)],
-            text: Terminal.table(["ID", "ADDRESS", "ROLE", "TERM", "COMMIT", "REACHABLE"], rows)
+            text: Terminal.table(["ID", "ADDRESS", "ROLE", "TERM", "COMMIT", "BEHIND", "VERSION", "REACHABLE"], rows)
         )
-        let hasMajority = statuses.count(where: \.isReachable) > statuses.count / 2
-        return roles.contains("leader") && hasMajority ? ExitStatus.success : ExitStatus.failure
+        // A leader without a majority gives up its role within a second. Members that have not joined yet do not count.
+        return roles.contains("leader") ? ExitStatus.success : ExitStatus.failure
     }
 }

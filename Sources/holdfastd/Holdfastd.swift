@@ -18,7 +18,8 @@ struct Holdfastd: AsyncParsableCommand {
         discussion: "operations.md, in /usr/share/doc/holdfast, describes the units, the settings and the alerts.",
         version: programVersion,
         subcommands: [
-            RunCommand.self, CheckCommand.self, BootstrapCommand.self, ManifoldsCommand.self, PluginStampCommand.self,
+            RunCommand.self, CheckCommand.self, BootstrapCommand.self, RestoreCommand.self, AdoptCommand.self,
+            ManifoldsCommand.self, PluginStampCommand.self,
         ]
     )
 
@@ -72,7 +73,7 @@ struct CheckCommand: ParsableCommand {
     }
 }
 
-struct BootstrapCommand: AsyncParsableCommand {
+struct BootstrapCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "bootstrap",
         abstract: "Create a new cluster of one, three or five controllers.",
@@ -83,6 +84,69 @@ struct BootstrapCommand: AsyncParsableCommand {
             """
     )
 
+    @OptionGroup var cluster: NewClusterOptions
+
+    func run() throws { try self.cluster.write(from: nil) }
+}
+
+struct RestoreCommand: ParsableCommand {
+    private static let warning = """
+        Before you restore, stop all old controllers for good, and stop all programs that hold leases. The backup does not know the \
+        leases that were granted after it was made. So the new cluster can grant a lease that an old holder still uses.
+        """
+
+    static let configuration = CommandConfiguration(
+        commandName: "restore",
+        abstract: "Create a new cluster from a backup.",
+        discussion: """
+            \(Self.warning)
+
+            Writes the same files as 'holdfastd bootstrap'. The new cluster has the leases, pins and accounts of the backup, and \
+            larger fencing tokens than the old one. It has a new authority, so all clients need the new "ca-certificate". The \
+            administrator gets a new token.
+            """
+    )
+
+    @Argument(help: "The file from 'holdfast backup' or 'holdfast cluster recover'.")
+    var file: String
+
+    @Flag(help: "Confirm that the old controllers and all holders are stopped.")
+    var yes = false
+
+    @OptionGroup var cluster: NewClusterOptions
+
+    func run() throws {
+        AgentProcess.printError(
+            Self.warning + (self.yes ? "" : "\nNothing was written. When they are stopped, add --yes.")
+        )
+        guard self.yes else { throw ExitCode(1) }
+        try self.cluster.write(from: self.file)
+    }
+}
+
+struct AdoptCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "adopt",
+        abstract: "Accept a data directory that was moved while its controller was stopped.",
+        discussion: """
+            Use this only if the controller has not run since the directory was copied, and delete the original. With an older copy, \
+            such as a backup, a lease can get two holders: use 'holdfast cluster replace' instead.
+            """
+    )
+
+    @Option(help: "The agent's configuration, a JSON file.")
+    var config: String
+
+    func run() throws {
+        do { try AgentConfiguration.load(path: self.config).adoptDataDirectory() } catch {
+            AgentProcess.printError("\(error)")
+            throw ExitCode(1)
+        }
+        print("the controller can now start with this directory")
+    }
+}
+
+struct NewClusterOptions: ParsableArguments {
     @Option(help: "The directory to write to. It must not contain a cluster yet.")
     var directory: String
 
@@ -111,15 +175,15 @@ struct BootstrapCommand: AsyncParsableCommand {
         guard self.tokensAbove < 1 << 52 else { throw ValidationError("--tokens-above must be less than \(1 << 52)") }
     }
 
-    @concurrent
-    func run() async throws {
+    func write(from backup: String?) throws {
         umask(0o077)
-        let bootstrap = Bootstrap(
+        var bootstrap = Bootstrap(
             directory: URL(filePath: self.directory).standardizedFileURL.path,
             controllers: self.controllers.map(\.controller),
             faultInjection: self.faultInjection,
             tokensAbove: self.tokensAbove
         )
+        bootstrap.backup = backup
         do {
             try bootstrap.write()
         } catch {
@@ -137,13 +201,7 @@ struct ControllerArgument: ExpressibleByArgument {
     init?(argument: String) {
         let parts = argument.split(separator: "=", maxSplits: 1)
         guard parts.count == 2, let id = UInt64(parts[0]), id > 0 else { return nil }
-        let addresses = parts[1].split(separator: ",", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
-        let usual = (try? HostAndPort(addresses[0])).map { HostAndPort(host: $0.host, port: $0.port + 100).description }
-        self.controller = ClusterController(
-            id: id,
-            address: addresses[0],
-            peerAddress: addresses.dropFirst().first ?? usual
-        )
+        self.controller = ClusterController(id: id, addresses: parts[1])
     }
 }
 

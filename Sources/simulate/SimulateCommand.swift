@@ -36,11 +36,14 @@ struct SimulateCommand: AsyncParsableCommand {
             "Also run programs that use the client library. They freeze, lose their controller, and are cancelled or killed."
     )
     var programs = false
+    @Flag(help: "Also add and remove controllers, lose disks, and take backups.")
+    var members = false
     @Flag(help: "Continue with the next seeds after a failure.")
     var keepGoing = false
 
     func validate() throws {
         guard self.virtualSeconds >= 12 else { throw ValidationError("--virtual-seconds must be at least 12") }
+        guard !self.members || !self.programs else { throw ValidationError("use either --members or --programs") }
         guard self.seeds > 0 else { throw ValidationError("--seeds must be at least 1") }
         guard (1...64).contains(self.jobs) else { throw ValidationError("--jobs must be between 1 and 64") }
         guard self.controllers.map({ [1, 3, 5].contains($0) }) ?? true else {
@@ -72,7 +75,7 @@ struct SimulateCommand: AsyncParsableCommand {
     }
 
     private func options(_ seed: UInt64) -> SimulationOptions {
-        SimulationOptions(
+        var options = SimulationOptions(
             seed: seed,
             controllers: self.controllers,
             virtualSeconds: self.virtualSeconds,
@@ -81,6 +84,8 @@ struct SimulateCommand: AsyncParsableCommand {
             isCalm: self.calm,
             runsPrograms: self.programs
         )
+        options.changesMembers = self.members
+        return options
     }
 
     /// Returns the command line that repeats the run of this report.
@@ -91,6 +96,7 @@ struct SimulateCommand: AsyncParsableCommand {
         if let sabotage { command += " --sabotage \(sabotage.rawValue)" }
         if self.calm { command += " --calm" }
         if self.programs { command += " --programs" }
+        if self.members { command += " --members" }
         return command
     }
 }

@@ -191,10 +191,11 @@ import Utilities
             accepting.yield(peer)
             return channel.eventLoop.makeSucceededVoidFuture()
         }
-        // The server rejects a client without a certificate, a controller that is not a member of the cluster, and a
+        // The server rejects a client without a certificate, a controller that was removed from the cluster, and a
         // client that uses the certificate of the server itself.
         #expect(try await server.rejection(PeerLinks.path, try server.tls()) == 403)
         let authority = try ClusterAuthority(clusterID: agent.bootstrap.clusterID, pem: agent.bootstrap.authority)
+        #expect(agent.identity.members.merge(Members(controllers: agent.identity.controllers, lastID: 9)))
         let stranger = try authority.issue(to: ClusterController(id: 9, address: "127.0.0.1:1"))
         #expect(try await server.rejection(PeerLinks.path, try server.tls(showing: stranger)) == 403)
         #expect(try await server.rejection(PeerLinks.path, agent.identity.peerTLS) == 403)

@@ -37,7 +37,7 @@ import Testing
         arguments: [
             ("agent", "unit-mysql-0", ["LeadershipService"]), ("user", "user-a", Self.forUsers),
             ("operator", "user-a", Self.forUsers + ["Engine"]),
-            ("admin", "user-a", Self.forUsers + ["Engine", "Account", "Certificates"]),
+            ("admin", "user-a", Self.forUsers + ["Engine", "Account", "Certificates", "Members", "Backup"]),
         ]
     )
     func facades(role: String, tag: String, own: [String]) async throws {
@@ -55,6 +55,15 @@ import Testing
             }
         }
         #expect(self.leases.operations.isEmpty)
+    }
+
+    @Test("a join token permits nothing except joining")
+    func joinToken() async throws {
+        let session = self.agent.session()
+        let welcome = try await session.logIn("user-join-4", self.agent.setAccount("user-join-4", .user))
+        #expect(welcome["facades"]?.array?.map { $0["name"] } == ["Join"])
+        let claim: JSONValue = ["leases": [["lease": "db", "holder": "join-4", "duration-ms": 5_000]]]
+        #expect(await failure { try await session.lease("Claim", claim) }?.code == "unauthorized access")
     }
 
     /// The method, the item, and the lowest role that may call it as `user-alice`.

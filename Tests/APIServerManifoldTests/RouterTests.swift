@@ -83,9 +83,10 @@ import Testing
         self.peerAcceptor.withLockedValue { $0 = { channel, _ in channel.eventLoop.makeSucceededVoidFuture() } }
         #expect(self.answer(PeerLinks.path)?.status == 403)
         let foreign = try ClusterBootstrap(controllers: self.agent.identity.controllers)
+        #expect(self.agent.identity.members.merge(Members(controllers: self.agent.identity.controllers, lastID: 9)))
         let bad = [
             try self.certificate(of: 2, in: foreign),  // issued by another cluster
-            try self.certificate(of: 9, in: self.agent.bootstrap),  // the cluster has no controller 9
+            try self.certificate(of: 9, in: self.agent.bootstrap),  // removed from the cluster
             try self.certificate(of: 1, in: self.agent.bootstrap),  // the controller that receives the request
         ]
         for certificate in bad {

@@ -115,7 +115,7 @@ import Utilities
         for count in cuts {
             #expect(throws: MessageCodecError.self) { try Message(decoding: Array(bytes.prefix(count))) }
         }
-        #expect(throws: MessageCodecError.trailingBytes(1)) { try Message(decoding: bytes + [0]) }
+        #expect(throws: MessageCodecError.self) { try Message(decoding: bytes + [0]) }
     }
 
     @Test("unknown versions, kinds and values cause different errors")

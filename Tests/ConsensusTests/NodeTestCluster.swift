@@ -104,6 +104,23 @@ final class NodeTestCluster {
         for index in self.controllers.indices { self.perform(self.controllers[index].node.start(now: 0), index) }
     }
 
+    /// Starts a node with the next id, or restarts one with another disk.
+    func start(_ id: Int, from disk: DurableState = .empty, options change: (inout NodeOptions) -> Void = { _ in })
+        throws
+    {
+        let controller = try TestController(
+            Server(id: ServerID(UInt64(id)), address: "new:1"),
+            disk,
+            Self.options(change)
+        )
+        if id > self.controllers.count {
+            self.controllers.append(controller)
+        } else {
+            self.controllers[id - 1] = controller
+        }
+        self.perform(controller.node.start(now: self.now), id - 1)
+    }
+
     /// Passes an event to one node. Call `advance` or `settle` to deliver the messages that the node sends.
     func handle(_ id: Int, _ event: NodeEvent) {
         self.perform(self.controllers[id - 1].node.handle(event, now: self.now), id - 1)
@@ -132,7 +149,7 @@ final class NodeTestCluster {
             }
             let messages = self.network
             self.network = []
-            for (from, to, message) in messages where !self.isCut(from, to) {
+            for (from, to, message) in messages where !self.isCut(from, to) && to <= self.controllers.count {
                 isBusy = true
                 self.handle(Int(to), .received(self.change(message), from: ServerID(from)))
             }

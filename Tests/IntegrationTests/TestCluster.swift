@@ -13,18 +13,22 @@ import Utilities
 /// A cluster whose controllers are real processes on free ports, with their files in a new directory.
 final class TestCluster {
     let directory: String
-    let controllers: [ClusterController]
+    var controllers: [ClusterController]
     private var processes: [UInt64: Process] = [:]
     private let token: String
     private let model: String
     private let tls: NIOSSLContext
 
     /// Creates the files of the cluster. Also starts all controllers, unless `start` is `false`.
-    init(size: Int = 3, start: Bool = true) throws {
+    init(size: Int = 3, start: Bool = true, hasPeerPorts: Bool = true) throws {
         let directory = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString)"
         let addresses = try freePorts(2 * size).map { "127.0.0.1:\($0)" }
         self.controllers = (0..<size).map {
-            ClusterController(id: UInt64($0 + 1), address: addresses[$0], peerAddress: addresses[size + $0])
+            ClusterController(
+                id: UInt64($0 + 1),
+                address: addresses[$0],
+                peerAddress: hasPeerPorts ? addresses[size + $0] : nil
+            )
         }
         self.directory = directory
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
@@ -37,10 +41,7 @@ final class TestCluster {
         let authority = try #require(client["ca-certificate"]?.string)
         configuration.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(authority.utf8)))
         self.tls = try NIOSSLContext(configuration: configuration)
-        // Use longer timeouts than by default, so that a busy machine does not cause elections.
-        for controller in self.controllers {
-            try self.configure(controller.id, ["raft": ["heartbeat-ms": 150, "election-timeout-ms": 1_500]])
-        }
+        for controller in self.controllers { try self.useLongTimeouts(controller.id) }
         if start { for controller in self.controllers { try self.start(controller.id) } }
     }
 
@@ -58,9 +59,14 @@ final class TestCluster {
 
     // MARK: Processes
 
-    func start(_ id: UInt64) throws {
+    /// Configures longer timeouts than by default, so that a busy machine does not cause elections.
+    func useLongTimeouts(_ id: UInt64) throws {
+        try self.configure(id, ["raft": ["heartbeat-ms": 150, "election-timeout-ms": 1_500]])
+    }
+
+    func start(_ id: UInt64, executable: URL = program("holdfastd")) throws {
         let process = Process()
-        process.executableURL = program("holdfastd")
+        process.executableURL = executable
         process.arguments = ["run", "--config", "\(self.directory)/\(id)/holdfastd.json"]
         let log = "\(self.directory)/\(id)/log"
         if !FileManager.default.fileExists(atPath: log) { try Data().write(to: URL(fileURLWithPath: log)) }

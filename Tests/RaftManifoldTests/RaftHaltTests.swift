@@ -91,7 +91,7 @@ import Testing
         let controller = cluster.controllers[0]
         try await controller.stop()
         let store = try SQLiteLogStore.open(
-            path: controller.directory.file(RaftLogFile.name),
+            path: controller.directory.raftLog,
             clusterID: controller.identity.clusterID,
             serverID: ServerID(1)
         )

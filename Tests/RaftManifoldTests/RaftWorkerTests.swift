@@ -70,7 +70,7 @@ import Utilities
         #expect(after.heldLeases[.lease] == 5)
         #expect(after.storedResults == 5)
         #expect(after.extensionSlack.counts.allSatisfy { $0 == 0 } && after.pins == 0)
-        #expect(after.workaroundCounts.count == 9 && after.workaroundCounts["sole_voter_term"] == 0)
+        #expect(after.workaroundCounts.count == 13 && after.workaroundCounts["sole_voter_term"] == 0)
         #expect(after.commitTimes.count == after.proposedEntries)
         #expect(after.batchSizes.count == after.proposedEntries)
         #expect(after.appendTimes.count > 0 && after.voteTimes.count > 0)
@@ -173,7 +173,7 @@ import Utilities
         try await controller.stop()
         let store = FailingStore(
             try SQLiteLogStore.open(
-                path: controller.directory.file(RaftLogFile.name),
+                path: controller.directory.raftLog,
                 clusterID: controller.identity.clusterID,
                 serverID: ServerID(1)
             )

@@ -52,7 +52,11 @@ final class TestController: Sendable {
         self.links = controllers.links(position)
         self.directory = DataDirectory(path: path)
         self.options = options
-        try RaftLogFile.create(in: self.directory, cluster: self.identity.cluster, lastToken: FencingToken(0))
+        try RaftLogFile.create(
+            in: self.directory,
+            cluster: self.identity.cluster,
+            snapshot: LeaseState().encodedSnapshot()
+        )
     }
 
     deinit { try? FileManager.default.removeItem(atPath: self.directory.path) }

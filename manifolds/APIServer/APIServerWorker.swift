@@ -184,13 +184,16 @@ package struct APIServerWorker: Worker {
     /// Does the periodic work, until the task is cancelled.
     private func maintain(_ context: WorkerContext) async throws {
         var certificates = self.services.identity.certificates.current
+        var members = self.services.identity.controllers
         var mostConnections = 0
         while true {
             for _ in 1...5 {
                 try await context.clock.sleep(for: .seconds(1))
                 mostConnections = max(mostConnections, self.server.connectionCount)
                 let current = self.services.identity.certificates.current
-                if current.hasRemovedAuthority(since: exchange(&certificates, with: current)) {
+                let latest = self.services.identity.members.current
+                let hasRemovedMember = exchange(&members, with: latest.controllers).contains { latest.excludes($0.id) }
+                if current.hasRemovedAuthority(since: exchange(&certificates, with: current)) || hasRemovedMember {
                     self.services.accounts.disconnectControllers()
                 }
             }

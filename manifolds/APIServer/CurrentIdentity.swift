@@ -25,6 +25,9 @@ final class CurrentIdentity: Sendable {
 
     var value: ControllerIdentity { self.newest.withLockedValue { $0 } }
 
+    /// `Members.lastID`, from which clients notice new controllers. Cheap to read.
+    var lastID: UInt64? { self.newest.withLockedValue { $0.members }.current.lastID }
+
     /// Receives new identities until the task is cancelled, and passes their accounts to `accounts`.
     func follow(updating accounts: AccountDirectory, _ logger: Logger) async {
         for await case let stamped? in self.source.changes() {

@@ -1,5 +1,6 @@
 package import DependencyEngine
 import HoldfastResources
+import LogStore
 
 #if canImport(Glibc)
     import Glibc
@@ -13,15 +14,22 @@ extension Manifold {
     /// Provides the agent's data directory, and locks it so that no second agent can use it.
     ///
     /// The worker waits while the directory is missing, is not writable, or is in use. Its file system may not be mounted yet,
-    /// or the previous agent may still be stopping.
+    /// or the previous agent may still be stopping. The engine shuts down if the directory is a copy.
     ///
     /// - Parameter path: an absolute path.
     package static func dataDirectory(path: String) -> Manifold {
         Manifold(.dataDirectory) {
-            DataDirectoryWorker(lock: try DirectoryLock(directory: path), path: path)
+            let lock = try DirectoryLock(directory: path)
+            // Check this before the controller contacts any other.
+            do { try LogOrigin.check(DataDirectory(path: path).raftLog) } catch {
+                lock.release()
+                throw error
+            }
+            return DataDirectoryWorker(lock: lock, path: path)
         } provides: {
             DataDirectory(path: $0.path)
         }
+        .classifying { ($0 as? LogStoreError)?.code.isRetryable == false ? .fatal : .retry }
         .restart(RestartPolicy(maximumDelay: .seconds(5)))
     }
 }
@@ -53,7 +61,8 @@ final class DirectoryLock: Sendable {
         if access("\(directory)/identity", F_OK) != 0, errno != EACCES {
             throw DataDirectoryError(
                 description:
-                    "\(directory) has no data of a controller: mount it, or create it with 'holdfastd bootstrap'"
+                    "\(directory) has no data of a controller: mount it, or create it with 'holdfastd bootstrap'. If the data "
+                    + "is lost, run 'holdfast cluster replace ID'"
             )
         }
         let path = "\(directory)/lock"

@@ -15,7 +15,7 @@ extension Manifold {
     package static var identity: Manifold {
         let last = LastIdentity()
         return Manifold(.identity, needs: .dataDirectory) { directory in
-            IdentityWorker(identity: try last.load(IdentityFiles(directory: directory.file("identity"))))
+            IdentityWorker(identity: try last.load(from: directory))
         } provides: {
             $0.identity
         }
@@ -33,10 +33,11 @@ extension Manifold {
 private final class LastIdentity: Sendable {
     private let identity = Mutex<ControllerIdentity?>(nil)
 
-    func load(_ files: IdentityFiles) throws -> ControllerIdentity {
+    func load(from directory: DataDirectory) throws -> ControllerIdentity {
         try self.identity.withLock { last in
             do {
-                let identity = try files.load()
+                var identity = try IdentityFiles(directory: directory.file("identity")).load()
+                identity.starts = try last?.starts ?? StartHistory(path: directory.file("starts.json"))
                 last = identity
                 return identity
             } catch {
@@ -52,29 +53,48 @@ struct IdentityWorker: Worker {
     let identity: ControllerIdentity
 
     func run(_ context: WorkerContext) async throws {
-        let store = self.identity.certificates
         try await context.untilStopped {
-            var logged = store.current
-            var problem: String?
-            while true {
-                do throws(IdentityError) {
-                    try store.refresh(now: Date())
-                    problem = nil
-                } catch {
-                    if exchange(&problem, with: error.message) != error.message {
-                        context.logger.logInvalidIdentity(error)
-                    }
-                }
-                let current = store.current
-                if current.own != logged.own || current.authorities != logged.authorities {
-                    logged = current
-                    context.logger.notice(
-                        "new connections use new certificates, which are valid until \(current.expiry.formatted(.iso8601))",
-                        metadata: ["event": "certificate-changed"]
-                    )
-                }
-                try await context.clock.sleep(for: .seconds(1))
+            try await withThrowingDiscardingTaskGroup { group in
+                group.addTask { try await self.saveStarts(context.logger) }
+                group.addTask { try await self.followCertificates(context) }
             }
+        }
+    }
+
+    /// Saves the starts of other controllers. Throws if one of them has found that this controller must not run.
+    private func saveStarts(_ logger: Logger) async throws {
+        guard let starts = self.identity.starts else { return }
+        defer { try? starts.save() }
+        for await _ in starts.changes() {
+            do throws(IdentityError) { try starts.save() } catch {
+                guard error.code != .refused else { throw error }
+                logger.warning("\(error)")
+            }
+        }
+    }
+
+    private func followCertificates(_ context: WorkerContext) async throws {
+        let store = self.identity.certificates
+        var logged = store.current
+        var problem: String?
+        while true {
+            do throws(IdentityError) {
+                try store.refresh(now: Date())
+                problem = nil
+            } catch {
+                if exchange(&problem, with: error.message) != error.message {
+                    context.logger.logInvalidIdentity(error)
+                }
+            }
+            let current = store.current
+            if current.own != logged.own || current.authorities != logged.authorities {
+                logged = current
+                context.logger.notice(
+                    "new connections use new certificates, which are valid until \(current.expiry.formatted(.iso8601))",
+                    metadata: ["event": "certificate-changed"]
+                )
+            }
+            try await context.clock.sleep(for: .seconds(1))
         }
     }
 }

@@ -28,6 +28,9 @@ enum RaftMetrics {
             build.family("peer_contact_seconds", .gauge, "The time since the last message from a peer.") {
                 $0.peerSilence.sorted { $0.key < $1.key }.map { MetricSample(["peer": "\($0.key)"], real: $0.value) }
             },
+            build.family("peer_lag_entries", .gauge, "On the leader, the committed entries that a peer lacks.") {
+                $0.peerLag.sorted { $0.key < $1.key }.map { MetricSample(["peer": "\($0.key)"], count: $0.value) }
+            },
             build.counter("refused_events", "Events that the Raft library rejected without a change.") {
                 $0.rejectedEvents
             },

@@ -12,8 +12,17 @@ final class RaftAccess: RaftService {
     private let eventBroadcaster: EventBroadcaster
     private let replica: LeaseReplica
     private let meter: RaftMeter
+    let administration: (any RaftAdministration)?
 
-    init(mailbox: RaftMailbox, replica: LeaseReplica, meter: RaftMeter, status: StatusFeed, events: EventBroadcaster) {
+    init(
+        mailbox: RaftMailbox,
+        replica: LeaseReplica,
+        meter: RaftMeter,
+        status: StatusFeed,
+        events: EventBroadcaster,
+        administration: (any RaftAdministration)? = nil
+    ) {
+        self.administration = administration
         self.replica = replica
         self.meter = meter
         self.mailbox = mailbox

@@ -1,31 +1,52 @@
 package import ClusterIdentity
 import Consensus
+import Glibc
 package import HoldfastResources
-package import Leases
 import LogStore
 
 /// The Raft log in a controller's data directory.
 package enum RaftLogFile {
-    /// The name of the file in the data directory.
-    package static let name = "raft.db"
-
     /// Creates the log of a controller in a new cluster. The list `cluster.controllers` must be the same for all
     /// controllers, in the same order. Blocks the calling thread.
     ///
-    /// - Parameter lastToken: all fencing tokens of the cluster will be larger than this one.
+    /// - Parameter snapshot: the first state of the cluster, from `LeaseState.encodedSnapshot`.
     package static func create(
         in directory: DataDirectory,
         cluster: ClusterDescription,
-        lastToken: FencingToken
+        snapshot: [UInt8]
     ) throws {
         try SQLiteLogStore.create(
-            path: directory.file(Self.name),
+            path: directory.raftLog,
             clusterID: cluster.clusterID,
             serverID: ServerID(cluster.controllerID),
             configuration: ClusterConfiguration(
                 servers: cluster.controllers.map { Server(id: ServerID($0.id), address: $0.address) }
             ),
-            machineState: LeaseState(lastToken: lastToken).encodedSnapshot()
+            machineState: snapshot
         )
+    }
+
+    /// Opens the log and reads it. Creates an empty one at the first start after 'holdfast cluster join'. Blocks the calling thread.
+    static func open(in directory: DataDirectory, _ identity: ControllerIdentity) throws -> (
+        SQLiteLogStore, DurableState
+    ) {
+        let (path, id, marker) = (directory.raftLog, ServerID(identity.id), directory.file("joining"))
+        if access(marker, F_OK) == 0 {
+            if access(path, F_OK) != 0 {
+                try SQLiteLogStore.create(path: path, clusterID: identity.clusterID, serverID: id, configuration: nil)
+            }
+            guard unlink(marker) == 0 else {
+                throw RaftError(description: "cannot remove \(marker): check the permissions")
+            }
+        }
+        let store = try SQLiteLogStore.open(path: path, clusterID: identity.clusterID, serverID: id)
+        do {
+            let durable = try store.load()
+            try store.beginUse()
+            return (store, durable)
+        } catch {
+            try? store.close()
+            throw error
+        }
     }
 }

@@ -138,6 +138,8 @@ final class RaftMeter: Sendable {
         }
     }
 
+    func measured(lag: [UInt64: UInt64]) { self.state.withLockedValue { $0.statistics.peerLag = lag } }
+
     private static func lag(of time: GlobalTime, behind clock: ClockBase, now: Uptime) -> Double {
         Double(time.milliseconds(until: clock.globalTime(at: now))) / 1_000
     }

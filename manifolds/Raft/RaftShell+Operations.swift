@@ -27,6 +27,7 @@ extension RaftShell {
     /// Does nothing if this controller is not the leader. Also does nothing while another log entry is in flight,
     /// because that entry advances the global time too.
     func tickClock() {
+        self.reportLag()
         self.proposeNextBatch()
         if self.mayPropose { self.propose(SubmissionBatch()) }
     }
@@ -148,6 +149,7 @@ extension RaftShell {
         self.visibleStatus = status
         self.isPublished = false
         self.logLeader(status)
+        if status.role != .leader { self.reportLag() }
         self.parts.meter.leaderChanged(status.leader.flatMap { self.leader($0) }, term: status.term)
         if status.isServing {
             let globalTime = self.node.machine.replica.globalTime
@@ -178,6 +180,9 @@ extension RaftShell {
         self.visibleStatus.commitIndex = commitIndex
         self.visibleStatus.appliedIndex = appliedIndex
         var status = RaftStatus(self.visibleStatus, leader: self.visibleStatus.leader.flatMap { self.leader($0) })
+        if status.role == .follower, self.node.configuration[self.visibleStatus.id]?.isVoter != true {
+            status.role = .standby
+        }
         status.accountsVersion = self.node.machine.replica.accountsVersion.load(ordering: .acquiring)
         self.parts.status.publish(status)
     }

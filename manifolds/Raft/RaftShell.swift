@@ -36,6 +36,8 @@ final class RaftShell {
         var logger: Logger
         /// Called when the node has stopped because of an error. Only the first call has an effect.
         var halted: (NodeHalt) -> Void
+        /// Called with the committed configuration when it has changed.
+        var membersChanged: (ClusterConfiguration) -> Void = { _ in }
     }
 
     let parts: Parts
@@ -56,6 +58,11 @@ final class RaftShell {
     // The values that were last passed to `RaftMeter`. They are compared with the values in `node` to notice changes.
     var rejectedEvents: UInt64 = 0
     var workaroundCounts = WorkaroundCounts()
+    /// The configuration that was last passed to `membersChanged`.
+    var members: ClusterConfiguration?
+    /// The callers that wait for a change of the members, by tag.
+    var memberChanges: [UInt64: (MemberChangeFailure?) -> Void] = [:]
+    var lag = LagReports()
 
     /// The actions that are not performed yet. While a term and vote are being written to the disk, all later actions
     /// wait here.
@@ -91,9 +98,14 @@ final class RaftShell {
     /// transfer has succeeded or failed, or immediately if this controller is not the leader.
     func drain() -> EventLoopFuture<Void> {
         self.isDraining = true
+        return self.handOver(.drain)
+    }
+
+    /// Passes an event that transfers the leadership to the node. The future completes when the transfer has ended.
+    func handOver(_ event: NodeEvent) -> EventLoopFuture<Void> {
         let promise = self.parts.eventLoop.makePromise(of: Void.self)
         self.handovers.append(promise)
-        self.handle(.drain)
+        self.handle(event)
         if self.isClosed || self.visibleStatus.role == .unavailable { self.endHandovers() }
         return promise.futureResult
     }
@@ -109,6 +121,7 @@ final class RaftShell {
         self.inFlight?.reply(.unknown(Rejection(.stopping)))
         self.inFlight = nil
         self.waiters.failAll()
+        self.failMemberChanges()
         self.endHandovers()
         return self.parts.disk.close()
     }
@@ -176,6 +189,7 @@ final class RaftShell {
             self.proposeNextBatch()
         } while !self.isSaving && !self.actions.isEmpty
         self.isPerforming = false
+        self.publishMembers()
         self.publishStatus()
         self.armTimer()
     }
@@ -189,6 +203,14 @@ final class RaftShell {
         case .send(let message, let peer): self.parts.send(message, peer)
         case .applied(let index, let tag, let output): self.applied(index, tag, output)
         case .proposalFailed(let tag, let failure): self.failed(tag, failure)
+        case .changeEnded(let tag, let failure):
+            self.publishMembers()
+            self.memberChanges.removeValue(forKey: tag)?(failure)
+        case .peerLostEntries(let peer):
+            self.parts.logger.error(
+                "controller \(peer) has lost entries that it had stored, so it may have voted wrongly: check whether its disk was restored",
+                metadata: ["event": "controller-lost-entries", "peer": "\(peer)"]
+            )
         case .statusChanged(let status): self.statusChanged(status)
         case .restored(let index):
             self.parts.logger.info("installed the leader's snapshot", metadata: ["index": "\(index)"])

@@ -43,17 +43,7 @@ package struct RaftWorker: ReportingWorker {
         let threads = RaftThreads(eventLoop: peerLinks.eventLoop)
         do {
             let (store, durable) = try await threads.disk.runIfActive {
-                let store = try SQLiteLogStore.open(
-                    path: directory.file(RaftLogFile.name),
-                    clusterID: identity.clusterID,
-                    serverID: ServerID(identity.id)
-                )
-                do {
-                    return (store, try store.load())
-                } catch {
-                    try? store.close()
-                    throw error
-                }
+                try RaftLogFile.open(in: directory, identity)
             }
             return RaftWorker(
                 identity: identity,
@@ -106,7 +96,8 @@ package struct RaftWorker: ReportingWorker {
             replica: self.replica,
             meter: self.meter,
             status: self.status,
-            events: self.events
+            events: self.events,
+            administration: RaftAdministrator(mailbox: self.mailbox, identity: identity, snapshots: threads.snapshots)
         )
     }
 
@@ -226,13 +217,26 @@ package struct RaftWorker: ReportingWorker {
                     status: self.status,
                     events: self.events,
                     logger: logger,
-                    halted: halted
+                    halted: halted,
+                    membersChanged: { self.updateMembers($0, logger) }
                 )
             )
             self.mailbox.open(NIOLoopBound(shell, eventLoop: loop))
             shell.start()
         }.get()
         network.receive { [mailbox] messages, peer in mailbox.post { $0.received(messages, from: peer) } }
+    }
+
+    private func updateMembers(_ committed: ClusterConfiguration, _ logger: Logger) {
+        let members = self.identity.members
+        guard members.merge(Members(committed)) else { return }
+        self.links.membersChanged()
+        if members.current.excludes(self.identity.id) {
+            self.identity.starts?.refuse(Refusal.removed(self.identity.id))
+        }
+        self.threads.disk.submit { _ in
+            do { try members.save() } catch { logger.warning("cannot write the new members to cluster.json: \(error)") }
+        }
     }
 
     private func handOver() async {

@@ -6,14 +6,13 @@ internal import CRaft
 /// Owns the memory of one Raft server in libraft, and frees it.
 struct CoreHandle: ~Copyable {
     let core: UnsafeMutablePointer<raft>
-    /// The addresses of all servers as C strings. They must stay in memory, because libraft reads the sender's address
-    /// while it handles a message.
-    private let addresses: [ServerID: UnsafeMutablePointer<CChar>]
+    /// The address that libraft receives for the sender of each message. It must stay in memory during the step. Messages are
+    /// routed by id, so the real address is not needed.
+    let senderAddress: UnsafeMutablePointer<CChar>
 
     /// Creates a Raft server in libraft, but does not start it yet.
     init(
         server: Server,
-        configuration: ClusterConfiguration,
         options: RaftCoreOptions
     ) throws(RaftCoreError) {
         let core = UnsafeMutablePointer<raft>.allocate(capacity: 1)
@@ -34,23 +33,15 @@ struct CoreHandle: ~Copyable {
         raft_set_pre_vote(core, options.preVote)
         raft_set_max_inflight_entries(core, UInt32(clamping: max(1, options.inFlightEntries)))
         self.core = core
-        self.addresses = Dictionary(
-            uniqueKeysWithValues: configuration.servers.map { server in
-                let text = server.address.utf8CString
-                let copy = UnsafeMutablePointer<CChar>.allocate(capacity: text.count)
-                for (offset, character) in text.enumerated() { (copy + offset).initialize(to: character) }
-                return (server.id, copy)
-            }
-        )
+        self.senderAddress = .allocate(capacity: 1)
+        self.senderAddress.initialize(to: 0)
     }
 
     deinit {
         raft_close(self.core, nil)
         self.core.deallocate()
-        for address in self.addresses.values { address.deallocate() }
+        self.senderAddress.deallocate()
     }
-
-    func address(of server: ServerID) -> UnsafePointer<CChar>? { self.addresses[server].map { UnsafePointer($0) } }
 
     var errorMessage: String { String(cString: raft_errmsg(self.core)) }
     var term: Term { raft_current_term(self.core) }
@@ -71,6 +62,17 @@ struct CoreHandle: ~Copyable {
         var index: raft_index = 0
         return raft_match_index(self.core, server.rawValue, &index) == 0 ? index : nil
     }
+
+    /// Changes whether this server is a voter in libraft's current configuration. See `LibraftWorkarounds.standbyVotes`.
+    func setVoter(_ isVoter: Bool) {
+        let configuration = self.core.pointee.configuration
+        for index in 0..<Int(configuration.n) where configuration.servers[index].id == self.core.pointee.id {
+            configuration.servers[index].role = Int32(isVoter ? RAFT_VOTER : RAFT_STANDBY)
+        }
+    }
+
+    /// Makes a follower forget its leader. libraft has no function for this.
+    func forgetLeader() { if self.role == .follower { self.core.pointee.follower_state.current_leader.id = 0 } }
 
     var role: Role {
         switch raft_state(self.core) {
@@ -100,19 +102,22 @@ struct EntryArray {
     let entries: [Entry]
     private let bytes: UnsafeMutableRawPointer
 
-    /// Copies entries into a new C array.
-    ///
-    /// - Parameters:
-    ///   - entries: the entries to copy. Must not be empty.
-    ///   - configuration: the payload of the configuration entry, in libraft's encoding. Can be empty if `entries` does
-    ///     not contain a configuration entry.
-    init(_ entries: [Entry], configuration: [UInt8]) throws(RaftCoreError) {
-        let size = max(1, configuration.count)
+    /// Copies entries into a new C array. There must be at least one entry, and all configurations must be valid.
+    init(_ entries: [Entry]) throws(RaftCoreError) {
+        var configurations: [UInt8] = []
+        var ranges: [Int: Range<Int>] = [:]
+        for (offset, entry) in entries.enumerated() where entry.kind == .configuration {
+            guard let configuration = entry.configuration else { throw .badEvent("a configuration is not valid") }
+            let start = configurations.count
+            configurations += try configuration.encodedForCore()
+            ranges[offset] = start..<configurations.count
+        }
+        let size = max(1, configurations.count)
         guard let bytes = raft_malloc(size),
             let array = raft_malloc(MemoryLayout<raft_entry>.stride * max(1, entries.count))
         else { throw .outOfMemory(doing: "copying entries") }
         bytes.initializeMemory(as: UInt8.self, repeating: 0, count: size)
-        bytes.copyMemory(from: configuration, byteCount: configuration.count)
+        bytes.copyMemory(from: configurations, byteCount: configurations.count)
         self.bytes = bytes
         self.entries = entries
         self.first = array.bindMemory(to: raft_entry.self, capacity: max(1, entries.count))
@@ -125,8 +130,9 @@ struct EntryArray {
                 case .barrier: RAFT_BARRIER
                 case .configuration: RAFT_CHANGE
                 }
-            slot.buf.base = bytes
-            slot.buf.len = entry.kind == .configuration ? configuration.count : 0
+            let range = entry.kind == .configuration ? ranges[offset] ?? 0..<0 : 0..<0
+            slot.buf.base = bytes + range.lowerBound
+            slot.buf.len = range.count
             slot.batch = bytes
             (self.first + offset).initialize(to: slot)
         }
@@ -158,7 +164,7 @@ extension ClusterConfiguration {
                 &configuration,
                 server.id.rawValue,
                 server.address,
-                Int32(RAFT_VOTER)
+                Int32(server.isVoter ? RAFT_VOTER : RAFT_STANDBY)
             )
             guard result == 0 else {
                 raft_configuration_close(&configuration)
@@ -202,6 +208,7 @@ extension RaftCoreError {
         switch Int(coreResult) {
         case RAFT_NOTLEADER:
             self.init(.notLeader, "\(activity): this controller is not the leader", remedy: "ask the leader")
+        case RAFT_CANTCHANGE: self = .badEvent("\(activity): an earlier change of the members is not complete")
         case RAFT_BADID, RAFT_NOTFOUND:
             self.init(.noSuchServer, "\(activity): \(reason)", remedy: "name another voter of this cluster")
         case RAFT_SHUTDOWN: self = .conflictingHistory(activity)

@@ -19,9 +19,8 @@ extension RaftCore {
             }
         }
 
-        guard sender != self.server.id, self.configuration[sender] != nil else {
-            throw bad("a message, but it is not a peer")
-        }
+        // Accept senders outside the configuration, because this controller may not have received the entry that adds them.
+        guard sender != self.server.id, sender.rawValue != 0 else { throw bad("a message, but it is not a peer") }
         guard message.term > 0, message.term < largestNumber else { throw bad("the term \(message.term)") }
         switch message {
         case .requestVote(let message):
@@ -53,7 +52,7 @@ extension RaftCore {
             guard snapshot.index > 0 else { throw bad("an empty snapshot") }
             try check(index: snapshot.index, term: snapshot.term, before: message.term + 1)
             guard (1...snapshot.index).contains(snapshot.configurationIndex),
-                snapshot.configuration == self.configuration
+                self.isPlausible(snapshot.configuration, at: snapshot.configurationIndex)
             else { throw bad("a snapshot of a cluster with other voters") }
         case .timeoutNow(let message):
             try check(index: message.lastIndex, term: message.lastTerm, before: message.term + 1)
@@ -68,29 +67,37 @@ extension RaftCore {
                 throw bad("entry \(index) of term \(entry.term) after term \(newest), in term \(message.term)")
             }
             newest = entry.term
-            guard (entry.kind == .configuration) == (index == 1) else { throw bad("a \(entry.kind) as entry \(index)") }
-            if index == 1, (try? ClusterConfiguration(decoding: entry.payload)) != self.configuration {
-                throw bad("the log of a cluster with other voters")
+            guard entry.kind == .configuration || index == 1 else { continue }
+            guard let configuration = entry.configuration, self.isPlausible(configuration, at: index) else {
+                throw bad("an unsuitable configuration as entry \(index)")
             }
         }
+    }
+
+    /// Whether a configuration can be in this cluster's log at `index`.
+    private func isPlausible(_ configuration: ClusterConfiguration, at index: LogIndex) -> Bool {
+        guard (try? configuration.validate()) != nil, (configuration.lastID == 0) == (index == 1) else { return false }
+        return index > 1 || self.configurations.items.allSatisfy { $0.index != 1 || $0.configuration == configuration }
     }
 }
 
 extension DurableState {
-    /// Checks the state that was loaded from the disk, and returns the cluster's configuration from it.
-    func checkedConfiguration(for server: ServerID) throws(RaftCoreError) -> ClusterConfiguration {
+    /// Checks the state that was loaded from the disk, and returns its configurations.
+    func checkedConfigurations(for server: ServerID) throws(RaftCoreError) -> ConfigurationHistory {
         func bad(_ reason: String) -> RaftCoreError {
             RaftCoreError(.badStart, reason, remedy: damagedControllerRemedy)
         }
         let state = self.withoutObsoleteLog
-        guard state.term > 0, state.term < largestNumber else { throw bad("the stored term is \(state.term)") }
+        guard state.term < largestNumber, state.term > 0 || state == .empty else {
+            throw bad("the stored term is \(state.term)")
+        }
         guard state.firstIndex > 0, state.firstIndex < largestNumber else {
             throw bad("the stored log begins at index \(state.firstIndex)")
         }
         if let snapshot = state.snapshot {
             try state.check(snapshot, bad)
         } else {
-            guard state.firstIndex == 1, !state.entries.isEmpty else {
+            guard state.firstIndex == 1 else {
                 throw bad("the log store contains neither a snapshot nor entry 1")
             }
         }
@@ -103,17 +110,24 @@ extension DurableState {
                 )
             }
             newest = entry.term
-            guard (entry.kind == .configuration) == (index == 1) else { throw bad("entry \(index) is a \(entry.kind)") }
+            guard entry.kind == .configuration || index == 1 else { continue }
+            guard let configuration = entry.configuration, (configuration.lastID == 0) == (index == 1) else {
+                throw bad("entry \(index) is not a valid configuration")
+            }
         }
-        let configuration = try state.configuration(bad)
-        guard configuration[server] != nil else {
+        var history = ConfigurationHistory(state.snapshot ?? .empty)
+        let first = (state.snapshot?.index ?? 0) + 1
+        history.append(state.entries.dropFirst(Int(first - state.firstIndex)), at: first)
+        let configuration = history.newest.configuration
+        // A new controller has a larger id than all that it has received so far.
+        guard configuration[server] != nil || configuration.servers.allSatisfy({ $0.id < server }) else {
             throw RaftCoreError(
                 .badStart,
                 "controller \(server) is not one of the voters \(configuration.servers.map(\.id))",
                 remedy: "start it with the id with which it was bootstrapped"
             )
         }
-        return configuration
+        return history
     }
 
     private func check(_ snapshot: Snapshot, _ bad: (String) -> RaftCoreError) throws(RaftCoreError) {
@@ -123,31 +137,18 @@ extension DurableState {
         guard self.firstIndex <= snapshot.index + 1 else {
             throw bad("entries \(snapshot.index + 1) to \(self.firstIndex - 1) are missing after the snapshot")
         }
+        do { try snapshot.configuration.validate() } catch {
+            throw bad("the stored configuration cannot be used: \(error)")
+        }
+        if self.firstIndex == 1, snapshot.configurationIndex == 1,
+            self.entries.first?.configuration != snapshot.configuration
+        {
+            throw bad("the snapshot and entry 1 have different voters")
+        }
         guard self.firstIndex <= snapshot.index else { return }
         let term = self.entries[Int(snapshot.index - self.firstIndex)].term
         guard term == snapshot.term else {
             throw bad("entry \(snapshot.index) has term \(term), but the snapshot has \(snapshot.term)")
         }
-    }
-
-    /// Reads the cluster's configuration from entry 1 of the log or from the snapshot. If both are stored, they must
-    /// contain the same configuration.
-    private func configuration(_ bad: (String) -> RaftCoreError) throws(RaftCoreError) -> ClusterConfiguration {
-        var found: [ClusterConfiguration] = []
-        do {
-            if self.firstIndex == 1, let first = self.entries.first {
-                found.append(try ClusterConfiguration(decoding: first.payload))
-            }
-            if let snapshot {
-                try snapshot.configuration.validate()
-                found.append(snapshot.configuration)
-            }
-        } catch {
-            throw bad("the stored configuration cannot be used: \(error)")
-        }
-        guard let configuration = found.last, found.allSatisfy({ $0 == configuration }) else {
-            throw bad("the snapshot and entry 1 have different voters")
-        }
-        return configuration
     }
 }

@@ -59,12 +59,34 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
     /// snapshot, but does not free it.
     package static let doubleInstall = LibraftWorkarounds(rawValue: 1 << 8)
 
-    package static let all = LibraftWorkarounds(rawValue: 1 << 9 - 1)
+    /// Sends each configuration entry at the beginning of a message.
+    ///
+    /// libraft records the index of a message's first new entry as the index of a configuration in that message. If a later
+    /// leader replaces the entry, libraft would keep the configuration.
+    package static let changeFirst = LibraftWorkarounds(rawValue: 1 << 9)
+    /// Before a follower appends a configuration, tells libraft that the previous one is committed.
+    ///
+    /// libraft stores only the committed configuration and the newest one. If a later leader replaces the newest one, libraft
+    /// would go back by two changes. Two majorities could then have no controller in common.
+    package static let settlePrevious = LibraftWorkarounds(rawValue: 1 << 10)
+    /// A leader changes the members only after it has committed an entry of its own term.
+    ///
+    /// Otherwise two leaders could make different changes to the same configuration, with majorities that have no controller
+    /// in common. See Ongaro, "bug in single-server membership changes", raft-dev, 2015.
+    package static let changeInOwnTerm = LibraftWorkarounds(rawValue: 1 << 11)
+    /// Lets a controller vote even if it is not a voter in its own log.
+    ///
+    /// The others can need its vote before it has received the entry that makes it a voter. libraft would refuse, and it would
+    /// also never forget the old leader. The cluster would have no leader.
+    package static let standbyVotes = LibraftWorkarounds(rawValue: 1 << 12)
+
+    package static let all = LibraftWorkarounds(rawValue: 1 << 13 - 1)
 
     /// The names of the workarounds in metrics, in the order of their bits.
     package static let names = [
         "commit_clamp", "stale_reject", "compacted_prefix", "stale_term_reply", "late_votes", "pre_vote_term",
-        "timer_clamp", "sole_voter_term", "double_install",
+        "timer_clamp", "sole_voter_term", "double_install", "change_first", "settle_previous", "change_in_own_term",
+        "standby_votes",
     ]
 }
 
@@ -107,6 +129,19 @@ extension RaftCore {
             return true
         default: return false
         }
+    }
+
+    /// Prepares libraft for a message, if this controller is not a voter. Returns true if libraft now treats it as a voter. The
+    /// caller must undo this after the step. See `LibraftWorkarounds.standbyVotes`.
+    mutating func prepareStandby(for message: Message) -> Bool {
+        if case .appendEntries = message, message.term >= self.term { self.tracked.lastLeaderContact = self.now }
+        guard case .requestVote = message, self.isOn(.standbyVotes), self.tracked.pendingInstall == nil,
+            self.configuration[self.server.id]?.isVoter == false
+        else { return false }
+        self.workaroundCounts.count(.standbyVotes)
+        if self.now >= self.tracked.lastLeaderContact + self.options.electionTimeout { self.handle.forgetLeader() }
+        self.handle.setVoter(true)
+        return true
     }
 
     /// Changes a leader's message that libraft would handle wrongly. See `LibraftWorkarounds.compactedPrefix` and

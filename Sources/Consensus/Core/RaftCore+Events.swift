@@ -9,7 +9,7 @@ extension RaftCore {
         let durable = durable.withoutObsoleteLog
         var term = durable.term
         var vote = durable.votedFor
-        if self.isOn(.soleVoterTerm), self.configuration.servers.map(\.id) == [self.server.id] {
+        if self.isOn(.soleVoterTerm), self.configuration.voters.map(\.id) == [self.server.id] {
             term += 1
             vote = self.server.id
             self.workaroundCounts.count(.soleVoterTerm)
@@ -27,7 +27,7 @@ extension RaftCore {
         // method must free that memory.
         var batch: EntryArray?
         if !durable.entries.isEmpty {
-            let made = try EntryArray(durable.entries, configuration: self.configurationBytes)
+            let made = try EntryArray(durable.entries)
             event.start.entries = made.first
             event.start.n_entries = UInt32(durable.entries.count)
             batch = made
@@ -62,12 +62,13 @@ extension RaftCore {
 
     mutating func submit(_ entries: [Entry]) throws(RaftCoreError) -> RaftCoreUpdate {
         guard !entries.isEmpty, entries.count <= UInt32.max else { throw .badEvent("no entries were submitted") }
-        guard entries.allSatisfy({ $0.kind != .configuration }) else {
-            throw .badEvent("a configuration was submitted, but the voters cannot change")
+        // If libraft rejects a configuration, it keeps the entries before it.
+        guard entries.count == 1 || entries.allSatisfy({ $0.kind != .configuration }) else {
+            throw .badEvent("a configuration was submitted together with other entries")
         }
         let term = self.term
         let stamped = entries.map { Entry(term: term, kind: $0.kind, payload: $0.payload) }
-        let batch = try EntryArray(stamped, configuration: [])
+        let batch = try EntryArray(stamped)
         defer { batch.freeArray() }
         var event = raft_event()
         event.type = RAFT_SUBMIT
@@ -124,7 +125,9 @@ extension RaftCore {
             throw reject("only \(self.tracked.persisted) is durable and \(self.commitIndex) is committed")
         }
         guard self.tracked.pendingInstall == nil else { throw reject("another one is being installed") }
-        guard metadata.configuration == self.configuration, metadata.term > 0, metadata.term <= self.term else {
+        guard metadata.configuration == self.configurations.item(at: metadata.index).configuration, metadata.term > 0,
+            metadata.term <= self.term
+        else {
             throw reject("its configuration or term is wrong")
         }
         var event = raft_event()
@@ -137,8 +140,16 @@ extension RaftCore {
         return update
     }
 
+    mutating func configurationCommitted(_ index: LogIndex) throws(RaftCoreError) -> RaftCoreUpdate {
+        var event = raft_event()
+        event.type = RAFT_CONFIGURATION
+        event.configuration.index = index
+        event.configuration.conf = try self.configurations.item(at: index).configuration.makeCoreConfiguration()
+        return try self.run(&event, doing: "reporting a committed configuration")
+    }
+
     mutating func transfer(to server: ServerID?) throws(RaftCoreError) -> RaftCoreUpdate {
-        if let server, server == self.server.id || self.configuration[server] == nil {
+        if let server, server == self.server.id || self.configuration[server]?.isVoter != true {
             throw RaftCoreError(
                 .noSuchServer,
                 "leadership cannot be transferred to \(server)",
@@ -230,6 +241,7 @@ extension RaftCore {
             // If the entries are not from `given`, libraft has created them. It only creates barriers, which are empty
             // entries that a new leader appends.
             ?? (0..<count).map { Entry(term: batch[$0].term, kind: .barrier, payload: []) }
+        self.configurations.append(entries, at: update.entries.index)
         return RaftCoreUpdate.NewEntries(at: update.entries.index, entries: entries)
     }
 
@@ -238,6 +250,7 @@ extension RaftCore {
         raft_configuration_close(&metadata.configuration)
         raft_free(update.snapshot.chunk.base)
         guard let snapshot = given else { return }
+        self.configurations = ConfigurationHistory(snapshot)
         self.tracked.pendingInstall = SnapshotMetadata(snapshot)
         self.tracked.snapshotIndex = snapshot.index
         self.tracked.snapshotTerm = snapshot.term

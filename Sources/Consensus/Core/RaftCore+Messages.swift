@@ -9,6 +9,8 @@ extension RaftCore {
         try self.check(message, from: sender)
         if self.ignores(message, from: sender) { return RaftCoreUpdate() }
         let isOlder = message.term < self.term
+        let isTemporaryVoter = self.prepareStandby(for: message)
+        defer { if isTemporaryVoter { self.handle.setVoter(false) } }
         var update: RaftCoreUpdate
         switch message {
         case .appendEntries(let append): update = try self.append(try self.corrected(append), from: sender)
@@ -32,10 +34,7 @@ extension RaftCore {
         if !message.entries.isEmpty {
             // libraft frees the payloads of the entries, unless it returns the entries in its update. In that case,
             // `collect` frees them.
-            let made = try EntryArray(
-                message.entries,
-                configuration: message.previousIndex == 0 ? self.configurationBytes : []
-            )
+            let made = try EntryArray(message.entries)
             incoming.append_entries.entries = made.first
             incoming.append_entries.n_entries = UInt32(message.entries.count)
             batch = made
@@ -57,7 +56,7 @@ extension RaftCore {
         let committed = self.commitIndex
         // libraft never reads the data of a snapshot, so pass a single byte instead.
         guard let data = raft_malloc(1) else { throw .outOfMemory(doing: activity) }
-        var configuration = try self.configuration.makeCoreConfiguration()
+        var configuration = try message.snapshot.configuration.makeCoreConfiguration()
         var incoming = self.incoming(.installSnapshot(message), from: sender)
         incoming.install_snapshot.conf = configuration
         incoming.install_snapshot.data.base = data
@@ -88,7 +87,7 @@ extension RaftCore {
     private func incoming(_ message: Message, from sender: ServerID) -> raft_message {
         var incoming = raft_message()
         incoming.server_id = sender.rawValue
-        incoming.server_address = self.handle.address(of: sender)
+        incoming.server_address = UnsafePointer(self.handle.senderAddress)
         switch message {
         case .requestVote(let message):
             incoming.type = RAFT_REQUEST_VOTE

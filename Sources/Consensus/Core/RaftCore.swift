@@ -8,15 +8,12 @@
 package struct RaftCore: ~Copyable {
     package let server: Server
     package let options: RaftCoreOptions
-    /// The controllers of the cluster. They never change.
-    package let configuration: ClusterConfiguration
     /// The update that results from the start. `Node` must carry it out before it calls `step`.
     package internal(set) var startUpdate: RaftCoreUpdate
     package internal(set) var workaroundCounts: WorkaroundCounts
 
     let handle: CoreHandle
-    /// The cluster's configuration in libraft's own encoding. libraft needs it as the payload of the first log entry.
-    let configurationBytes: [UInt8]
+    var configurations: ConfigurationHistory
     var tracked: TrackedState
     /// The latest time that was passed to the initializer or to `step`.
     var now: Milliseconds
@@ -38,6 +35,8 @@ package struct RaftCore: ~Copyable {
         /// time at which this controller became the leader. Nil if it is not the leader. See
         /// `LibraftWorkarounds.timerClamp`.
         var lastLeaderTimeout: Milliseconds?
+        /// When the last message of a current leader arrived.
+        var lastLeaderContact: Milliseconds = 0
         /// The fatal error that has stopped this `RaftCore`. All later calls of `step` throw it again.
         var failure: RaftCoreError?
     }
@@ -50,15 +49,13 @@ package struct RaftCore: ~Copyable {
         options: RaftCoreOptions,
         now: Milliseconds
     ) throws(RaftCoreError) {
-        let configuration = try start.checkedConfiguration(for: server.id)
-        let bytes = try configuration.encodedForCore()
-        let handle = try CoreHandle(server: server, configuration: configuration, options: options)
+        let configurations = try start.checkedConfigurations(for: server.id)
+        let handle = try CoreHandle(server: server, options: options)
         self = try Self.started(
             RaftCore(
                 server: server,
                 options: options,
-                configuration: configuration,
-                configurationBytes: bytes,
+                configurations: configurations,
                 handle: handle,
                 now: now
             ),
@@ -81,15 +78,13 @@ package struct RaftCore: ~Copyable {
     private init(
         server: Server,
         options: RaftCoreOptions,
-        configuration: ClusterConfiguration,
-        configurationBytes: [UInt8],
+        configurations: ConfigurationHistory,
         handle: consuming CoreHandle,
         now: Milliseconds
     ) {
         self.server = server
         self.options = options
-        self.configuration = configuration
-        self.configurationBytes = configurationBytes
+        self.configurations = configurations
         self.handle = handle
         self.now = now
         self.startUpdate = RaftCoreUpdate()
@@ -131,6 +126,7 @@ package struct RaftCore: ~Copyable {
         case .persistedEntries(let index): update = try self.persistedEntries(index)
         case .persistedSnapshot(let index): update = try self.persistedSnapshot(index)
         case .snapshotTaken(let metadata, let trailing): update = try self.snapshotTaken(metadata, trailing)
+        case .configurationCommitted(let index): update = try self.configurationCommitted(index)
         case .transfer(let server): update = try self.transfer(to: server)
         }
         self.updateLeaderTimeout(hasTimedOut: hasTimedOut)
@@ -139,6 +135,9 @@ package struct RaftCore: ~Copyable {
 }
 
 extension RaftCore {
+    /// The newest configuration in the log, which applies even before it is committed. It is empty until a new controller has
+    /// received one.
+    package var configuration: ClusterConfiguration { self.configurations.newest.configuration }
     package var role: Role { self.handle.role }
     package var term: Term { self.handle.term }
     /// The server that this server voted for in the current term. Nil if it has not voted.

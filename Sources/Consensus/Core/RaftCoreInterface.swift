@@ -6,7 +6,7 @@ package enum RaftCoreEvent: Sendable {
     case timeout
     /// A message has arrived. `from` is the server at the other end of the connection.
     case receive(Message, from: Server)
-    /// Append new entries to the log. They must be commands or barriers. Only a leader accepts this event. `RaftCore`
+    /// Append new entries to the log. A configuration must be the only one. Only a leader accepts this event. `RaftCore`
     /// sets the terms of the entries.
     case submit([Entry])
     /// All entries up to this index are on this server's disk. The index must be larger than `RaftCore.persistedIndex`.
@@ -23,6 +23,8 @@ package enum RaftCoreEvent: Sendable {
     /// The snapshot's index must be at least 2, and larger than the index of the previous snapshot. All entries up to
     /// it must be applied and on this server's disk.
     case snapshotTaken(SnapshotMetadata, trailing: Int = .max)
+    /// The configuration entry at this index is committed. Until then, a leader accepts no other configuration.
+    case configurationCommitted(LogIndex)
     /// Transfer leadership to the server `to`, or to the most suitable follower if `to` is nil. Until the transfer has
     /// ended, `RaftCore` rejects new entries.
     case transfer(to: ServerID?)
@@ -168,7 +170,7 @@ package struct RaftCoreOptions: Hashable, Sendable {
 
 /// What an operator should do if a controller's data directory is damaged. Errors end with this text.
 package let damagedControllerRemedy =
-    "keep this controller stopped: the cluster works while a majority of its controllers runs"
+    "keep this controller stopped, and replace it with 'holdfast cluster replace ID'"
 
 /// Why `RaftCore` rejected an event, or why it has stopped.
 package struct RaftCoreError: Error, Hashable, Sendable, CustomStringConvertible {

@@ -13,10 +13,15 @@ final class APIClient: Sendable {
     let address: String
     /// Whether the next call of Juju's `AllWatcher.Next` is the first one of its watcher.
     let hasNewWatcher = NIOLockedValueBox(false)
+    /// The backup that the client is reading.
+    let backup = NIOLockedValueBox<[UInt8]>([])
+    /// Whether the client has logged in with a join token.
+    let isJoining: Bool
 
     init(tag: EntityTag, account: APIAccount?, quota: AccountQuota?, address: String) {
         self.tag = tag
         self.account = account
+        self.isJoining = account?.joiningID != nil
         self.quota = quota
         self.address = address
     }

@@ -95,7 +95,7 @@ final class AccountDirectory: Sendable {
     /// Disconnects the clients that have logged in with a certificate.
     func disconnectControllers() {
         let controllers = self.state.withLockedValue { $0.clients.values.filter { $0.client.account == nil } }
-        for controller in controllers { controller.end("an authority was removed") }
+        for controller in controllers { controller.end("an authority or a controller was removed") }
     }
 
     // MARK: Changes
@@ -113,8 +113,11 @@ final class AccountDirectory: Sendable {
             )
             state.accounts = accounts
             state.quotas = state.quotas.filter { accounts.byName[$0.key] != nil }
-            return state.clients.values.filter { $0.client.account.map { accounts.byName[$0.name] != $0 } ?? false }
-                .map(\.end)
+            // A joining host needs the response of the call that removes its account. That call checks the account itself.
+            return state.clients.values.filter {
+                !$0.client.isJoining && $0.client.account.map { accounts.byName[$0.name] != $0 } ?? false
+            }
+            .map(\.end)
         }
         for end in revoked { end("the token was revoked") }
     }

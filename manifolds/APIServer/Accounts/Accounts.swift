@@ -1,4 +1,5 @@
 import ClusterIdentity
+import HoldfastResources
 import Leases
 
 /// What an account may do. docs/api.md lists the permissions.
@@ -18,6 +19,11 @@ struct APIAccount: Sendable, Hashable {
     var name: String
     var role: Role
     var tokenHash: String
+
+    /// The id of the new controller, if this is the account of a join token.
+    var joiningID: UInt64? {
+        self.name.hasPrefix(joinAccountPrefix) ? UInt64(self.name.dropFirst(joinAccountPrefix.count)) : nil
+    }
 
     /// The text that `AccountTable` stores for this account.
     var record: String { "\(self.role.rawValue) \(self.tokenHash)" }

@@ -18,6 +18,8 @@ final class AuditLog: Sendable {
         case workerChanged = "worker-changed"
         case accountChanged = "account-changed"
         case certificatesRequested = "certificates-requested"
+        case membersRequested = "members-requested"
+        case backupTaken = "backup-taken"
     }
 
     private struct Source: Hashable {
@@ -123,7 +125,9 @@ final class AuditLog: Sendable {
             switch source.event {
             case .login: .info
             case .loginFailed, .rejected, .throttled: .warning
-            case .leaseChanged, .workerChanged, .accountChanged, .certificatesRequested: .notice
+            case .leaseChanged, .workerChanged, .accountChanged, .certificatesRequested, .membersRequested,
+                .backupTaken:
+                .notice
             }
         self.logger.log(level: level, "\(message)", metadata: metadata)
     }

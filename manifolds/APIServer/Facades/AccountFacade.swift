@@ -29,6 +29,9 @@ extension Facade {
                     role: role,
                     tokenHash: try fields.tokenHash()
                 )
+                guard !new.name.hasPrefix(joinAccountPrefix) else {
+                    throw .notValid("names such as \(new.name) are reserved for join tokens")
+                }
                 return try await call.changeAccount("add") { accounts throws(RPCFailure) in
                     guard accounts.byName[new.name] ?? new == new else {
                         throw RPCFailure(
@@ -81,7 +84,8 @@ extension FacadeCall {
     /// So an administrator remains even if two of them try to remove each other.
     ///
     /// - Parameter verb: describes the change in the audit log.
-    fileprivate func changeAccount(
+    @discardableResult
+    func changeAccount(
         _ verb: String,
         _ change: (Accounts) throws(RPCFailure) -> (name: String, new: APIAccount?)
     )

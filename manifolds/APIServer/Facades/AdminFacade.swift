@@ -60,6 +60,7 @@ struct Login: Sendable {
         var answer = JSONObject()
         if let time = services.globalTime { answer["global-time-ms"] = .int(Int64(clamping: time.milliseconds)) }
         answer["servers"] = .array(identity.controllers.map { .array([Self.address(of: $0)]) })
+        if let id = identity.members.current.lastID, !client.isJoining { answer["last-id"] = .int(Int64(clamping: id)) }
         if case .model(let model) = route { answer["model-tag"] = .string("model-\(model)") }
         answer["controller-tag"] = .string("controller-\(identity.clusterID)")
         if !caller.isAgent {

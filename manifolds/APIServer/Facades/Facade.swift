@@ -16,11 +16,13 @@ struct Facade: Sendable {
         case controllers
         /// The controllers of this cluster, identified by their certificates.
         case peers
+        /// Hosts that have logged in with a join token. They cannot use any other facade.
+        case joiningHosts
 
         func admits(_ caller: EntityTag) -> Bool {
             switch self {
             case .everyone: true
-            case .users: !caller.isAgent
+            case .users, .joiningHosts: !caller.isAgent
             case .agents: caller.isAgent
             case .controllers: caller.kind == .machine || caller.kind == .controller
             case .peers: caller.kind == .controller
@@ -71,7 +73,10 @@ struct Facade: Sendable {
     var role = Role.agent
     let methods: [String: Method]
 
-    func admits(_ client: APIClient) -> Bool { self.audience.admits(client.tag) && client.role.includes(self.role) }
+    func admits(_ client: APIClient) -> Bool {
+        self.audience.admits(client.tag) && client.role.includes(self.role)
+            && (self.audience == .joiningHosts) == client.isJoining
+    }
 }
 
 /// The parameters of one call, and information about the client.
@@ -98,7 +103,7 @@ struct FacadeRegistry: Sendable {
     static let all = FacadeRegistry(
         [
             .admin, .pinger, .leadershipService, .leadershipPinning, .singular, .raftLease, .lease, .cluster, .engine,
-            .account, .certificates,
+            .account, .certificates, .members, .join, .backup,
         ]
             + Facade.jujuModel
     )
@@ -129,7 +134,9 @@ struct FacadeRegistry: Sendable {
         if facade.audience == .users, client.tag.isAgent {
             throw .permissionDenied("agents can use only Juju's facades: use an account with the role user")
         }
-        guard facade.audience.admits(client.tag) else { throw .permissionDenied }
+        guard facade.audience.admits(client.tag), (facade.audience == .joiningHosts) == client.isJoining else {
+            throw .permissionDenied
+        }
         guard facade.admits(client) else { throw .permissionDenied("this requires the role \(facade.role.rawValue)") }
         return method
     }

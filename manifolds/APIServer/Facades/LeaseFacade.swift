@@ -109,7 +109,12 @@ extension APIServices {
                 // Do not encode the response or log here, because the current thread is often Raft's event loop, which must
                 // not be blocked. The closure runs later, on the event loop of the connection.
                 let result = RPCResult.writing { text in
-                    text.writeResults(zip(operations, outcomes), invalid, globalTime: globalTime) { text, item in
+                    text.writeResults(
+                        zip(operations, outcomes),
+                        invalid,
+                        globalTime: globalTime,
+                        lastID: self.currentIdentity.lastID
+                    ) { text, item in
                         text.writeOutcome(item.1, of: item.0)
                     }
                 }

@@ -44,6 +44,7 @@ extension ByteBuffer {
         _ invalid: InvalidItems = InvalidItems(),
         globalTime: GlobalTime? = nil,
         cursor: WatchCursor? = nil,
+        lastID: UInt64? = nil,
         _ write: (inout ByteBuffer, Item) -> Void
     ) {
         self.writeStaticString("{\"results\":[")
@@ -65,6 +66,7 @@ extension ByteBuffer {
         }
         writeErrors(to: &self)
         self.writeInteger(UInt8(ascii: "]"))
+        if let lastID { self.writeString(",\"last-id\":\(lastID)") }
         self.writeEnd(globalTime, cursor: cursor)
     }
 

@@ -41,14 +41,19 @@ extension APIServices {
             "role": .string((status?.role ?? .unknown).rawValue), "term": .int(Int64(clamping: status?.term ?? 0)),
             "commit-index": .int(Int64(clamping: status?.commitIndex ?? 0)),
             "applied-index": .int(Int64(clamping: status?.appliedIndex ?? 0)),
-            "controllers": .array(identity.controllers.map { Self.controller($0.id, $0.address) }),
+            "controllers": .array(
+                identity.controllers.map { Self.controller($0.id, $0.address, peerAddress: $0.peerAddress) }
+            ),
             "cluster-id": .string(identity.clusterID), "version": .string(self.version),
         ]
+        answer["last-id"] = identity.members.current.lastID.map { .int(Int64(clamping: $0)) }
         if let leader = status?.leader { answer["leader"] = Self.controller(leader.id, leader.address) }
         return .object(answer)
     }
 
-    private static func controller(_ id: UInt64, _ address: String) -> JSONValue {
-        ["id": .int(Int64(clamping: id)), "address": .string(address)]
+    private static func controller(_ id: UInt64, _ address: String, peerAddress: String? = nil) -> JSONValue {
+        var controller: JSONObject = ["id": .int(Int64(clamping: id)), "address": .string(address)]
+        controller["peer-address"] = peerAddress.map(JSONValue.string)
+        return .object(controller)
     }
 }

@@ -358,12 +358,12 @@ final class APISession: RPCHandler {
 extension FacadeCall {
     /// Waits until the account may start another scan. Throws if that takes longer than the time-out, or if the task is cancelled.
     fileprivate func waitForScanBudget(_ budget: ClientBudget?, isWatch: Bool) async throws(RPCFailure) {
-        let delay = budget?.charge(ReadExecutor.startBytes) ?? .zero
+        let delay = budget?.charge(0) ?? .zero
         let usual = isWatch ? LeaseCallLimits.defaultWatchMilliseconds : LeaseCallLimits.defaultTimeoutMilliseconds
         let isInTime = delay.wholeMilliseconds <= self.parameters["timeout-ms"]?.int ?? usual
+        if delay == .zero || isInTime { _ = budget?.charge(ReadExecutor.startBytes) }
         if delay > .zero, isInTime { try? await Task.sleep(for: delay) }
         guard Task.isCancelled || delay > .zero && !isInTime else { return }
-        budget?.refund(ReadExecutor.startBytes)
         throw Task.isCancelled
             ? .cancelled : .tryAgain("the account reads too much", retryAfter: Int(delay.wholeMilliseconds))
     }

@@ -1,0 +1,13 @@
+#define _GNU_SOURCE
+#include "CFileIdentity.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+int holdfast_file_identity(const char *path, uint64_t *inode, uint64_t *birth) {
+    struct statx status;
+    if (statx(AT_FDCWD, path, 0, STATX_INO | STATX_BTIME, &status) != 0) return -1;
+    *inode = status.stx_ino;
+    *birth = status.stx_mask & STATX_BTIME ? (uint64_t)status.stx_btime.tv_sec * 1000000000 + status.stx_btime.tv_nsec : 0;
+    return 0;
+}

@@ -1,0 +1,58 @@
+import Synchronization
+
+/// The controllers of a cluster, as far as one controller knows them.
+package struct Members: Sendable, Hashable {
+    package var controllers: [ClusterController]
+    /// The largest id whose addition is committed. `nil` if the members have never changed.
+    package var lastID: UInt64?
+
+    package init(controllers: [ClusterController], lastID: UInt64?) {
+        self.controllers = controllers
+        self.lastID = lastID
+    }
+
+    private var lastKnownID: UInt64 { self.lastID ?? self.controllers.map(\.id).max() ?? 0 }
+
+    /// Whether a controller is certainly not a member. One with a larger id than all known ones may have been added recently.
+    package func excludes(_ id: UInt64) -> Bool { id <= self.lastKnownID && !self.controllers.contains { $0.id == id } }
+
+    /// Uses the members in a committed entry of the Raft log. An old entry has no effect, so a controller can apply its log again.
+    package mutating func merge(_ committed: Members) {
+        guard let lastID = committed.lastID, lastID >= self.lastKnownID else { return }
+        self = Members(controllers: committed.controllers.filter { !self.excludes($0.id) }, lastID: lastID)
+    }
+}
+
+/// The current members, which the Raft worker updates. Thread-safe.
+package final class MemberList: Sendable {
+    private let members: Mutex<Members>
+    private let files: IdentityFiles?
+
+    init(_ cluster: ClusterDescription, files: IdentityFiles?) {
+        self.members = Mutex(Members(controllers: cluster.controllers, lastID: cluster.lastID))
+        self.files = files
+    }
+
+    package var current: Members { self.members.withLock { $0 } }
+
+    /// Calls `Members.merge`, and returns whether the members have changed.
+    package func merge(_ committed: Members) -> Bool {
+        self.members.withLock { members in
+            let old = members
+            members.merge(committed)
+            return members != old
+        }
+    }
+
+    /// Writes the current members to `cluster.json`. Blocks the calling thread.
+    package func save() throws {
+        guard let files = self.files else { return }
+        // Read the file again, because an operator may have added an account.
+        var cluster = try files.readDescription()
+        let members = self.current
+        guard members.controllers.contains(where: { $0.id == cluster.controllerID }) else { return }
+        (cluster.controllers, cluster.lastID) = (members.controllers, members.lastID)
+        try cluster.validate()
+        try writePrivate(cluster.text(), to: files.description)
+    }
+}

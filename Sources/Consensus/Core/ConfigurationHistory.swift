@@ -1,0 +1,23 @@
+/// The configurations in a log and in its snapshot, with their indexes.
+struct ConfigurationHistory {
+    typealias Item = (index: LogIndex, configuration: ClusterConfiguration)
+
+    /// Sorted by index, and never empty.
+    private(set) var items: [Item]
+
+    /// Creates the history of a log that begins with this snapshot.
+    init(_ snapshot: Snapshot = .empty) { self.items = [(snapshot.configurationIndex, snapshot.configuration)] }
+
+    var newest: Item { self.items[self.items.count - 1] }
+
+    /// Returns the configuration that applies after the entry at `index`.
+    func item(at index: LogIndex) -> Item { self.items.last { $0.index <= index } ?? self.items[0] }
+
+    /// Records that `entries` have replaced all entries from `index` on.
+    mutating func append(_ entries: some Sequence<Entry>, at index: LogIndex) {
+        while self.items.count > 1, self.newest.index >= index { self.items.removeLast() }
+        for (index, entry) in zip(index..., entries) {
+            if let configuration = entry.configuration { self.items.append((index, configuration)) }
+        }
+    }
+}

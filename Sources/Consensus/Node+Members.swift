@@ -1,0 +1,176 @@
+// How a leader adds and removes controllers, one at a time. See chapter 4 of Ongaro, "Consensus: Bridging Theory and Practice", 2014.
+
+/// A change of the cluster's members.
+package struct MemberChange: Hashable, Sendable {
+    package enum Kind: Hashable, Sendable {
+        /// Adds a controller with the next id. The leader makes it a voter when it has received the log.
+        case add(address: String, peerAddress: String)
+        /// Removes a controller. If only two voters would remain although this one works, `isConfirmed` must be true.
+        case remove(ServerID, isConfirmed: Bool)
+    }
+
+    package var kind: Kind
+    /// The peer addresses of the first members. The configuration contains them only after its first change.
+    package var peerAddresses: [ServerID: String]
+
+    package init(_ kind: Kind, peerAddresses: [ServerID: String] = [:]) {
+        self.kind = kind
+        self.peerAddresses = peerAddresses
+    }
+}
+
+/// Why a change of the members has failed.
+package enum MemberChangeFailure: Error, Hashable, Sendable {
+    case notLeader
+    /// The leader cannot begin a change at the moment, for example because an earlier one is not committed yet.
+    case busy
+    /// The controller to remove is the leader. It must transfer its leadership first.
+    case removesLeader
+    /// The change is not valid or not safe. The text contains the reason and a remedy.
+    case refused(String)
+    /// The node has lost its leadership. The change may still be committed.
+    case unknown
+}
+
+extension Node {
+    /// The largest number of members, including those that are not voters yet.
+    package static var maximumMembers: Int { 7 }
+
+    mutating func changeMembers(_ change: MemberChange, tag: UInt64, now: Milliseconds) {
+        do throws(MemberChangeFailure) {
+            guard self.core.role == .leader else { throw .notLeader }
+            guard self.prepareChange(now: now) else { throw .busy }
+            let configuration = try self.configuration(after: change, now: now)
+            self.pendingChange = (self.log.lastIndex + 1, tag)
+            guard self.submit(configuration, now: now) else {
+                if self.pendingChange.take() != nil { throw .busy }
+                return
+            }
+        } catch {
+            self.actions.append(.changeEnded(tag: tag, error))
+        }
+    }
+
+    private func configuration(after change: MemberChange, now: Milliseconds) throws(MemberChangeFailure)
+        -> ClusterConfiguration
+    {
+        var new = self.configuration
+        if new.lastID == 0 {
+            new.lastID = new.servers.map(\.id.rawValue).max() ?? 0
+            for (index, server) in new.servers.enumerated() {
+                new.servers[index].peerAddress = change.peerAddresses[server.id] ?? ""
+            }
+        }
+        switch change.kind {
+        case .add(let address, let peerAddress):
+            guard new.servers.count < Self.maximumMembers else {
+                throw .refused("the cluster has \(Self.maximumMembers) controllers: remove one first")
+            }
+            let addresses = Set([address, peerAddress]).subtracting([""])
+            if let other = new.servers.first(where: { !addresses.isDisjoint(with: [$0.address, $0.peerAddress]) }) {
+                throw .refused(
+                    "controller \(other.id) already has this address: remove it first, or choose another address"
+                )
+            }
+            new.lastID += 1
+            new.servers.append(
+                Server(id: ServerID(new.lastID), address: address, peerAddress: peerAddress, isVoter: false)
+            )
+        case .remove(let id, let isConfirmed):
+            guard let server = new[id] else {
+                throw .refused("there is no controller \(id): 'holdfast status' shows all")
+            }
+            new.servers.removeAll { $0.id == id }
+            if server.isVoter { try self.checkRemoval(of: id, leaving: new.voters, isConfirmed: isConfirmed, now: now) }
+        }
+        guard (try? ClusterConfiguration(decoding: new.encoded())) != nil else {
+            throw .refused("the address is not valid, or there are no more ids")
+        }
+        return new
+    }
+
+    private func checkRemoval(of id: ServerID, leaving voters: [Server], isConfirmed: Bool, now: Milliseconds)
+        throws(MemberChangeFailure)
+    {
+        // With libraft, a cluster that shrinks to one voter can be left without a leader.
+        guard voters.count >= 2 else {
+            throw .refused("a cluster cannot go back to one controller: add another one first, or restore a backup")
+        }
+        guard voters.count(where: { self.isUpToDate($0.id, now: now) }) > voters.count / 2 else {
+            throw .refused(
+                "too few of the remaining controllers are up to date, so they would have no majority: start them first"
+            )
+        }
+        guard isConfirmed || voters.count > 2 || !self.isReachable(id, now: now) else {
+            throw .refused(
+                "with only two controllers, the cluster stops if either fails: add another one first, or use --force"
+            )
+        }
+        guard id != self.server.id else { throw .removesLeader }
+    }
+
+    /// Makes a new controller a voter, if there is one that has nearly the whole log.
+    ///
+    /// A single voter waits for two such controllers. With only one more, the cluster would stop if either of them failed.
+    mutating func promoteStandby(now: Milliseconds) {
+        guard self.leadership != nil, self.configuration.servers.contains(where: { !$0.isVoter }) else { return }
+        var new = self.configuration
+        let ready = new.servers.indices.filter {
+            !new.servers[$0].isVoter && self.isUpToDate(new.servers[$0].id, now: now)
+        }
+        guard ready.count >= (new.voters.count == 1 ? 2 : 1), self.prepareChange(now: now) else { return }
+        new.servers[ready[0]].isVoter = true
+        _ = self.submit(new, now: now)
+    }
+
+    /// Returns whether this leader can append a configuration now. If it has no entry of its own term yet, appends one.
+    private mutating func prepareChange(now: Milliseconds) -> Bool {
+        guard !self.isDraining, self.leadershipTransfer == nil,
+            self.core.configurations.newest.index <= self.appliedIndex
+        else {
+            return false
+        }
+        guard self.core.isOn(.changeInOwnTerm), self.log.term(at: self.core.commitIndex) != self.core.term else {
+            return true
+        }
+        self.core.workaroundCounts.count(.changeInOwnTerm)
+        if self.log.term(at: self.log.lastIndex) != self.core.term {
+            self.step(.submit([Entry(term: self.core.term, kind: .barrier, payload: [])]), now: now)
+        }
+        return false
+    }
+
+    private mutating func submit(_ configuration: ClusterConfiguration, now: Milliseconds) -> Bool {
+        let last = self.log.lastIndex
+        self.step(
+            .submit([Entry(term: self.core.term, kind: .configuration, payload: configuration.encoded())]),
+            now: now
+        )
+        return self.log.lastIndex > last
+    }
+
+    /// Whether `server` is this leader, or is reachable and has stored nearly the whole log, including the newest configuration.
+    private func isUpToDate(_ server: ServerID, now: Milliseconds) -> Bool {
+        let needed = max(self.core.configurations.newest.index, self.core.commitIndex - min(self.core.commitIndex, 64))
+        return server == self.server.id
+            || self.isReachable(server, now: now) && self.matchIndex(of: server) ?? 0 >= needed
+    }
+
+    /// Whether `server` is this node, or has sent a message within the last election timeout.
+    func isReachable(_ server: ServerID, now: Milliseconds) -> Bool {
+        server == self.server.id || self.contacts[server].map { $0 + self.options.core.electionTimeout > now } ?? false
+    }
+
+    /// Returns a message that commits the previous configuration, if `append` begins with a new one. A leader appends a
+    /// configuration only after the previous one is committed. See `LibraftWorkarounds.settlePrevious`.
+    mutating func heartbeatThatSettlesChange(before append: AppendEntries) -> AppendEntries? {
+        guard append.entries.first?.kind == .configuration, self.core.isOn(.settlePrevious) else { return nil }
+        let previous = self.core.configurations.item(at: append.previousIndex).index
+        guard previous > self.appliedIndex, previous <= append.previousIndex else { return nil }
+        self.core.workaroundCounts.count(.settlePrevious)
+        var heartbeat = append
+        heartbeat.fill(with: [])
+        heartbeat.leaderCommit = max(append.leaderCommit, previous)
+        return heartbeat
+    }
+}

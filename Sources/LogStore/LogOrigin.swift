@@ -1,0 +1,77 @@
+import CFileIdentity
+import Consensus
+import FoundationEssentials
+
+/// Identifies the file of a log, so that a controller does not start with a copy. A copy can lack votes and entries that the
+/// controller has acknowledged, and a lease could then get two holders.
+///
+/// The origin is stored next to the log. All functions block the calling thread.
+package struct LogOrigin: Codable {
+    private struct FileIdentity: Codable, Equatable {
+        var inode: UInt64 = 0
+        var birth: UInt64 = 0
+
+        init(_ path: String) throws(LogStoreError) {
+            guard holdfast_file_identity(path, &self.inode, &self.birth) == 0 else { throw .permission(path) }
+        }
+    }
+
+    private let log: FileIdentity
+    /// The file that stores this origin. Each use of the log creates a new one, which reveals a backup that was copied over it.
+    private let own: FileIdentity
+    /// How often the log was opened and closed. The log contains this number too, which reveals a log that alone was overwritten.
+    let uses: Int64
+
+    /// Returns the stored origin, or nil if no controller has used the log yet.
+    static func load(of log: String) throws(LogStoreError) -> LogOrigin? {
+        let path = Self.path(of: log)
+        guard LogFile.exists(path) else { return nil }
+        guard let data = FileManager.default.contents(atPath: path) else { throw .permission(path) }
+        guard let origin = try? JSONDecoder().decode(Self.self, from: data) else {
+            throw .corrupt(log, "\(path) is not valid")
+        }
+        return origin
+    }
+
+    /// Replaces the stored origin with one for the file that is at `log` now.
+    static func save(of log: String, uses: Int64) throws(LogStoreError) {
+        let path = Self.path(of: log)
+        try Self.write(of: log, uses: uses, to: path + ".new")
+        try LogFile.publish(path + ".new", as: path)
+    }
+
+    private static func write(of log: String, uses: Int64, to path: String) throws(LogStoreError) {
+        do {
+            if !LogFile.exists(path) { try Data().write(to: URL(filePath: path)) }
+            let origin = try LogOrigin(log: FileIdentity(log), own: FileIdentity(path), uses: uses)
+            try JSONEncoder().encode(origin).write(to: URL(filePath: path))
+        } catch {
+            throw LogStoreError(
+                .ioFailed,
+                "\(path) cannot be written: check the free space and the permissions",
+                cause: error
+            )
+        }
+    }
+
+    /// Throws an error with the code `copied` if the log is not the file that the controller has used before.
+    package static func check(_ log: String) throws(LogStoreError) {
+        guard LogFile.exists(log), let stored = try Self.load(of: log) else { return }
+        guard try (FileIdentity(log), FileIdentity(Self.path(of: log))) != (stored.log, stored.own) else { return }
+        throw LogStoreError(
+            .copied,
+            "the log \(log) is a copy: if you moved it while the controller was stopped, run 'holdfastd adopt'. If it is a backup, "
+                + damagedControllerRemedy
+        )
+    }
+
+    /// Accepts the file at `log` as the controller's own.
+    package static func adopt(_ log: String) throws(LogStoreError) {
+        try LogFile.requireReadableAndWritable(log)
+        guard let stored = try Self.load(of: log) else { return }
+        // Overwrite the file instead of replacing it, so that it keeps its owner if root runs this command.
+        try Self.write(of: log, uses: stored.uses, to: Self.path(of: log))
+    }
+
+    private static func path(of log: String) -> String { log + ".origin" }
+}

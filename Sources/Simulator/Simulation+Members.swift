@@ -1,0 +1,97 @@
+import Consensus
+import Leases
+import Utilities
+
+/// A simulated operator, who adds and removes controllers during all other faults, and takes backups.
+///
+/// A controller does not start with a restored disk. So for the cluster, a restored disk is the same as a lost one.
+extension Simulation {
+    /// Returns the index of a random member.
+    func randomMember() -> Int { Int(self.random.choose(self.members.servers).id.rawValue) - 1 }
+
+    func changeMembers() throws(Violation) {
+        self.queue.schedule(.changeMembers, at: self.now + self.random.pick(20...600))
+        let hasFaults = self.now < self.healAt
+        if hasFaults, self.random.chance(permille: 400) { try self.loseDisk() }
+        if hasFaults, self.random.chance(permille: 50) {
+            try self.checkBackup(of: self.controllers[self.randomMember()])
+        }
+        // An old leader may not have noticed the new one yet, so ask any controller that has this role.
+        let leaders = self.controllers.filter { $0.node?.status.role == .leader }
+        guard !leaders.isEmpty else { return }
+        let kind: MemberChange.Kind
+        if let lost = self.members.servers.first(where: self.isGone) {
+            kind = .remove(lost.id, isConfirmed: true)
+        } else if !hasFaults {
+            return
+        } else if self.random.below(8) >= self.members.servers.count {
+            kind = .add(address: "host-\(self.now):17070", peerAddress: "")
+        } else {
+            kind = .remove(self.random.choose(self.members.servers).id, isConfirmed: true)
+        }
+        try self.drive(self.random.choose(leaders), .changeMembers(MemberChange(kind), tag: self.now))
+    }
+
+    private func isGone(_ server: Server) -> Bool { self.controllers[Int(server.id.rawValue) - 1].isGone }
+
+    /// Destroys the disk of a member, unless the cluster could lose its majority for ever.
+    private func loseDisk() throws(Violation) {
+        let running = self.controllers.filter { !$0.isGone && self.members[$0.server.id] != nil }
+        // During a change, some controllers need a majority of the old members and others a majority of the new ones.
+        guard self.members.voters.count >= 3, running.count == self.members.servers.count,
+            running.allSatisfy({ $0.node?.configuration == self.members })
+        else { return }
+        self.report.totals[.lostDisks] += 1
+        try self.switchOff(self.random.choose(running))
+    }
+
+    private func switchOff(_ controller: SimulatedController) throws(Violation) {
+        controller.isGone = true
+        try self.crash(controller)
+    }
+
+    /// Starts the controllers that were added. Switches off half of those that were removed, and lets the others disturb the cluster.
+    func followMembers(_ controller: SimulatedController) throws(Violation) {
+        guard let index = controller.node?.status.appliedIndex, index > self.membersIndex,
+            let members = controller.node?.appliedConfiguration
+        else { return }
+        self.membersIndex = index
+        guard members != self.members else { return }
+        self.report.totals[.memberChanges] += 1
+        let old = exchange(&self.members, with: members)
+        for server in old.servers where members[server.id] == nil && self.random.chance(permille: 500) {
+            let removed = self.controllers[Int(server.id.rawValue) - 1]
+            removed.isGone = true
+            self.queue.schedule(.stop(removed.index, startCount: removed.startCount), at: self.now)
+        }
+        for server in members.servers where server.id.rawValue > self.controllers.count {
+            let new = SimulatedController(
+                index: self.controllers.count,
+                server: server,
+                clock: SimulatedClock(random: &self.random),
+                disk: SimulatedDisk(.empty)
+            )
+            self.controllers.append(new)
+            self.faults.addController()
+            self.queue.schedule(.restart(new.index, startCount: 0), at: self.now + self.random.pick(1...1_000))
+        }
+    }
+
+    /// Restores a backup of a controller's state. The new state must have the same holders, and only new tokens.
+    private func checkBackup(of controller: SimulatedController) throws(Violation) {
+        guard let data = controller.node?.machine.encodedSnapshot(), let backup = try? LeaseState(decoding: data) else {
+            return
+        }
+        self.report.totals[.backups] += 1
+        let last = FencingToken(backup.lastToken.rawValue + self.random.pick(0...1_000))
+        let restored = backup.restored(tokensAbove: last)
+        for (key, lease) in backup.allLeases where key.namespace != LeaseNamespace.session {
+            guard let new = restored.lease(key), new.holder == lease.holder, new.token > last,
+                new.remainingMilliseconds >= lease.remainingMilliseconds
+            else { throw Violation("the lease \(key.name) differs after a restore") }
+        }
+        guard (try? LeaseState(decoding: restored.encodedSnapshot()))?.digest == restored.digest else {
+            throw Violation("a restored state cannot be stored")
+        }
+    }
+}

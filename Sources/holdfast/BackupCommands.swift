@@ -1,0 +1,150 @@
+import ArgumentParser
+import CommandLineSupport
+import FoundationEssentials
+import Glibc
+import HoldfastClient
+import RPC
+import Utilities
+
+struct BackupCommand: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "backup",
+        abstract: "Write the leases, pins and accounts of a running cluster to a file.",
+        discussion: """
+            This requires the role admin. 'holdfastd restore FILE' creates a new cluster from the file. If only one controller has \
+            lost its disk, use 'holdfast cluster replace' instead.
+            """
+    )
+
+    @Argument(help: "The file to write. An earlier backup is replaced.")
+    var file: String
+
+    @OptionGroup var output: OutputOptions
+
+    func execute() async throws -> Int32 {
+        try checkBackupPath(self.file)
+        try await withClient { client in
+            let backup = try await client.retrying(until: .now + .seconds(30)) { connection, _ in
+                try await RemoteBackup(on: connection, isLocal: false)
+            }
+            try await backup.save(to: self.file, self.output)
+        }
+        return ExitStatus.success
+    }
+}
+
+struct RecoverCommand: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "recover",
+        abstract: "Save the state of a cluster that has lost its majority for good.",
+        discussion: """
+            Start all controllers that are left. This command writes the newest state among them to a backup, and changes nothing. \
+            'holdfastd restore FILE' then creates a new cluster from it.
+            """
+    )
+
+    @Argument(help: "The file to write.")
+    var file: String
+
+    @OptionGroup var output: OutputOptions
+
+    func execute() async throws -> Int32 {
+        try checkBackupPath(self.file)
+        try await withClient { client in
+            let statuses = await client.controllerStatuses()
+            if let leader = statuses.first(where: { $0.role == "leader" }) {
+                throw CommandError(
+                    "\(leader.address) is the leader, so nothing is lost: use 'holdfast cluster replace' for lost controllers"
+                )
+            }
+            var backups: [RemoteBackup] = []
+            for status in statuses {
+                do {
+                    backups.append(try await RemoteBackup(on: client.controller(status.address), isLocal: true))
+                } catch let error as LeaseClientError where error.code != .unauthorized {
+                    Terminal.printError("no state from \(status.address): \(error)")
+                }
+            }
+            guard let newest = backups.max(by: { ($0.term, $0.index) < ($1.term, $1.index) }) else {
+                throw CommandError("no controller has a state: start those that are left, or restore a backup")
+            }
+            Terminal.printError(
+                """
+                the newest state is that of \(newest.connection.address), up to entry \(newest.index). What may be lost: the missing \
+                controllers can have granted and extended leases, and changed pins and accounts, after that entry. So a lease may \
+                have a holder that this state does not know, and a revoked token may work again.
+                Next, stop all controllers and all holders, and run 'holdfastd restore \(self.file)'
+                """
+            )
+            try await newest.save(to: self.file, self.output)
+        }
+        return ExitStatus.success
+    }
+}
+
+/// A backup that a controller has created for one connection.
+private struct RemoteBackup {
+    let connection: ControllerConnection
+    private let description: JSONValue
+
+    init(on connection: ControllerConnection, isLocal: Bool) async throws {
+        self.connection = connection
+        self.description = try await connection.call(
+            facade: "Backup",
+            version: 1,
+            method: "Create",
+            params: ["local": .bool(isLocal)]
+        )
+    }
+
+    var index: Int64 { self.description["index"]?.int ?? 0 }
+    var term: Int64 { self.description["term"]?.int ?? 0 }
+
+    func save(to path: String, _ output: OutputOptions) async throws {
+        var snapshot = Data()
+        while snapshot.count < self.description["bytes"]?.int ?? 0 {
+            let answer = try await self.connection.call(
+                facade: "Backup",
+                version: 1,
+                method: "Read",
+                params: ["offset": .int(Int64(snapshot.count))]
+            )
+            guard let part = answer["data"]?.string.flatMap({ Data(base64Encoded: $0) }), !part.isEmpty else {
+                throw CommandError("the controller has sent an incomplete backup: try again")
+            }
+            snapshot += part
+        }
+        let header = BackupHeader(
+            model: self.description["model"]?.string ?? "",
+            seconds: UInt64(max(Date().timeIntervalSince1970, 0))
+        )
+        umask(0o077)
+        try writeDurably(Data(header.line.utf8) + snapshot, to: path)
+        try output.print(
+            ["file": .string(path), "index": .int(self.index), "bytes": .int(Int64(snapshot.count))],
+            text: "wrote the state up to entry \(self.index) to \(path)"
+        )
+    }
+}
+
+private func checkBackupPath(_ path: String) throws {
+    try checkWritable(path)
+    guard access(path, F_OK) == 0 else { return }
+    guard let old = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped),
+        old.isEmpty || BackupHeader(old) != nil
+    else {
+        throw CommandError("\(path) exists and is not a backup: choose another file")
+    }
+}
+
+/// Replaces a file, and returns when the new one is on the disk. After an error, an existing file is unchanged.
+func writeDurably(_ data: Data, to path: String) throws {
+    // An atomic write synchronizes the new file before it renames it.
+    do { try data.write(to: URL(filePath: path), options: .atomic) } catch {
+        throw CommandError("cannot write \(path): check the free space and the permissions")
+    }
+    chmod(path, 0o600)
+    let directory = open(URL(filePath: path).deletingLastPathComponent().path, O_RDONLY | O_CLOEXEC)
+    defer { close(directory) }
+    guard fsync(directory) == 0 else { throw CommandError("cannot write \(path) to the disk", errno: errno) }
+}

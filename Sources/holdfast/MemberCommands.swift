@@ -1,0 +1,297 @@
+import ArgumentParser
+import CommandLineSupport
+import FoundationEssentials
+import Glibc
+import HoldfastClient
+import RPC
+
+struct ClusterGroup: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "cluster",
+        abstract: "Manage the controllers and their certificates.",
+        discussion:
+            "All commands except join require the role admin. operations.md describes each procedure step by step.",
+        subcommands: [
+            AddController.self, JoinCommand.self, RemoveController.self, ReplaceController.self, TransferCommand.self,
+            RecoverCommand.self, CertificatesCommand.self,
+        ]
+    )
+}
+
+private let addressHelp = ArgumentHelp(
+    "The address of the new controller.",
+    discussion: "The other controllers connect to PORT + 100. For another address, append ,HOST:PORT.",
+    valueName: "HOST:PORT"
+)
+
+struct NewControllerOptions: ParsableArguments {
+    @Option(help: "Write the files of the new controller to this new directory, instead of printing a join token.")
+    var directory: String?
+
+    @OptionGroup var output: OutputOptions
+
+    /// Throws if `add` would fail because of its arguments.
+    ///
+    /// - Parameter old: a controller that will be removed first, so that its address can be used.
+    func check(_ address: String, replacing old: UInt64? = nil, _ client: LeaseClient) async throws {
+        try self.directory.map(checkNewDirectory)
+        try await client.callLeader("Add", .members(["address": .string(address), "check": true, "id": .number(old)]))
+    }
+
+    /// Adds a controller, and prints its join token or writes its files.
+    func add(_ address: String, _ client: LeaseClient) async throws {
+        let answer = try await client.callLeader("Add", ["address": .string(address)])
+        var token = client.configuration
+        token.account = answer["account"]?.string ?? ""
+        token.token = answer["token"]?.string ?? ""
+        let statuses = await client.saveMembers()
+        if statuses.contains(where: \.isReachable) { token.controllers = statuses.filter(\.isReachable).map(\.address) }
+        if let directory = self.directory { return try await join(token, directory: directory, self.output) }
+        let text = try JSONEncoder().encode(token).base64EncodedString()
+        Terminal.printError(
+            "added controller \(answer["id"] ?? .null). On its host, run 'holdfast cluster join - --directory DIRECTORY' and paste this "
+                + "token. Keep it secret: it works once, and gives full control of the cluster"
+        )
+        try self.output.print(["id": answer["id"] ?? .null, "join-token": .string(text)], text: text)
+    }
+}
+
+struct AddController: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "add",
+        abstract: "Add a controller, and print its join token.",
+        discussion: """
+            The controller gets a new id. It is a standby until it runs and has received the log, and then becomes a follower by \
+            itself. A cluster of one controller waits until two more are running.
+            """
+    )
+
+    @Argument(help: addressHelp)
+    var address: String
+
+    @OptionGroup var options: NewControllerOptions
+
+    func execute() async throws -> Int32 {
+        try await withClient { client in
+            try await self.options.check(self.address, client)
+            try await self.options.add(self.address, client)
+        }
+        return ExitStatus.success
+    }
+}
+
+struct JoinCommand: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "join",
+        abstract: "Exchange a join token for the files of a new controller.",
+        discussion: "This command does not need HOLDFAST_CONFIG."
+    )
+
+    @Argument(help: "The token from 'holdfast cluster add', or - to read it from standard input.")
+    var token: String
+
+    @Option(help: "The directory to create.")
+    var directory: String
+
+    @OptionGroup var output: OutputOptions
+
+    func execute() async throws -> Int32 {
+        guard let data = Data(base64Encoded: self.token == "-" ? readLine() ?? "" : self.token),
+            let token = try? JSONDecoder().decode(ClientConfiguration.self, from: data)
+        else {
+            throw CommandError("this is not a join token: copy the whole line that 'holdfast cluster add' has printed")
+        }
+        try checkNewDirectory(self.directory)
+        try await join(token, directory: self.directory, self.output)
+        return ExitStatus.success
+    }
+}
+
+struct RemoveController: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "remove",
+        abstract: "Remove a controller for good.",
+        discussion:
+            "A removed controller stops by itself. The cluster refuses a removal that would leave it without a majority."
+    )
+
+    @Argument(help: "The id of the controller.")
+    var id: UInt64
+
+    @Flag(help: "Remove a working controller even if only two remain. The cluster then stops if either of them fails.")
+    var force = false
+
+    @OptionGroup var output: OutputOptions
+
+    func execute() async throws -> Int32 {
+        try await withClient { client in
+            try await client.callLeader(
+                "Remove",
+                ["id": .int(Int64(clamping: self.id)), "force": .bool(self.force)]
+            )
+            await client.saveMembers()
+        }
+        try self.output.print(.members(["id": .number(self.id)]), text: "removed controller \(self.id)")
+        return ExitStatus.success
+    }
+}
+
+struct ReplaceController: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "replace",
+        abstract: "Replace a controller whose disk is lost, damaged or outdated.",
+        discussion: """
+            Removes the controller, and adds one with a new id, by default at the same address. Stop the old one first. To move a \
+            working controller, add the new one and then remove the old one.
+            """
+    )
+
+    @Argument(help: "The id of the old controller.")
+    var id: UInt64
+
+    @Option(help: addressHelp)
+    var address: String?
+
+    @OptionGroup var options: NewControllerOptions
+
+    func execute() async throws -> Int32 {
+        try await withClient { client in
+            let leader = try await client.controller(client.waitForLeader().address)
+            let members = try await leader.call(facade: "Cluster", version: 1, method: "Status")[
+                "controllers"
+            ]?.array
+            guard let old = members?.first(where: { $0["id"] == .number(self.id) }) else {
+                throw CommandError(
+                    "there is no controller \(self.id): 'holdfast status' shows all, and 'holdfast cluster add' adds one"
+                )
+            }
+            guard await !client.controllerStatuses().contains(where: { $0.id == self.id && $0.role != "unknown" })
+            else {
+                throw CommandError(
+                    "controller \(self.id) is running: stop it first, or add another one and then remove it"
+                )
+            }
+            let address =
+                self.address ?? ["address", "peer-address"].compactMap { old[$0]?.string }.joined(separator: ",")
+            try await self.options.check(address, replacing: self.id, client)
+            try await client.callLeader("Remove", ["id": .int(Int64(clamping: self.id))])
+            Terminal.printError("removed controller \(self.id)")
+            try await self.options.add(address, client)
+        }
+        return ExitStatus.success
+    }
+}
+
+struct TransferCommand: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "transfer",
+        abstract: "Make another controller the leader."
+    )
+
+    @Argument(help: "The id of the next leader. By default, the current leader chooses it.")
+    var id: UInt64?
+
+    @OptionGroup var output: OutputOptions
+
+    func execute() async throws -> Int32 {
+        let leader = try await withClient { client in
+            var leader = try await client.waitForLeader().id
+            if leader != self.id {
+                try await client.callLeader("Transfer", .members(["id": .number(self.id)]))
+                leader = try await client.waitForLeader().id
+            }
+            return leader
+        }
+        try self.output.print(.members(["leader": .number(leader)]), text: "controller \(leader ?? 0) is the leader")
+        return self.id == nil || self.id == leader ? ExitStatus.success : ExitStatus.failure
+    }
+}
+
+extension LeaseClient {
+    /// Waits up to ten seconds until a controller reports that it is the leader.
+    fileprivate func waitForLeader() async throws -> ControllerStatus {
+        let deadline = ContinuousClock.now + .seconds(10)
+        while true {
+            let statuses = await self.controllerStatuses()
+            if let leader = statuses.filter({ $0.role == "leader" }).max(by: { $0.term ?? 0 < $1.term ?? 0 }) {
+                return leader
+            }
+            // This throws the reason if no controller accepts the client.
+            _ = try await self.connection()
+            guard .now < deadline else {
+                throw CommandError(
+                    "the cluster has no leader: start a majority of its controllers, or see 'holdfast cluster recover --help'"
+                )
+            }
+            try await Task.sleep(for: .milliseconds(100))
+        }
+    }
+
+    /// Calls a method of the `Members` facade. Repeats the call for up to twenty seconds while it certainly had no effect.
+    @discardableResult
+    fileprivate func callLeader(_ method: String, _ parameters: JSONValue) async throws
+        -> JSONValue
+    {
+        let deadline = ContinuousClock.now + .seconds(20)
+        while true {
+            let leader = try await self.waitForLeader()
+            let connection = try await self.controller(leader.address)
+            do {
+                return try await connection.call(facade: "Members", version: 1, method: method, params: parameters)
+            } catch let error as LeaseClientError where .now < deadline && error.code == .refused && error.isTransient {
+                try await Task.sleep(for: .milliseconds(100))
+            }
+        }
+    }
+
+    /// Writes the addresses of the current members to the file in `HOLDFAST_CONFIG`, and returns their statuses.
+    @discardableResult
+    fileprivate func saveMembers() async -> [ControllerStatus] {
+        let statuses = await self.controllerStatuses()
+        let path = ProcessInfo.processInfo.environment["HOLDFAST_CONFIG"] ?? ""
+        var configuration = self.configuration
+        guard Set(configuration.controllers) != Set(statuses.map(\.address)) else { return statuses }
+        configuration.controllers = statuses.map(\.address)
+        let isSaved = (try? configuration.write(to: path)) != nil
+        Terminal.printError(
+            "\(isSaved ? "updated" : "cannot update") \(path). Set \"controllers\" in the files of all clients to "
+                + configuration.controllers.joined(separator: ", ")
+        )
+        return statuses
+    }
+}
+
+private func checkNewDirectory(_ path: String) throws {
+    guard let names = try? FileManager.default.contentsOfDirectory(atPath: path) else {
+        guard mkdir(path, 0o700) == 0 else { throw CommandError("cannot create \(path)", errno: errno) }
+        rmdir(path)
+        return
+    }
+    guard names.isEmpty else { throw CommandError("\(path) is not empty: choose a new directory") }
+    try checkWritable(path + "/")
+}
+
+/// Uses a join token, and writes the files of the new controller.
+private func join(_ token: ClientConfiguration, directory: String, _ output: OutputOptions) async throws {
+    let remedy = "run 'holdfast cluster replace \(token.account.drop { !$0.isNumber })' for a new token"
+    let answer: JSONValue
+    do {
+        answer = try await LeaseClient(token).call(facade: "Join", version: 1, method: "Join", timeout: .seconds(20))
+    } catch let error as LeaseClientError where error.code == .unauthorized {
+        throw CommandError("the token was already used, or its controller was removed: \(remedy)")
+    }
+    umask(0o077)
+    do {
+        try FileManager.default.createDirectory(atPath: "\(directory)/data/identity", withIntermediateDirectories: true)
+        for file in answer["files"]?.object ?? [:] where !file.key.contains("..") {
+            try writeDurably(Data((file.value.string ?? "").utf8), to: "\(directory)/\(file.key)")
+        }
+    } catch {
+        throw CommandError("cannot write to \(directory): check the free space, and \(remedy)")
+    }
+    try output.print(
+        ["id": answer["id"] ?? .null, "directory": .string(directory)],
+        text:
+            "wrote the files of controller \(answer["id"] ?? .null). Start it with: holdfastd run --config \(directory)/holdfastd.json"
+    )
+}

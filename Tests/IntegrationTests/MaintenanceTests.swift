@@ -1,0 +1,283 @@
+import ClusterIdentity
+import Foundation
+import HoldfastClient
+import RPC
+import TestSupport
+import Testing
+
+extension TestCluster {
+    /// Runs `holdfast`, which must succeed, and returns its output.
+    @discardableResult
+    fileprivate func succeed(_ arguments: String...) throws -> String {
+        let result = try self.holdfast(arguments)
+        try #require(result.status == 0, "\(arguments): \(result.errors)")
+        return result.output.trimmingCharacters(in: .newlines)
+    }
+
+    fileprivate func holdfastd(_ arguments: String...) throws -> Int32 {
+        let process = try Process.run(program("holdfastd"), arguments: arguments)
+        process.waitUntilExit()
+        return process.terminationStatus
+    }
+
+    /// Adds a controller with a join token and starts it. Returns the token.
+    @discardableResult
+    fileprivate func add(_ id: UInt64) throws -> String {
+        let addresses = try freePorts(2).map { "127.0.0.1:\($0)" }.joined(separator: ",")
+        let token = try self.succeed("cluster", "add", addresses)
+        try self.succeed("cluster", "join", token, "--directory", "\(self.directory)/\(id)")
+        self.controllers.append(ClusterController(id: id, addresses: addresses[...]))
+        try self.useLongTimeouts(id)
+        try self.start(id)
+        return token
+    }
+
+    /// Removes a running controller, which must then stop by itself.
+    fileprivate func remove(_ id: UInt64) throws {
+        try self.succeed("cluster", "remove", "\(id)")
+        #expect(self.waitForEnd(id) == EX_CONFIG && self.log(id).contains("not a member"))
+    }
+
+    fileprivate func waitForVoters(_ ids: [Int64]) async throws {
+        try await eventually("the voters are \(ids)") {
+            let status = try JSONValue.parse(Array(self.holdfast("status", "--format", "json").output.utf8))
+            let members = status["controllers"]?.array ?? []
+            return members.map { $0["id"]?.int } == ids
+                && members.allSatisfy { $0["role"] == "leader" || $0["role"] == "follower" }
+        }
+    }
+
+    /// Runs `body` while a client holds 4,000 leases and keeps claiming others. No lease may be lost.
+    fileprivate func whileHolding(_ body: () async throws -> Void) async throws {
+        try await self.leader()
+        let client = try LeaseClient(.load(path: self.clientFile))
+        // Most leases are in a session, because debug builds are too slow to extend each of them.
+        let (granted, continuation) = AsyncStream.makeStream(of: [HeldLease].self)
+        let session = Task {
+            defer { continuation.finish() }
+            try await client.withSession { session in
+                continuation.yield(
+                    try await session.claim((0..<3_900).map { Lease("in-session-\($0)") }, timeout: .seconds(60))
+                )
+                try await Task.sleep(for: .seconds(3_600))
+            }
+        }
+        defer { session.cancel() }
+        var held = try #require(await granted.first { _ in true })
+        for number in 0..<100 { held.append(try await client.hold(Lease("single-\(number)"))) }
+        let claims = Task {
+            var (last, longest) = (ContinuousClock.now, Duration.zero)
+            while !Task.isCancelled {
+                let result = try? await client.claim(Lease(UUID().uuidString), holder: "probe", for: .seconds(2))
+                if result?.outcome == .applied { longest = max(longest, .now - exchange(&last, with: .now)) }
+            }
+            return longest
+        }
+        defer { claims.cancel() }
+        try await body()
+        // The client must still find the cluster, although it never reads its file again.
+        let last = try await client.hold(Lease("last"), waiting: .seconds(120))
+        claims.cancel()
+        print("longest time without a grant: \(await claims.value)")
+        #expect(held.count { $0.isSafe } == 4_000 && last.isSafe)
+        await client.close()
+    }
+
+    private func copy(_ source: String, to target: String) throws {
+        try? FileManager.default.removeItem(atPath: target)
+        try FileManager.default.copyItem(atPath: source, toPath: target)
+    }
+
+    fileprivate func saveDisk(of id: UInt64) throws {
+        unlink("\(self.dataDirectory(id))/engine.socket")
+        try self.copy(self.dataDirectory(id), to: "\(self.directory)/copy")
+    }
+
+    fileprivate func restoreDisk(of id: UInt64) throws {
+        try self.copy("\(self.directory)/copy", to: self.dataDirectory(id))
+    }
+
+    /// Restores a backup as a cluster with the controller 1, and starts it. The old controllers must be stopped.
+    fileprivate func restore(_ backup: String) async throws {
+        for name in ["1", "client.json"] { try FileManager.default.removeItem(atPath: "\(self.directory)/\(name)") }
+        let controller = "1=\(self.controllers[0].address),\(self.controllers[0].peerAddress ?? "")"
+        #expect(try self.holdfastd("restore", backup, "--directory", self.directory, "--controller", controller) == 1)
+        #expect(
+            try self.holdfastd(
+                "restore",
+                self.clientFile,
+                "--yes",
+                "--directory",
+                self.directory,
+                "--controller",
+                controller
+            ) == 1
+        )
+        #expect(
+            try self.holdfastd("restore", backup, "--yes", "--directory", self.directory, "--controller", controller)
+                == 0
+        )
+        try self.start(1)
+        try await self.waitForVoters([1])
+    }
+
+    fileprivate func claim(_ lease: String, holder: String) throws -> Int64 {
+        let output = try self.succeed("lease", "claim", lease, "--holder", holder, "--for", "10m", "--format", "json")
+        return try #require(JSONValue.parse(Array(output.utf8))["token"]?.int)
+    }
+}
+
+@Suite(.serialized) struct MaintenanceTests {
+    @Test(
+        "a controller without its disk is replaced, and all controllers move to new addresses, while leases stay held"
+    )
+    func replaceAndMove() async throws {
+        let cluster = try TestCluster()
+        try await cluster.whileHolding {
+            #expect(try cluster.holdfast("cluster", "replace", "2").errors.contains("is running"))
+            cluster.kill9(2)
+            try FileManager.default.removeItem(atPath: cluster.dataDirectory(2))
+            try cluster.start(2)
+            try await eventually("the controller names the command") {
+                cluster.log(2).contains("holdfast cluster replace")
+            }
+            cluster.kill9(2)
+            #expect(
+                try cluster.holdfast("cluster", "replace", "2", "--address", cluster.controllers[0].address).errors
+                    .contains("already has")
+            )
+            try cluster.succeed("cluster", "replace", "2", "--directory", "\(cluster.directory)/4")
+            try cluster.useLongTimeouts(4)
+            try cluster.start(4)
+            var ids: [Int64] = [1, 3, 4]
+            for new in 5...7 as ClosedRange<Int64> {
+                try await cluster.waitForVoters(ids)
+                try cluster.add(UInt64(new))
+                ids.append(new)
+                try await cluster.waitForVoters(ids)
+                try cluster.remove(UInt64(ids.removeFirst()))
+            }
+        }
+    }
+
+    @Test(
+        "a cluster grows from one controller to three and five and shrinks to three, and a join token works only once"
+    )
+    func growAndShrink() async throws {
+        let cluster = try TestCluster(size: 1)
+        try await cluster.whileHolding {
+            let token = try cluster.add(2)
+            #expect(
+                try cluster.holdfast("cluster", "join", token, "--directory", "\(cluster.directory)/again").errors
+                    .contains("already used")
+            )
+            try cluster.add(3)
+            try await cluster.waitForVoters([1, 2, 3])
+            for id in [4, 5] as [UInt64] { try cluster.add(id) }
+            try await cluster.waitForVoters([1, 2, 3, 4, 5])
+            #expect(try cluster.succeed("cluster", "transfer", "5") == "controller 5 is the leader")
+            try cluster.remove(5)
+            // This controller learns of its removal only when it tries to connect.
+            _ = cluster.terminate(1)
+            try cluster.succeed("cluster", "remove", "1")
+            try cluster.start(1)
+            #expect(cluster.waitForEnd(1) == EX_CONFIG)
+            #expect(try cluster.holdfast("cluster", "remove", "2").errors.contains("--force"))
+            _ = cluster.terminate(2)
+            try cluster.start(2)
+            try await cluster.waitForVoters([2, 3, 4])
+        }
+    }
+
+    @Test(
+        "a moved directory starts only after it was adopted, and the other controllers reject an older copy even then"
+    )
+    func copies() async throws {
+        let cluster = try TestCluster()
+        try await cluster.leader()
+        _ = cluster.terminate(2)
+        try cluster.saveDisk(of: 2)
+        for isOutdated in [false, true] {
+            try cluster.restoreDisk(of: 2)
+            try cluster.start(2)
+            #expect(cluster.waitForEnd(2) == EX_CONFIG && cluster.log(2).contains("holdfastd adopt"))
+            #expect(try cluster.holdfastd("adopt", "--config", "\(cluster.directory)/2/holdfastd.json") == 0)
+            try cluster.start(2)
+            if !isOutdated { try await cluster.leader() }
+            #expect(isOutdated ? cluster.waitForEnd(2) == EX_CONFIG : cluster.terminate(2) == 0)
+        }
+        #expect(cluster.log(2).contains("its disk is an old copy"))
+    }
+
+    @Test(
+        "a controller does not start after files were overwritten with copies from its last run",
+        arguments: [["raft.db"], ["raft.db", "raft.db-wal", "raft.db.origin", "starts.json"]]
+    )
+    func overwritten(names: [String]) async throws {
+        let cluster = try TestCluster(size: 1)
+        try await cluster.leader()
+        let files = names.map { URL(filePath: "\(cluster.dataDirectory(1))/\($0)") }
+        let copies = try files.map { try Data(contentsOf: $0) }
+        _ = cluster.terminate(1)
+        for (file, copy) in zip(files, copies) { try copy.write(to: file) }
+        try cluster.start(1)
+        #expect(cluster.waitForEnd(1) == EX_CONFIG && cluster.log(1).contains("copy"))
+    }
+
+    @Test("a restored cluster has the holders and accounts of the backup, and larger tokens than the old cluster")
+    func backup() async throws {
+        let cluster = try TestCluster(size: 1)
+        try await cluster.leader()
+        _ = try cluster.claim("db", holder: "a")
+        try cluster.succeed("account", "add", "alice", "--role", "user")
+        let file = "\(cluster.directory)/backup"
+        for _ in 1...2 { try cluster.succeed("backup", file) }
+        #expect(try cluster.holdfast("backup", cluster.clientFile).errors.contains("is not a backup"))
+        let later = try cluster.claim("later", holder: "b")
+        _ = cluster.terminate(1)
+        try await cluster.restore(file)
+        #expect(try cluster.holdfast("lease", "claim", "db", "--holder", "b").status == 3)
+        #expect(try cluster.claim("db", holder: "a") > later && cluster.claim("later", holder: "c") > later)
+        #expect(try cluster.succeed("account", "list").contains("user-alice"))
+    }
+
+    @Test("the last controller of three provides its whole log for a new cluster, even after a restart")
+    func recover() async throws {
+        let cluster = try TestCluster()
+        try await cluster.leader()
+        try cluster.succeed("cluster", "transfer", "1")
+        _ = try cluster.claim("db", holder: "a")
+        let file = "\(cluster.directory)/recovered"
+        #expect(try cluster.holdfast("cluster", "recover", file).errors.contains("nothing is lost"))
+        for id in [2, 3] as [UInt64] { cluster.kill9(id) }
+        _ = cluster.terminate(1)
+        try cluster.start(1)
+        try await eventually("the state is saved") {
+            try cluster.holdfast("cluster", "recover", file).errors.contains("may be lost")
+        }
+        _ = cluster.terminate(1)
+        try await cluster.restore(file)
+        #expect(try cluster.holdfast("lease", "claim", "db", "--holder", "b").status == 3)
+    }
+
+    private static let previous = ProcessInfo.processInfo.environment["HOLDFAST_PREVIOUS"].map { URL(filePath: $0) }
+
+    @Test(
+        "three controllers are upgraded and downgraded in turn, while leases stay held",
+        .enabled(if: Self.previous != nil, "run make test-upgrade")
+    )
+    func upgrade() async throws {
+        let previous = try #require(Self.previous)
+        let cluster = try TestCluster(start: false, hasPeerPorts: false)
+        for id in 1...3 as ClosedRange<UInt64> { try cluster.start(id, executable: previous) }
+        try await cluster.whileHolding {
+            for executable in [program("holdfastd"), previous] {
+                for id in 1...3 as ClosedRange<UInt64> {
+                    #expect(cluster.terminate(id) == 0)
+                    try cluster.start(id, executable: executable)
+                    try await cluster.leader()
+                }
+            }
+        }
+    }
+}

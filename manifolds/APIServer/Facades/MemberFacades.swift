@@ -1,0 +1,195 @@
+import ClusterIdentity
+import DependencyEngine
+import FoundationEssentials
+import HoldfastResources
+import Leases
+import NIOConcurrencyHelpers
+import RPC
+
+extension Facade {
+    /// `Members` version 1, with which administrators add and remove controllers. Only the leader accepts these calls.
+    static let members = Facade(
+        name: "Members",
+        version: 1,
+        audience: .users,
+        role: .admin,
+        methods: [
+            "Add": .task { call async throws(RPCFailure) in
+                let fields = try Fields(call.parameters, knowing: ["address", "check", "id"])
+                let new = ClusterController(id: 1, addresses: try fields.requiredText("address", bytes: 1...511)[...])
+                // Fail now if the controller could not get its files later.
+                _ = try call.files(of: new, among: Members(controllers: [new], lastID: 1))
+                let (leaving, addresses) = (try fields.controllerID(), [new.address, new.peerAddress])
+                for other in call.services.identity.controllers where other.id != leaving {
+                    guard addresses.contains(other.address) || addresses.contains(other.peerAddress) else { continue }
+                    throw .refused(
+                        "controller \(other.id) already has this address: remove it first, or choose another address"
+                    )
+                }
+                guard try fields.flag("check") != true else { return .value([:]) }
+                try await call.changeMembers("add a controller at \(new.address)") {
+                    raft async throws(AdministrationError) in
+                    try await raft.add(address: new.address, peerAddress: new.peerAddress)
+                }
+                guard let id = call.services.identity.controllers.last(where: { $0.address == new.address })?.id else {
+                    throw .refused("another administrator has removed the new controller")
+                }
+                let token = Account.randomToken()
+                let account = APIAccount(
+                    name: "\(joinAccountPrefix)\(id)",
+                    role: .user,
+                    tokenHash: Account.hash(of: token)
+                )
+                do { try await call.changeAccount("add") { _ in (account.name, account) } } catch {
+                    throw .refused(
+                        "controller \(id) was added, but has no join token: run 'holdfast cluster replace \(id)'"
+                    )
+                }
+                return .value(["id": .int(Int64(id)), "account": .string(account.name), "token": .string(token)])
+            },
+            "Remove": .task { call async throws(RPCFailure) in
+                let fields = try Fields(call.parameters, knowing: ["id", "force"])
+                guard let id = try fields.controllerID() else { throw .notValid("\"id\" is missing") }
+                let isConfirmed = try fields.flag("force") ?? false
+                try await call.changeMembers("remove controller \(id)") { raft async throws(AdministrationError) in
+                    try await raft.remove(id, isConfirmed: isConfirmed)
+                }
+                // A join token of a removed controller has no use, even if its account remains.
+                _ = try? await call.changeAccount("remove") { _ in ("\(joinAccountPrefix)\(id)", nil) }
+                return .value([:])
+            },
+            "Transfer": .task { call async throws(RPCFailure) in
+                let id = try Fields(call.parameters, knowing: ["id"]).controllerID()
+                try await call.changeMembers("transfer the leadership") { await $0.transferLeadership(to: id) }
+                guard call.services.raft.current?.status.role == .leader else { return .value([:]) }
+                throw .refused("the leader has not changed: choose a running follower that is up to date")
+            },
+        ]
+    )
+
+    /// `Join` version 1, with which a host exchanges a join token for the files of a new controller. The token works only once.
+    static let join = Facade(
+        name: "Join",
+        version: 1,
+        audience: .joiningHosts,
+        methods: [
+            "Join": .task { call async throws(RPCFailure) in
+                _ = try Fields(call.parameters, knowing: [])
+                _ = try await call.currentAccounts()
+                let members = call.services.identity.members.current
+                guard let account = call.client.account,
+                    let new = members.controllers.first(where: { $0.id == account.joiningID })
+                else {
+                    throw .refused("the controller of this token was removed: run 'holdfast cluster add' again")
+                }
+                var files = try call.files(of: new, among: members)
+                try await call.changeAccount("use the join token") { _ in (account.name, nil) }
+                // Without this file, the new controller would accept revoked tokens until it has received the log.
+                let accounts = try? JSONEncoder().encode(call.services.accounts.current.table)
+                files["data/accounts.json"] = accounts.map { .string(String(decoding: $0, as: UTF8.self)) }
+                return .value(["id": .int(Int64(new.id)), "files": .object(files)])
+            }
+        ]
+    )
+
+    /// `Backup` version 1, with which administrators copy the replicated state. `Read` returns the copy in parts.
+    static let backup = Facade(
+        name: "Backup",
+        version: 1,
+        audience: .users,
+        role: .admin,
+        methods: [
+            "Create": .task(.scan) { call async throws(RPCFailure) in
+                let isLocal = try Fields(call.parameters, knowing: ["local"]).flag("local") ?? false
+                // This waits until the replica is up to date, which needs a leader.
+                if !isLocal { _ = try await call.currentAccounts() }
+                guard
+                    let backup = await call.services.raft.current?.administration?.backup(includingUncommitted: isLocal)
+                else {
+                    throw .tryAgain("this controller has no complete state at the moment", retryAfter: 500)
+                }
+                call.client.backup.withLockedValue { $0 = backup.snapshot }
+                call.services.audit.record(.backupTaken, call.client, "took a backup at entry \(backup.index)")
+                return .value([
+                    "bytes": .int(Int64(backup.snapshot.count)), "index": .int(Int64(clamping: backup.index)),
+                    "term": .int(Int64(clamping: backup.term)), "model": .string(call.model),
+                ])
+            },
+            "Read": .task(.scan) { call async throws(RPCFailure) in
+                let backup = call.client.backup.withLockedValue { $0 }
+                guard !backup.isEmpty else { throw .notValid("call Create on this connection first") }
+                let fields = try Fields(call.parameters, knowing: ["offset"])
+                let offset = Int(try fields.whole("offset", in: 0...Int64(backup.count - 1), unit: "bytes") ?? 0)
+                let part = backup[offset...].prefix(512 << 10)
+                if part.endIndex == backup.count { call.client.backup.withLockedValue { $0 = [] } }
+                return .value(["data": .string(Data(part).base64EncodedString())])
+            },
+        ]
+    )
+}
+
+extension FacadeCall {
+    /// Makes a change on the leader, and records it in the audit log.
+    fileprivate func changeMembers(
+        _ action: String,
+        _ change: (any RaftAdministration) async throws(AdministrationError) -> Void
+    ) async throws(RPCFailure) {
+        _ = try await self.currentAccounts()
+        guard let raft = self.services.raft.current, raft.status.role == .leader,
+            let administration = raft.administration
+        else {
+            throw .notLeader(self.services.raft.current?.status.leader)
+        }
+        func record(_ outcome: String) {
+            self.services.audit.record(.membersRequested, self.client, "requested to \(action): \(outcome)")
+        }
+        do {
+            try await change(administration)
+            record("accepted")
+        } catch {
+            switch error {
+            case .tryAgain: throw .tryAgain("the leader is busy with another change", retryAfter: 100)
+            case .refused(let reason):
+                record("refused")
+                throw .refused(reason)
+            case .unknown:
+                record("outcome unknown")
+                throw RPCFailure(
+                    code: "outcome unknown",
+                    message: "the leader has changed: 'holdfast status' shows whether the change was applied"
+                )
+            }
+        }
+    }
+
+    /// Creates the files of a new controller, by their paths in its directory.
+    fileprivate func files(of new: ClusterController, among members: Members) throws(RPCFailure) -> JSONObject {
+        let identity = self.services.identity
+        var cluster = identity.cluster
+        (cluster.controllerID, cluster.controllers, cluster.lastID) = (new.id, members.controllers, members.lastID)
+        guard
+            (new.address + (new.peerAddress ?? "")).utf8.allSatisfy({ (33...126).contains($0) && $0 != 34 && $0 != 92 })
+        else {
+            throw .notValid("the address must be HOST:PORT, in ASCII")
+        }
+        var files: JSONObject = ["holdfastd.json": .string(new.configuration()), "data/joining": ""]
+        do {
+            for (path, text) in try identity.certificates.identityFiles(for: cluster, now: Date()) {
+                files["data/\(path)"] = .string(text)
+            }
+        } catch {
+            throw .refused("\(error)")
+        }
+        return files
+    }
+}
+
+extension Fields {
+    fileprivate func controllerID() throws(RPCFailure) -> UInt64? {
+        try self.whole("id", in: 1...(1 << 53), unit: "").map(UInt64.init)
+    }
+}
+
+extension RPCFailure {
+    fileprivate static func refused(_ reason: String) -> RPCFailure { RPCFailure(code: "refused", message: reason) }
+}

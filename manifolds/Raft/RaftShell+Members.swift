@@ -1,0 +1,184 @@
+import ClusterIdentity
+import Consensus
+import HoldfastResources
+import Leases
+import Logging
+import NIOCore
+import NIOPosix
+import Utilities
+
+// Changes the members of the cluster, and reports on them.
+
+extension RaftShell {
+    func changeMembers(_ change: MemberChange, _ completion: @escaping (MemberChangeFailure?) -> Void) {
+        guard !self.isClosed, self.node.status.role == .leader else { return completion(.notLeader) }
+        self.lastTag += 1
+        self.memberChanges[self.lastTag] = completion
+        self.handle(.changeMembers(change, tag: self.lastTag))
+    }
+
+    func failMemberChanges() {
+        for completion in exchange(&self.memberChanges, with: [:]).values { completion(.unknown) }
+    }
+
+    /// Logs and reports a changed configuration.
+    func publishMembers() {
+        let committed = self.node.appliedConfiguration
+        guard committed.lastID != 0, committed != self.members else { return }
+        self.members = committed
+        let list = committed.servers.map { "\($0.id)\($0.isVoter ? "" : " (standby)")" }.joined(separator: ", ")
+        self.parts.logger.notice("the controllers of the cluster are \(list)", metadata: ["event": "members-changed"])
+        self.parts.membersChanged(committed)
+    }
+
+    /// Measures how far the other controllers are behind this leader, and logs those that do not keep up.
+    func reportLag() {
+        let commit = self.node.status.commitIndex
+        var stored: [UInt64: LogIndex] = [:]
+        for server in self.node.configuration.servers where server.id != self.node.server.id {
+            stored[server.id.rawValue] = self.node.matchIndex(of: server.id)
+        }
+        self.parts.meter.measured(lag: stored.mapValues { commit - min($0, commit) })
+        let (behind, recovered) = self.lag.update(stored, commit: commit, now: .sinceBoot())
+        for id in behind {
+            self.parts.logger.warning(
+                "controller \(id) is more than 10 s behind: check that it runs, and its disk and network",
+                metadata: ["event": "controller-behind", "peer": "\(id)"]
+            )
+        }
+        for id in recovered {
+            self.parts.logger.notice(
+                "controller \(id) has caught up",
+                metadata: ["event": "controller-caught-up", "peer": "\(id)"]
+            )
+        }
+    }
+}
+
+/// Finds the controllers that have not stored an entry ten seconds after it was committed.
+struct LagReports {
+    private var last: (commit: LogIndex, time: Uptime)?
+    private var behind: Set<UInt64> = []
+
+    /// Returns the controllers that have fallen behind or have caught up since the last call.
+    ///
+    /// - Parameter stored: the last index of each other controller. Empty if this one is not the leader.
+    mutating func update(_ stored: [UInt64: LogIndex], commit: LogIndex, now: Uptime) -> (
+        behind: [UInt64], recovered: [UInt64]
+    ) {
+        guard !stored.isEmpty, let last = self.last else {
+            self.last = stored.isEmpty ? nil : (commit, now)
+            self.behind = []
+            return ([], [])
+        }
+        guard now >= last.time + .seconds(10) else { return ([], []) }
+        self.last = (commit, now)
+        let old = exchange(&self.behind, with: Set(stored.filter { $0.value < last.commit }.keys))
+        return (self.behind.subtracting(old).sorted(), old.subtracting(self.behind).intersection(stored.keys).sorted())
+    }
+}
+
+struct RaftAdministrator: RaftAdministration {
+    let mailbox: RaftMailbox
+    let identity: ControllerIdentity
+    let snapshots: NIOThreadPool
+
+    func add(address: String, peerAddress: String?) async throws(AdministrationError) {
+        try await self.change(.add(address: address, peerAddress: peerAddress ?? ""))
+    }
+
+    func remove(_ id: UInt64, isConfirmed: Bool) async throws(AdministrationError) {
+        try await self.change(.remove(ServerID(id), isConfirmed: isConfirmed), except: id)
+    }
+
+    /// - Parameter leaving: a controller that does not need to understand the change.
+    private func change(_ kind: MemberChange.Kind, except leaving: UInt64? = nil) async throws(AdministrationError) {
+        let members = self.identity.members.current
+        for peer in members.controllers where members.lastID == nil && ![self.identity.id, leaving].contains(peer.id) {
+            guard self.identity.starts?.supportsChanges(peer.id) == false else { continue }
+            throw .refused(
+                "controller \(peer.id) may have a version that cannot change members: upgrade it, and start it"
+            )
+        }
+        let addresses = Dictionary(
+            uniqueKeysWithValues: members.controllers.map { (ServerID($0.id), $0.peerAddress ?? "") }
+        )
+        let change = MemberChange(kind, peerAddresses: addresses)
+        switch await self.ask(otherwise: .notLeader, { shell, done in shell.changeMembers(change, done) })
+            as MemberChangeFailure?
+        {
+        case nil: return
+        case .notLeader, .busy: throw .tryAgain
+        case .removesLeader:
+            await self.transferLeadership(to: nil)
+            throw .tryAgain
+        case .refused(let reason): throw .refused(reason)
+        case .unknown: throw .unknown
+        }
+    }
+
+    func transferLeadership(to id: UInt64?) async {
+        await self.ask(otherwise: ()) { shell, done in
+            shell.handOver(.transferLeadership(to: id.map(ServerID.init))).assumeIsolated().whenComplete { _ in
+                // Return after the new status is published, which happens at the end of the current event.
+                shell.parts.eventLoop.assumeIsolated().execute { done(()) }
+            }
+        }
+    }
+
+    func backup(includingUncommitted: Bool) async -> StateBackup? {
+        let copy = await self.ask(otherwise: nil as (FrozenState, [Entry], LogIndex, Term)?) { shell, done in
+            let applied = shell.node.status.appliedIndex
+            let last = includingUncommitted ? shell.node.log.lastIndex : applied
+            // While a snapshot is being installed, the log does not continue the state.
+            guard let term = shell.node.log.term(at: last), shell.node.log.firstIndex <= applied + 1 else {
+                return done(nil)
+            }
+            done(
+                (
+                    shell.node.machine.frozen, (applied..<last).compactMap { shell.node.log.entry(at: $0 + 1) }, last,
+                    term
+                )
+            )
+        }
+        guard let (state, entries, index, term) = copy else { return nil }
+        return try? await self.snapshots.runIfActive {
+            var snapshot = state.encodedSnapshot()
+            if !entries.isEmpty {
+                var latest = try LeaseState(decoding: snapshot)
+                // As on every controller, an entry that cannot be decoded changes nothing.
+                for entry in entries where entry.kind == .command {
+                    _ = try? latest.apply(entry: entry.payload, answering: false)
+                }
+                snapshot = latest.encodedSnapshot()
+            }
+            return StateBackup(snapshot: snapshot, index: index, term: term)
+        }
+    }
+
+    /// Runs `body` on Raft's event loop, and returns the value that it passes to its second argument. Returns `otherwise` if Raft has
+    /// stopped.
+    private func ask<Value: Sendable>(
+        otherwise: Value,
+        _ body: @escaping @Sendable (RaftShell, @escaping (Value) -> Void) -> Void
+    ) async -> Value {
+        await withCheckedContinuation { continuation in
+            if !self.mailbox.post({ body($0) { continuation.resume(returning: $0) } }) {
+                continuation.resume(returning: otherwise)
+            }
+        }
+    }
+}
+
+extension Members {
+    init(_ configuration: ClusterConfiguration) {
+        let controllers = configuration.servers.map {
+            ClusterController(
+                id: $0.id.rawValue,
+                address: $0.address,
+                peerAddress: $0.peerAddress.isEmpty ? nil : $0.peerAddress
+            )
+        }
+        self.init(controllers: controllers, lastID: configuration.lastID == 0 ? nil : configuration.lastID)
+    }
+}
