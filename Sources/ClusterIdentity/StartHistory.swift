@@ -132,21 +132,20 @@ package final class StartHistory: Sendable {
     }
 }
 
-/// The reasons why a controller must never run again. Other controllers send them as text when they reject a connection.
+/// The reasons why a controller must never run again.
+///
+/// Other controllers send them as text when they reject a connection. So their first sentences must never change.
 package enum Refusal {
     package static func removed(_ id: UInt64) -> String {
-        Self.prefix(id)
-            + "it is not a member of the cluster any more. Delete its data, and add a new one with 'holdfast cluster add'"
+        "controller \(id) must not run: it is not a member of the cluster any more. Disable its unit, and delete its data"
     }
 
     package static func outdated(_ id: UInt64) -> String {
-        Self.prefix(id) + "its disk is an old copy, which lacks votes and leases. Run 'holdfast cluster replace \(id)'"
+        "controller \(id) must not run: its disk is an old copy, which lacks votes and leases. Run 'holdfast cluster replace \(id)'"
     }
 
     /// Returns the refusal of the controller `id` in an error message, if there is one.
     package static func find(in message: String, of id: UInt64) -> String? {
-        [Self.removed(id), Self.outdated(id)].first { message.contains($0) }
+        [Self.removed(id), Self.outdated(id)].first { message.contains($0.prefix { $0 != "." }) }
     }
-
-    private static func prefix(_ id: UInt64) -> String { "controller \(id) must not run: " }
 }

@@ -60,7 +60,7 @@ package struct LogOrigin: Codable {
         guard try (FileIdentity(log), FileIdentity(Self.path(of: log))) != (stored.log, stored.own) else { return }
         throw LogStoreError(
             .copied,
-            "the log \(log) is a copy: if you moved it while the controller was stopped, run 'holdfastd adopt'. If it is a backup, "
+            "the log \(log) is a copy: if you moved it while the controller was stopped, run 'holdfastd adopt --config FILE'. If it is a backup, "
                 + damagedControllerRemedy
         )
     }

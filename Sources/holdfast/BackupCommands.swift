@@ -24,6 +24,7 @@ struct BackupCommand: ClusterCommand {
     func execute() async throws -> Int32 {
         try checkBackupPath(self.file)
         try await withClient { client in
+            try await client.waitForLeader()
             let backup = try await client.retrying(until: .now + .seconds(30)) { connection, _ in
                 try await RemoteBackup(on: connection, isLocal: false)
             }
@@ -73,7 +74,7 @@ struct RecoverCommand: ClusterCommand {
                 the newest state is that of \(newest.connection.address), up to entry \(newest.index). What may be lost: the missing \
                 controllers can have granted and extended leases, and changed pins and accounts, after that entry. So a lease may \
                 have a holder that this state does not know, and a revoked token may work again.
-                Next, stop all controllers and all holders, and run 'holdfastd restore \(self.file)'
+                Next, stop all holders and all controllers. Then restore \(self.file) as 'holdfastd restore --help' describes
                 """
             )
             try await newest.save(to: self.file, self.output)

@@ -209,7 +209,8 @@ struct TransferCommand: ClusterCommand {
 
 extension LeaseClient {
     /// Waits up to ten seconds until a controller reports that it is the leader.
-    fileprivate func waitForLeader() async throws -> ControllerStatus {
+    @discardableResult
+    func waitForLeader() async throws -> ControllerStatus {
         let deadline = ContinuousClock.now + .seconds(10)
         while true {
             let statuses = await self.controllerStatuses()
@@ -278,7 +279,10 @@ private func join(_ token: ClientConfiguration, directory: String, _ output: Out
     do {
         answer = try await LeaseClient(token).call(facade: "Join", version: 1, method: "Join", timeout: .seconds(20))
     } catch let error as LeaseClientError where error.code == .unauthorized {
-        throw CommandError("the token was already used, or its controller was removed: \(remedy)")
+        throw CommandError(
+            "the token was already used, or its controller was removed. If you have joined with it, start that directory. If those files "
+                + "are lost and 'holdfast status' still lists the controller, \(remedy)"
+        )
     }
     umask(0o077)
     do {

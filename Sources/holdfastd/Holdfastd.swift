@@ -91,7 +91,7 @@ struct BootstrapCommand: ParsableCommand {
 
 struct RestoreCommand: ParsableCommand {
     private static let warning = """
-        Before you restore, stop all old controllers for good, and stop all programs that hold leases. The backup does not know the \
+        Before you restore, stop all programs that hold leases, and stop all old controllers for good. The backup does not know the \
         leases that were granted after it was made. So the new cluster can grant a lease that an old holder still uses.
         """
 
@@ -121,6 +121,9 @@ struct RestoreCommand: ParsableCommand {
         )
         guard self.yes else { throw ExitCode(1) }
         try self.cluster.write(from: self.file)
+        AgentProcess.printError(
+            "restored \(self.file) to \(self.cluster.directory). Start its controllers, and give all clients the new \"ca-certificate\""
+        )
     }
 }
 
@@ -142,7 +145,7 @@ struct AdoptCommand: ParsableCommand {
             AgentProcess.printError("\(error)")
             throw ExitCode(1)
         }
-        print("the controller can now start with this directory")
+        print("adopted the directory. The other controllers still reject it if they know that it is outdated")
     }
 }
 
