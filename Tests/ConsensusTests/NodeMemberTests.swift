@@ -212,4 +212,18 @@ extension MemberChangeFailure? {
         }
         #expect(votes == [false, !isOff] && cluster.controllers[2].node.status.role == .follower)
     }
+
+    @Test("a standby that has forgotten its leader reports a finished write to nobody")
+    func writeWithoutLeader() throws {
+        let cluster = try NodeTestCluster(3)
+        cluster.isCut = { _, _ in true }
+        cluster.controllers[2].isDiskWorking = false
+        cluster.handle(3, self.append(self.members([1, 2, 3], standby: 3), after: 1))
+        cluster.advance(1_000)
+        let request = RequestVote(term: 2, candidate: ServerID(2), lastIndex: 1, lastTerm: 1)
+        cluster.handle(3, .received(.requestVote(request), from: ServerID(2)))
+        cluster.controllers[2].isDiskWorking = true
+        cluster.settle()
+        #expect(cluster.controllers[2].node.status.leader == nil && cluster.sent.allSatisfy { $0.to != 0 })
+    }
 }

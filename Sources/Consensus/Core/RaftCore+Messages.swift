@@ -140,11 +140,13 @@ extension RaftCore {
 }
 
 extension RaftCoreUpdate.Outgoing {
-    /// Converts a message of libraft. Returns nil if its kind is unknown.
+    /// Converts a message of libraft. Returns nil if its kind is unknown, or if it has no receiver.
     ///
     /// This reads the id of the receiver, but not its address. The address in the message can point to memory that has
     /// already been freed.
     init?(_ outgoing: raft_message) {
+        // After `CoreHandle.forgetLeader`, libraft reports a finished write to the id 0.
+        guard outgoing.server_id != 0 else { return nil }
         self.to = ServerID(outgoing.server_id)
         switch outgoing.type {
         case RAFT_REQUEST_VOTE:
