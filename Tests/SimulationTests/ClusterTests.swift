@@ -45,8 +45,15 @@ import Testing
                 Simulation.run(SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30, runsPrograms: true))
                 .totals
         }
+        for seed in 1...4 as ClosedRange<UInt64> {
+            var options = SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30)
+            options.changesMembers = true
+            let report = Simulation.run(options)
+            #expect(report.violation == nil, "seed \(seed)")
+            totals += report.totals
+        }
         for counter in SimulationTotals.Counter.allCases {
-            #expect(totals[counter] > 0, "no \(counter.rawValue) in twelve runs")
+            #expect(totals[counter] > 0, "no \(counter.rawValue) in sixteen runs")
         }
     }
 }
