@@ -4,6 +4,7 @@ import HoldfastClient
 import RPC
 import TestSupport
 import Testing
+import Utilities
 
 extension TestCluster {
     /// Runs `holdfast`, which must succeed, and returns its output.
@@ -230,9 +231,21 @@ extension TestCluster {
         try await cluster.leader()
         _ = try cluster.claim("db", holder: "a")
         try cluster.succeed("account", "add", "alice", "--role", "user")
+        #expect(try cluster.holdfast("account", "add", "join-1", "--role", "user").errors.contains("reserved"))
+        // These leases make the backup larger than one part.
+        let client = try LeaseClient(.load(path: cluster.clientFile))
+        for call in 1...3 {
+            let names = (1...400).map { Lease("\(call)-\($0)" + String(repeating: "x", count: 500)) }
+            _ = try await client.claim(
+                names.map { ClaimRequest($0, holder: "a", for: .seconds(600)) },
+                timeout: .seconds(60)
+            )
+        }
+        await client.close()
         let file = "\(cluster.directory)/backup"
         for _ in 1...2 { try cluster.succeed("backup", file) }
         #expect(try cluster.holdfast("backup", cluster.clientFile).errors.contains("is not a backup"))
+        #expect(try Data(contentsOf: URL(filePath: file)).count > 512 << 10)
         let later = try cluster.claim("later", holder: "b")
         _ = cluster.terminate(1)
         try await cluster.restore(file)
@@ -258,6 +271,77 @@ extension TestCluster {
         _ = cluster.terminate(1)
         try await cluster.restore(file)
         #expect(try cluster.holdfast("lease", "claim", "db", "--holder", "b").status == 3)
+    }
+
+    @Test("a backup from a later time than the clock shows is restored only with --tokens-above")
+    func clockBehind() async throws {
+        let cluster = try TestCluster(size: 1)
+        try await cluster.leader()
+        let file = URL(filePath: "\(cluster.directory)/backup")
+        try cluster.succeed("backup", file.path)
+        let data = try Data(contentsOf: file)
+        let header = try #require(BackupHeader(data))
+        let later = BackupHeader(model: header.model, seconds: header.seconds + 86_400)
+        try (Data(later.line.utf8) + data.dropFirst(header.line.utf8.count)).write(to: file)
+        for (above, status) in [(0, 1), (1 << 51, 0)] as [(Int, Int32)] {
+            let result = try cluster.holdfastd(
+                "restore",
+                file.path,
+                "--yes",
+                "--directory",
+                "\(cluster.directory)/new",
+                "--controller",
+                "1=new:1",
+                "--tokens-above",
+                "\(above)"
+            )
+            #expect(result == status)
+        }
+    }
+
+    @Test("the members do not change until each controller has shown that its version supports this")
+    func unknownVersion() async throws {
+        let cluster = try TestCluster(start: false)
+        for id in [1, 2] as [UInt64] { try cluster.start(id) }
+        try await cluster.leader()
+        #expect(try cluster.holdfast("cluster", "add", "new:1").errors.contains("controller 3 may have a version"))
+        try cluster.succeed("cluster", "remove", "3")
+    }
+
+    @Test(
+        "on a full disk, Raft continues without a restart while the log needs no new space",
+        .enabled(if: Self.canMount, "needs permission to mount a file system")
+    )
+    func fullDisk() throws {
+        let ports = try freePorts(2)
+        let script = """
+            set -e
+            mount -t tmpfs -o size=8m disk /mnt
+            holdfastd bootstrap --directory /mnt --controller 1=127.0.0.1:\(ports[0]),127.0.0.1:\(ports[1])
+            start() { holdfastd run --config /mnt/1/holdfastd.json 2>/dev/null & }
+            claim() { for _ in $(seq $1); do holdfast lease run db -- true; done; }
+            # A stop moves all new pages to the database, so later checkpoints need no space.
+            start; claim 1; kill $!; wait $!
+            start; claim 3
+            cat /dev/zero >/mnt/rest 2>/dev/null || true
+            claim 6
+            holdfast status --format json | grep -q '"term":3,'
+            """
+        let path = program("holdfast").deletingLastPathComponent().path
+        let variables = ["PATH=\(path):/usr/bin:/bin", "HOLDFAST_CONFIG=/mnt/client.json"]
+        #expect(try Self.runWithOwnMounts(["timeout", "120", "env"] + variables + ["sh", "-c", script]) == 0)
+    }
+
+    private static let canMount = (try? Self.runWithOwnMounts(["mount", "-t", "tmpfs", "disk", "/mnt"])) == 0
+
+    /// Runs a command whose mounts and child processes end with it, and returns its exit status.
+    private static func runWithOwnMounts(_ command: [String]) throws -> Int32 {
+        let process = try Process.run(
+            URL(filePath: "/usr/bin/unshare"),
+            arguments: ["--mount-proc", "--pid", "--fork"] + command
+        )
+        process.waitUntilExit()
+        return process.terminationStatus
     }
 
     private static let previous = ProcessInfo.processInfo.environment["HOLDFAST_PREVIOUS"].map { URL(filePath: $0) }
