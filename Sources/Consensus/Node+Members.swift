@@ -40,12 +40,8 @@ extension Node {
         do throws(MemberChangeFailure) {
             guard self.core.role == .leader else { throw .notLeader }
             guard self.prepareChange(now: now) else { throw .busy }
-            let configuration = try self.configuration(after: change, now: now)
-            self.pendingChange = (self.log.lastIndex + 1, tag)
-            guard self.submit(configuration, now: now) else {
-                if self.pendingChange.take() != nil { throw .busy }
-                return
-            }
+            guard self.submit(try self.configuration(after: change, now: now), now: now) else { throw .busy }
+            self.pendingChange = (self.log.lastIndex, tag)
         } catch {
             self.actions.append(.changeEnded(tag: tag, error))
         }

@@ -132,13 +132,15 @@ extension LeaseClient {
     /// - Throws: `LeaseClientError`, with the code `unreachable` if there is no leader, or `CancellationError`.
     public func leader() async throws -> ControllerConnection {
         let statuses = await self.controllerStatuses()
-        // During a change of leader, two controllers can report the role `leader`. Choose the one with the higher term,
-        // because the other one is the former leader.
-        let leader = statuses.filter { $0.role == "leader" }.max { $0.term ?? 0 < $1.term ?? 0 }
-        if let address = leader?.address ?? statuses.compactMap(\.leaderAddress).first {
+        if let address = statuses.leader?.address ?? statuses.compactMap(\.leaderAddress).first {
             return try await self.connector.connect(to: address)
         }
         let problem = statuses.compactMap(\.problem).first.map { ": \($0)" } ?? ""
         throw LeaseClientError(.unreachable, "the cluster has no leader at the moment\(problem)")
     }
+}
+
+extension [ControllerStatus] {
+    /// The controller that reports the role `leader`. During a change of leader, two can do so, and the higher term decides.
+    package var leader: ControllerStatus? { self.filter { $0.role == "leader" }.max { $0.term ?? 0 < $1.term ?? 0 } }
 }

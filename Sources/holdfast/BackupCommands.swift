@@ -53,7 +53,7 @@ struct RecoverCommand: ClusterCommand {
         try checkBackupPath(self.file)
         try await withClient { client in
             let statuses = await client.controllerStatuses()
-            if let leader = statuses.first(where: { $0.role == "leader" }) {
+            if let leader = statuses.leader {
                 throw CommandError(
                     "\(leader.address) is the leader, so nothing is lost: use 'holdfast cluster replace' for lost controllers"
                 )

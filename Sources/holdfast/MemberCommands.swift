@@ -30,14 +30,6 @@ struct NewControllerOptions: ParsableArguments {
 
     @OptionGroup var output: OutputOptions
 
-    /// Throws if `add` would fail because of its arguments.
-    ///
-    /// - Parameter old: a controller that will be removed first, so that its address can be used.
-    func check(_ address: String, replacing old: UInt64? = nil, _ client: LeaseClient) async throws {
-        try self.directory.map(checkNewDirectory)
-        try await client.callLeader("Add", .members(["address": .string(address), "check": true, "id": .number(old)]))
-    }
-
     /// Adds a controller, and prints its join token or writes its files.
     func add(_ address: String, _ client: LeaseClient) async throws {
         let answer = try await client.callLeader("Add", ["address": .string(address)])
@@ -72,10 +64,8 @@ struct AddController: ClusterCommand {
     @OptionGroup var options: NewControllerOptions
 
     func execute() async throws -> Int32 {
-        try await withClient { client in
-            try await self.options.check(self.address, client)
-            try await self.options.add(self.address, client)
-        }
+        try self.options.directory.map(checkNewDirectory)
+        try await withClient { try await self.options.add(self.address, $0) }
         return ExitStatus.success
     }
 }
@@ -173,8 +163,20 @@ struct ReplaceController: ClusterCommand {
             }
             let address =
                 self.address ?? ["address", "peer-address"].compactMap { old[$0]?.string }.joined(separator: ",")
-            try await self.options.check(address, replacing: self.id, client)
-            try await client.callLeader("Remove", ["id": .int(Int64(clamping: self.id))])
+            // Remove the old controller only if the new one can be added.
+            try self.options.directory.map(checkNewDirectory)
+            try await client.callLeader(
+                "Add",
+                ["address": .string(address), "check": true, "id": .int(Int64(clamping: self.id))]
+            )
+            let removal: JSONValue = ["id": .int(Int64(clamping: self.id))]
+            do { try await client.callLeader("Remove", removal) } catch let error as LeaseClientError
+                where error.protocolCode == "refused"
+            {
+                // If the controller has just stopped, the leader still counts it as working.
+                try await Task.sleep(for: .seconds(3))
+                try await client.callLeader("Remove", removal)
+            }
             Terminal.printError("removed controller \(self.id)")
             try await self.options.add(address, client)
         }
@@ -213,10 +215,7 @@ extension LeaseClient {
     func waitForLeader() async throws -> ControllerStatus {
         let deadline = ContinuousClock.now + .seconds(10)
         while true {
-            let statuses = await self.controllerStatuses()
-            if let leader = statuses.filter({ $0.role == "leader" }).max(by: { $0.term ?? 0 < $1.term ?? 0 }) {
-                return leader
-            }
+            if let leader = await self.controllerStatuses().leader { return leader }
             // This throws the reason if no controller accepts the client.
             _ = try await self.connection()
             guard .now < deadline else {

@@ -130,7 +130,7 @@ struct EntryArray {
                 case .barrier: RAFT_BARRIER
                 case .configuration: RAFT_CHANGE
                 }
-            let range = entry.kind == .configuration ? ranges[offset] ?? 0..<0 : 0..<0
+            let range = ranges[offset] ?? 0..<0
             slot.buf.base = bytes + range.lowerBound
             slot.buf.len = range.count
             slot.batch = bytes
