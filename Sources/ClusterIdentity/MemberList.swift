@@ -3,7 +3,7 @@ import Synchronization
 /// The controllers of a cluster, as far as one controller knows them.
 package struct Members: Sendable, Hashable {
     package var controllers: [ClusterController]
-    /// The largest id whose addition is committed. `nil` if the members have never changed.
+    /// The largest id that a controller of this cluster has ever had. `nil` if the members have never changed.
     package var lastID: UInt64?
 
     package init(controllers: [ClusterController], lastID: UInt64?) {
@@ -16,7 +16,9 @@ package struct Members: Sendable, Hashable {
     /// Whether a controller is certainly not a member. One with a larger id than all known ones may have been added recently.
     package func excludes(_ id: UInt64) -> Bool { id <= self.lastKnownID && !self.controllers.contains { $0.id == id } }
 
-    /// Uses the members in a committed entry of the Raft log. An old entry has no effect, so a controller can apply its log again.
+    /// Replaces the members with those in a committed entry of the Raft log.
+    ///
+    /// After a restart, a controller applies old entries again. These never bring back a removed controller or remove a newer one.
     package mutating func merge(_ committed: Members) {
         guard let lastID = committed.lastID, lastID >= self.lastKnownID else { return }
         self = Members(controllers: committed.controllers.filter { !self.excludes($0.id) }, lastID: lastID)

@@ -31,7 +31,8 @@ package struct Starts: Sendable, Hashable, Codable {
 
 /// The starts of this controller, and the last start that it has seen of each other controller. Thread-safe.
 ///
-/// With these, controllers detect one whose whole disk or virtual machine was set back to an earlier time.
+/// Controllers exchange their starts when they connect. If a controller lacks a start that another one has seen, its disk or
+/// virtual machine was set back to an earlier time.
 package final class StartHistory: Sendable {
     private struct Stored: Codable, Equatable {
         var own = Starts()

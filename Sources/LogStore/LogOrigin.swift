@@ -2,8 +2,9 @@ import CFileIdentity
 import Consensus
 import FoundationEssentials
 
-/// Identifies the file of a log, so that a controller does not start with a copy. A copy can lack votes and entries that the
-/// controller has acknowledged, and a lease could then get two holders.
+/// The inode and creation time of a Raft log's file, with which a controller detects that it was started from a copy.
+///
+/// A copy can lack votes and entries that the controller has acknowledged. A lease could then get two holders.
 ///
 /// The origin is stored next to the log. All functions block the calling thread.
 package struct LogOrigin: Codable {
@@ -17,9 +18,11 @@ package struct LogOrigin: Codable {
     }
 
     private let log: FileIdentity
-    /// The file that stores this origin. Each use of the log creates a new one, which reveals a backup that was copied over it.
+    /// The file that stores this origin. The controller replaces that file whenever it opens or closes the log. So this value
+    /// no longer matches if someone copies a backup over the existing files.
     private let own: FileIdentity
-    /// How often the log was opened and closed. The log contains this number too, which reveals a log that alone was overwritten.
+    /// How often the log was opened and closed. The log contains this number too. If its number is lower, someone has
+    /// overwritten the log with an older copy.
     let uses: Int64
 
     /// Returns the stored origin, or nil if no controller has used the log yet.

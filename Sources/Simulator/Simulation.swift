@@ -87,7 +87,7 @@ package final class Simulation {
     var lastCommand: LogIndex = 0
     var report: SimulationReport
     var appliedAfterHeal = 0
-    /// The configuration with the highest index that any controller has applied.
+    /// The current members, which are those in the newest committed configuration.
     var members: ClusterConfiguration
     var membersIndex: LogIndex = 0
 

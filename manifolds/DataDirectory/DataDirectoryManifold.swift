@@ -14,7 +14,7 @@ extension Manifold {
     /// Provides the agent's data directory, and locks it so that no second agent can use it.
     ///
     /// The worker waits while the directory is missing, is not writable, or is in use. Its file system may not be mounted yet,
-    /// or the previous agent may still be stopping. The engine shuts down if the directory is a copy.
+    /// or the previous agent may still be stopping. The engine shuts down if the Raft log was copied; see `LogOrigin`.
     ///
     /// - Parameter path: an absolute path.
     package static func dataDirectory(path: String) -> Manifold {

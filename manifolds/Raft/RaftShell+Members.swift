@@ -130,7 +130,7 @@ struct RaftAdministrator: RaftAdministration {
         let copy = await self.ask(otherwise: nil as (FrozenState, [Entry], LogIndex, Term)?) { shell, done in
             let applied = shell.node.status.appliedIndex
             let last = includingUncommitted ? shell.node.log.lastIndex : applied
-            // While a snapshot is being installed, the log does not continue the state.
+            // While a snapshot is being installed, the entries after the applied ones are not in the log.
             guard let term = shell.node.log.term(at: last), shell.node.log.firstIndex <= applied + 1 else {
                 return done(nil)
             }

@@ -5,7 +5,7 @@ struct ConfigurationHistory {
     /// Sorted by index, and never empty.
     private(set) var items: [Item]
 
-    /// Creates the history of a log that begins with this snapshot.
+    /// Creates a history that contains only the snapshot's configuration.
     init(_ snapshot: Snapshot = .empty) { self.items = [(snapshot.configurationIndex, snapshot.configuration)] }
 
     var newest: Item { self.items[self.items.count - 1] }
