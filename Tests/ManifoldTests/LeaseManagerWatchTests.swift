@@ -29,7 +29,7 @@ import Testing
     @Test("the history stores fewer changes if their names are long")
     func longNames() {
         let name = String(repeating: "x", count: 511)
-        #expect(self.history(limit: 8, self.entry(1, name, name, name)).changes.count == 2)
+        #expect(self.history(limit: 16, self.entry(1, name, name, name)).changes.count == 2)
     }
 
     @Test("guarantee 6: long polls return each change once and in order, and continue from their cursor")

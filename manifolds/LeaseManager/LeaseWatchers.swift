@@ -5,7 +5,7 @@ import NIOConcurrencyHelpers
 
 /// The latest changes of lease holders that this controller has applied, in order.
 struct ChangeHistory: Sendable {
-    /// The maximum number of stored changes. Fewer are stored if their names and holders have more than 128 bytes on average.
+    /// The maximum number of stored changes. Fewer are stored if their names and holders have more than 64 bytes on average.
     let limit: Int
     private var textBytes = 0
     private(set) var changes: Deque<LeaseChange> = []
@@ -43,7 +43,7 @@ struct ChangeHistory: Sendable {
         }
         self.changes.append(contentsOf: new)
         for change in new { self.textBytes += change.textBytes }
-        while self.changes.count > self.limit || self.textBytes > 128 * self.limit {
+        while self.changes.count > self.limit || self.textBytes > 64 * self.limit {
             let oldest = self.changes.removeFirst()
             self.textBytes -= oldest.textBytes
             self.start = oldest.cursor
