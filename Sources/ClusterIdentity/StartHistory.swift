@@ -32,13 +32,15 @@ package struct Starts: Sendable, Hashable, Codable {
 /// The starts of this controller, and the last start that it has seen of each other controller. Thread-safe.
 ///
 /// Controllers exchange their starts when they connect. If a controller lacks a start that another one has seen, its disk or
-/// virtual machine was set back to an earlier time.
+/// virtual machine was set back to an earlier time. The same is true if it lacks a committed log entry that it has acknowledged.
 package final class StartHistory: Sendable {
     private struct Stored: Codable, Equatable {
         var own = Starts()
         var peers: [String: Starts] = [:]
         /// The controllers whose last connection came from a version without start histories.
         var olderPeers: Set<UInt64> = []
+        /// The last committed entry that each controller has acknowledged to this one. `nil` in files of older versions.
+        var acknowledged: [UInt64: UInt64]?
         /// Why this controller must never run again.
         var refusal: String?
     }
@@ -46,6 +48,7 @@ package final class StartHistory: Sendable {
     private struct State {
         var stored: Stored
         var saved: Stored?
+        var requiredIndex: UInt64 = 0
         var observer: AsyncStream<Void>.Continuation?
     }
 
@@ -89,7 +92,27 @@ package final class StartHistory: Sendable {
         }
     }
 
-    /// Whether a controller has connected with a version that can read changes of the members, and not with an older one since.
+    /// Records that a controller, which can be this one, has stored the committed entry `index`. It is written to the file with the next change.
+    package func record(_ index: UInt64, acknowledgedBy peer: UInt64) {
+        self.state.withLock { state in
+            var acknowledged = state.stored.acknowledged.take() ?? [:]
+            acknowledged[peer] = max(index, acknowledged[peer] ?? 0)
+            state.stored.acknowledged = acknowledged
+        }
+    }
+
+    /// The last committed entry that another controller has acknowledged to this one, or 0.
+    package func acknowledged(by peer: UInt64) -> UInt64 { self.state.withLock { $0.stored.acknowledged?[peer] ?? 0 } }
+
+    /// The last committed entry that this controller has acknowledged, according to the others. Its log must not end before it.
+    package var requiredIndex: UInt64 { self.state.withLock { $0.requiredIndex } }
+
+    package func require(_ index: UInt64) { self.state.withLock { $0.requiredIndex = max($0.requiredIndex, index) } }
+
+    /// Causes an element in `changes()`, so that the acknowledged entries are saved.
+    package func requestSave() { self.change { _ in } }
+
+    /// Whether a controller has connected with a version that can read accounts and changes of members, and not with an older one since.
     package func supportsChanges(_ peer: UInt64) -> Bool {
         self.state.withLock { $0.stored.peers["\(peer)"] != nil && !$0.stored.olderPeers.contains(peer) }
     }
@@ -130,6 +153,15 @@ package final class StartHistory: Sendable {
         let (value, observer) = self.state.withLock { (body(&$0), $0.observer) }
         observer?.yield()
         return value
+    }
+}
+
+extension ControllerIdentity {
+    /// The ids of the other controllers that may be unable to read accounts and changes of members. Empty once the members have changed.
+    package var possiblyOlderControllers: [UInt64] {
+        let members = self.members.current
+        guard members.lastID == nil else { return [] }
+        return members.controllers.map(\.id).filter { $0 != self.id && self.starts?.supportsChanges($0) == false }
     }
 }
 

@@ -174,6 +174,12 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     package func matchIndex(of peer: ServerID) -> LogIndex? {
         self.core.role == .leader ? self.core.matchIndex(of: peer) : nil
     }
+
+    /// The index of the last committed entry that a controller has stored, as far as this node knows. That controller's log can never
+    /// again end before this index, unless its disk is replaced by an older copy.
+    package func lastCommitted(storedBy id: ServerID) -> LogIndex {
+        min(id == self.server.id ? self.core.persistedIndex : self.matchIndex(of: id) ?? 0, self.core.commitIndex)
+    }
 }
 
 extension Node {

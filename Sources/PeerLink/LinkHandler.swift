@@ -19,6 +19,8 @@ final class LinkHandler: ChannelInboundHandler {
         case hello = 1
         /// The sender closes the connection. The reason follows as text, so that the receiver can log it.
         case rejection = 2
+        /// A ping with the index of the last committed log entry that the sender has stored.
+        case progress = 3
     }
 
     private enum State {
@@ -50,6 +52,8 @@ final class LinkHandler: ChannelInboundHandler {
     /// collected during one read from the socket, so that each receiver is called only once for all its messages.
     private var received = [[[UInt8]]](repeating: [], count: PeerStream.allCases.count)
     private var intervalsSinceFrame = 0
+    /// Whether the other controller can read `Control.progress`.
+    private var sendsProgress = false
     private var pinging: RepeatedTask?
 
     private var peer: UInt64 { self.link.hello.receiver }
@@ -82,13 +86,17 @@ final class LinkHandler: ChannelInboundHandler {
         self.intervalsSinceFrame += 1
         if self.intervalsSinceFrame >= Self.silentIntervals {
             self.reject("controller \(self.peer) has not sent anything for \(Self.silentIntervals) s", context)
+        } else if self.state == .open, self.sendsProgress, let starts = self.link.starts {
+            self.write(.progress, context) { $0.writeInteger(starts.acknowledged(by: self.link.hello.sender)) }
         } else if self.state == .open {
             self.write(nil, context)
         }
     }
 
     private func sendHello(_ context: ChannelHandlerContext) {
-        self.write(.hello, context) { self.link.hello.write(to: &$0) }
+        var hello = self.link.hello
+        hello.acknowledged = self.link.starts?.acknowledged(by: self.peer)
+        self.write(.hello, context) { hello.write(to: &$0) }
     }
 
     private func write(
@@ -181,6 +189,9 @@ final class LinkHandler: ChannelInboundHandler {
         var content = ByteBuffer(bytes: message.dropFirst())
         switch Control(rawValue: kind) {
         case .hello where self.state == .awaitingHello: try self.receivedHello(&content, context)
+        case .progress where self.state == .open:
+            guard let index: UInt64 = content.readInteger() else { throw MessageError.unexpectedControl }
+            self.link.starts?.record(index, acknowledgedBy: self.peer)
         case .rejection where self.isInitiator || self.state == .open:
             self.end("another controller closed the connection: \(String(buffer: content))", context)
         default:
@@ -197,6 +208,8 @@ final class LinkHandler: ChannelInboundHandler {
         guard self.link.starts?.accept(hello.starts, from: self.peer) ?? true else {
             return self.reject(Refusal.outdated(self.peer), context)
         }
+        self.link.starts?.require(hello.acknowledged ?? 0)
+        self.sendsProgress = hello.acknowledged != nil
         if !self.isInitiator {
             guard !self.link.hasLargerID else {
                 // The other controller has the smaller id. It has opened this connection only to ask this controller to
@@ -243,6 +256,7 @@ final class LinkHandler: ChannelInboundHandler {
         self.state = .ended
         self.received = self.received.map { _ in [] }
         self.pinging?.cancel()
+        self.link.starts?.requestSave()
         context.close(promise: nil)
         if concernsLink { self.link.ended(context.channel, reason) }
     }

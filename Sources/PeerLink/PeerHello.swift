@@ -15,6 +15,8 @@ struct PeerHello: Hashable, Sendable {
     var receiver: UInt64
     /// The sender's latest starts. Older versions send none, and ignore them.
     var starts: Starts?
+    /// The last committed log entry that the receiver has acknowledged to the sender. Older versions send none.
+    var acknowledged: UInt64?
 
     /// The newest version that both controllers support, or `nil` if they have no version in common.
     func commonVersion(with other: ClosedRange<UInt16> = Self.supportedVersions) -> UInt16? {
@@ -59,6 +61,7 @@ extension PeerHello {
         guard let starts = self.starts else { return }
         buffer.writeMultipleIntegers(starts.count, UInt8(starts.ids.count))
         for id in starts.ids { buffer.writeInteger(id) }
+        if let acknowledged = self.acknowledged { buffer.writeInteger(acknowledged) }
     }
 
     /// Reads a hello. It always begins with the range of supported versions. What follows can differ in future
@@ -76,6 +79,7 @@ extension PeerHello {
         let ids = (0..<length).compactMap { _ in buffer.readInteger(as: UInt64.self) }
         guard ids.count == length, (1...Starts.limit).contains(ids.count) else { throw .malformed }
         self.starts = Starts(count: count, ids: ids)
+        self.acknowledged = buffer.readInteger()
     }
 }
 

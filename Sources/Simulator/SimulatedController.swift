@@ -33,6 +33,10 @@ final class SimulatedController {
     var startCount = 0
     /// Whether the controller has lost its disk, or was switched off after its removal. It never starts again.
     var isGone = false
+    /// The last committed entry that each other controller has acknowledged to this one.
+    var acknowledged: [ServerID: LogIndex] = [:]
+    /// An earlier state of the disk, and the value of `startCount` at that time.
+    var diskCopy: (state: DurableState, startCount: Int)?
 
     // The disk
     var isDiskBusy = false

@@ -8,6 +8,9 @@ import Utilities
 extension Simulation {
     /// Starts a controller with the state that is on its disk.
     func start(_ controller: SimulatedController) throws(Violation) {
+        guard !self.isOutdated(controller.disk.durable, of: controller) else {
+            throw Violation("\(controller.server.id) would be rejected as an old copy, but has its own disk")
+        }
         controller.startCount += 1
         controller.operations = OperationQueue(limits: self.limits)
         if self.random.chance(permille: 500) { controller.clock = SimulatedClock(random: &self.random) }
@@ -40,6 +43,12 @@ extension Simulation {
     func drive(_ controller: SimulatedController, _ event: NodeEvent) throws(Violation) {
         let local = controller.clock.reading(at: self.now)
         guard let actions = controller.node?.handle(event, now: local) else { return }
+        if case .received(_, let peer) = event {
+            // Real controllers report their own index only once a second.
+            let reported = self.controllers[Int(peer.rawValue) - 1].node?.lastCommitted(storedBy: peer) ?? 0
+            let index = max(reported, controller.node?.lastCommitted(storedBy: peer) ?? 0)
+            controller.acknowledged[peer] = max(index, controller.acknowledged[peer] ?? 0)
+        }
         try self.perform(actions, controller)
         try self.checkStatus(controller)
         try self.proposeQueued(controller)

@@ -2,9 +2,7 @@ import Consensus
 import Leases
 import Utilities
 
-/// A simulated operator, who adds and removes controllers during all other faults, and takes backups.
-///
-/// A controller does not start with a restored disk. So for the cluster, a restored disk is the same as a lost one.
+/// A simulated operator, who adds and removes controllers during all other faults, and takes backups, and restores old copies of disks.
 extension Simulation {
     /// Returns the index of a random member.
     func randomMember() -> Int { Int(self.random.choose(self.members.servers).id.rawValue) - 1 }
@@ -13,6 +11,8 @@ extension Simulation {
         self.queue.schedule(.changeMembers, at: self.now + self.random.pick(20...600))
         let hasFaults = self.now < self.healAt
         if hasFaults, self.random.chance(permille: 400) { try self.loseDisk() }
+        let copied = self.controllers[self.randomMember()]
+        copied.diskCopy = (copied.disk.durable, copied.startCount)
         if hasFaults, self.random.chance(permille: 50) {
             try self.checkBackup(of: self.controllers[self.randomMember()])
         }
@@ -34,20 +34,31 @@ extension Simulation {
 
     private func isGone(_ server: Server) -> Bool { self.controllers[Int(server.id.rawValue) - 1].isGone }
 
-    /// Destroys the disk of a member, unless the cluster could lose its majority for ever.
+    /// Destroys the disk of a member or replaces it with an old copy, unless the cluster could lose its majority for ever.
     private func loseDisk() throws(Violation) {
         let running = self.controllers.filter { !$0.isGone && self.members[$0.server.id] != nil }
         // During a change, some controllers need a majority of the old members and others a majority of the new ones.
         guard self.members.voters.count >= 3, running.count == self.members.servers.count,
             running.allSatisfy({ $0.node?.configuration == self.members })
         else { return }
+        let controller = self.random.choose(running)
+        try self.crash(controller)
         self.report.totals[.lostDisks] += 1
-        try self.switchOff(self.random.choose(running))
+        // The other controllers reject a copy that lacks a start or a committed entry that they know of. The guarantees do not cover
+        // a recent copy that lacks a vote or another entry, so such a disk counts as lost too.
+        let disk = controller.disk.durable
+        guard let (copy, startCount) = controller.diskCopy, startCount == controller.startCount,
+            !self.isOutdated(copy, of: controller), (copy.term, copy.votedFor) == (disk.term, disk.votedFor),
+            (copy.lastIndex, copy.entries.last?.term) == (disk.lastIndex, disk.entries.last?.term)
+        else { return controller.isGone = true }
+        self.report.totals[.acceptedCopies] += 1
+        controller.disk = SimulatedDisk(copy)
     }
 
-    private func switchOff(_ controller: SimulatedController) throws(Violation) {
-        controller.isGone = true
-        try self.crash(controller)
+    /// Whether a controller knows that `controller` has acknowledged a committed entry that is not on this disk.
+    func isOutdated(_ disk: DurableState, of controller: SimulatedController) -> Bool {
+        let last = max(disk.lastIndex, disk.snapshot?.index ?? 0)
+        return self.controllers.contains { $0.acknowledged[controller.server.id] ?? 0 > last }
     }
 
     /// Starts the controllers that were added. Switches off half of those that were removed, and lets the others disturb the cluster.

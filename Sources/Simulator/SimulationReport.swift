@@ -129,6 +129,7 @@ package struct SimulationTotals: Sendable, Hashable {
         case frozenPrograms = "frozen programs"
         case memberChanges = "changes of members"
         case lostDisks = "lost disks"
+        case acceptedCopies = "accepted copies of disks"
         case backups
         case lostControllers = "controllers lost by programs"
     }

@@ -225,6 +225,22 @@ extension TestCluster {
         #expect(cluster.waitForEnd(1) == EX_CONFIG && cluster.log(1).contains("copy"))
     }
 
+    @Test("the leader rejects a controller whose disk was set back to an earlier time of the same run")
+    func setBack() async throws {
+        let cluster = try TestCluster()
+        try await cluster.leader()
+        try cluster.succeed("cluster", "transfer", "1")
+        _ = cluster.terminate(3)
+        _ = try cluster.claim("before", holder: "a")
+        let files = ["raft.db", "raft.db-wal"].map { URL(filePath: "\(cluster.dataDirectory(2))/\($0)") }
+        let copies = try files.map { try Data(contentsOf: $0) }
+        _ = try cluster.claim("after", holder: "a")
+        cluster.kill9(2)
+        for (file, copy) in zip(files, copies) { try copy.write(to: file) }
+        try cluster.start(2)
+        #expect(cluster.waitForEnd(2) == EX_CONFIG && cluster.log(2).contains("its disk is an old copy"))
+    }
+
     @Test("a restored cluster has the holders and accounts of the backup, and larger tokens than the old cluster")
     func backup() async throws {
         let cluster = try TestCluster(size: 1)
@@ -299,12 +315,17 @@ extension TestCluster {
         }
     }
 
-    @Test("the members do not change until each controller has shown that its version supports this")
+    @Test("members and accounts do not change until each controller has shown that its version supports this")
     func unknownVersion() async throws {
         let cluster = try TestCluster(start: false)
         for id in [1, 2] as [UInt64] { try cluster.start(id) }
         try await cluster.leader()
         #expect(try cluster.holdfast("cluster", "add", "new:1").errors.contains("controller 3 may have a version"))
+        #expect(
+            try cluster.holdfast("account", "add", "a", "--role", "user").errors.contains(
+                "controller 3 may have a version"
+            )
+        )
         try cluster.succeed("cluster", "remove", "3")
     }
 

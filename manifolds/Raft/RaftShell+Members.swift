@@ -94,11 +94,8 @@ struct RaftAdministrator: RaftAdministration {
     /// - Parameter leaving: a controller that does not need to understand the change.
     private func change(_ kind: MemberChange.Kind, except leaving: UInt64? = nil) async throws(AdministrationError) {
         let members = self.identity.members.current
-        for peer in members.controllers where members.lastID == nil && ![self.identity.id, leaving].contains(peer.id) {
-            guard self.identity.starts?.supportsChanges(peer.id) == false else { continue }
-            throw .refused(
-                "controller \(peer.id) may have a version that cannot change members: upgrade it, and start it"
-            )
+        if let id = self.identity.possiblyOlderControllers.first(where: { $0 != leaving }) {
+            throw .refused("controller \(id) may have a version that cannot change members: upgrade it, and start it")
         }
         let addresses = Dictionary(
             uniqueKeysWithValues: members.controllers.map { (ServerID($0.id), $0.peerAddress ?? "") }

@@ -1,3 +1,4 @@
+import ClusterIdentity
 import Consensus
 import HoldfastResources
 import Leases
@@ -38,6 +39,8 @@ final class RaftShell {
         var halted: (NodeHalt) -> Void
         /// Called with the committed configuration when it has changed.
         var membersChanged: (ClusterConfiguration) -> Void = { _ in }
+        /// Records which entries the other controllers have stored, and knows which ones they expect this controller to have.
+        var starts: StartHistory?
     }
 
     let parts: Parts
@@ -137,9 +140,15 @@ final class RaftShell {
     /// Passes messages from another controller to the node, and performs the resulting actions.
     func received(_ messages: [Message], from peer: ServerID) {
         guard !self.isClosed else { return }
+        if let starts = self.parts.starts, self.node.log.lastIndex < starts.requiredIndex {
+            return starts.refuse(Refusal.outdated(self.node.server.id.rawValue))
+        }
         self.parts.meter.received(from: peer.rawValue, now: .sinceBoot())
         let now = self.now
         for message in messages { self.queue(self.node.handle(.received(message, from: peer), now: now)) }
+        for id in [peer, self.node.server.id] {
+            self.parts.starts?.record(self.node.lastCommitted(storedBy: id), acknowledgedBy: id.rawValue)
+        }
         self.perform()
     }
 

@@ -218,13 +218,21 @@ package struct RaftWorker: ReportingWorker {
                     events: self.events,
                     logger: logger,
                     halted: halted,
-                    membersChanged: { self.updateMembers($0, logger) }
+                    membersChanged: { self.updateMembers($0, logger) },
+                    starts: self.identity.starts
                 )
             )
             self.mailbox.open(NIOLoopBound(shell, eventLoop: loop))
             shell.start()
         }.get()
-        network.receive { [mailbox] messages, peer in mailbox.post { $0.received(messages, from: peer) } }
+        // A controller does not vote until all others have connected, because they may report that its disk is an old copy. It waits
+        // for at most one election time-out.
+        let latest = Uptime.sinceBoot() + self.options.electionTimeout
+        network.receive { [mailbox, links] messages, peer in
+            let mayVote = .sinceBoot() >= latest || links.peers.allSatisfy(links.isConnected)
+            let accepted = mayVote ? messages : messages.filter { if case .requestVote = $0 { false } else { true } }
+            mailbox.post { $0.received(accepted, from: peer) }
+        }
     }
 
     private func updateMembers(_ committed: ClusterConfiguration, _ logger: Logger) {

@@ -96,6 +96,10 @@ extension FacadeCall {
             let (name, new) = try change(accounts)
             let result = RPCResult.value(new?.json ?? ["account": .string(name)])
             guard accounts.byName[name] != new else { return result }
+            if accounts.table.version == 0, let id = self.services.currentIdentity.value.possiblyOlderControllers.first
+            {
+                throw .notValid("controller \(id) may have a version without accounts: upgrade it, and start it")
+            }
             let outcome = await withCheckedContinuation { continuation in
                 let operation = accounts.operation(setting: name, to: new)
                 self.services.perform(
