@@ -12,6 +12,9 @@ struct OpenLoopFlags: ParsableArguments {
     @Option(help: "A rate that changes: durations with operations per second, such as 10s:1000,30s:10000,20s:1000.")
     var schedule: RateSchedule?
 
+    @Option(help: "Instead of a rate: keep this many operations unanswered, to measure the highest rate.")
+    var inFlight: Int?
+
     @Option(help: "The mix of operations: claims of new leases, extensions, and claims of the controllers' own leases.")
     var mix = OperationMix(claim: 70, extend: 29, critical: 1)
 
@@ -27,24 +30,29 @@ struct OpenLoopFlags: ParsableArguments {
     @Option(help: "The duration of the new leases that are claimed.")
     var freshTime = DurationArgument(milliseconds: 5_000)
 
-    var isUsed: Bool { self.rate != nil || self.schedule != nil }
+    var isUsed: Bool { self.rate != nil || self.schedule != nil || self.inFlight != nil }
 
     /// The rate or the schedule as text, such as `400.0/s` or `10s:1000.0,30s:10000.0`.
     var text: String {
         if let rate = self.rate { return "\(rate)/s" }
+        if let inFlight = self.inFlight { return "\(inFlight) in flight" }
         let phases = self.schedule?.phases ?? []
         return phases.map { "\(LineWriter.text($0.duration)):\($0.rate)" }.joined(separator: ",")
     }
 
     /// Returns the value of `--schedule`, or a schedule with the value of `--rate` for the whole `duration`. Returns
-    /// `nil` if neither option is used, because the run is not an open loop then.
+    /// `nil` if neither option is used, because the run is not an open loop then. With `--in-flight`, the rate is 0.
     func rates(for duration: TimeAmount) -> RateSchedule? {
-        self.schedule ?? self.rate.map { RateSchedule([.init(duration: duration, rate: $0)]) }
+        if self.inFlight != nil { return RateSchedule([.init(duration: duration, rate: 0)]) }
+        return self.schedule ?? self.rate.map { RateSchedule([.init(duration: duration, rate: $0)]) }
     }
 
     func validate(_ load: LoadFlags) throws {
         guard let schedule = self.rates(for: load.runDuration) else { return }
-        try require(self.rate == nil || self.schedule == nil, "use --rate or --schedule, not both")
+        try require(
+            [self.rate != nil, self.schedule != nil, self.inFlight != nil].count { $0 } == 1,
+            "use only one of --rate, --schedule and --in-flight"
+        )
         try require(
             self.rate.map { $0 > 0 && $0 <= 10_000_000 } ?? true,
             "--rate must be more than 0 and at most 10000000"
@@ -54,8 +62,8 @@ struct OpenLoopFlags: ParsableArguments {
             "--schedule sets the duration of the run: remove --for"
         )
         try require(
-            (load.bulk * load.threads...4_000_000).contains(self.outstanding),
-            "--outstanding must be at least --bulk times --threads, and at most 4000000"
+            (load.bulk * load.threads...4_000_000).contains(self.inFlight ?? self.outstanding),
+            "--outstanding and --in-flight must be at least --bulk times --threads, and at most 4000000"
         )
         try require((100...60_000).contains(self.timeout.milliseconds), "--timeout must be 100ms to 60s")
         try require(
@@ -89,7 +97,7 @@ struct OpenLoopFlags: ParsableArguments {
             mix: self.mix,
             claimTime: load.claimTime.timeAmount,
             newLeaseDuration: self.freshTime.timeAmount,
-            outstanding: self.outstanding,
+            outstanding: self.inFlight ?? self.outstanding,
             timeout: self.timeout.timeAmount
         )
     }

@@ -6,7 +6,7 @@ import Utilities
 /// operation cannot be sent, for example because too many others have no response, it is dropped and counted.
 final class OpenWorkload: Workload {
     struct Plan: Sendable {
-        /// The number of operations per second, for all event loops together.
+        /// The number of operations per second, for all event loops together. If it is always 0, each answer causes the next call.
         var schedule: RateSchedule
         var spacing: Arrivals.Spacing
         var mix: OperationMix
@@ -134,10 +134,11 @@ final class OpenWorkload: Workload {
         guard !self.isEnding else { return }
         if index == TimerIndex.expiry.rawValue {
             self.expire(now)
+            while self.isClosedLoop, self.offer(now, now) {}
             self.loop.schedule(.workload, index, generation: 0, at: now + .milliseconds(200))
         } else {
             while let due = self.arrivals?.next, due <= now {
-                self.offer(due, now)
+                _ = self.offer(due, now)
                 self.arrivals?.removeFirst()
             }
             guard let next = self.arrivals?.next else { return }
@@ -152,11 +153,20 @@ final class OpenWorkload: Workload {
         self.counted.failures.add("lost: not extended in time", count: expired)
     }
 
-    private func offer(_ due: Instant, _ now: Instant) {
+    private var isClosedLoop: Bool { self.arrivals != nil && self.plan.schedule.phases.allSatisfy { $0.rate == 0 } }
+
+    func callEnded(on connection: LoadConnection, now: Instant) {
+        if self.isClosedLoop, connection.isOpen { _ = self.offer(now, now, on: connection) }
+    }
+
+    /// Sends a call that is due, and returns false if that is not possible.
+    private func offer(_ due: Instant, _ now: Instant, on connection: LoadConnection? = nil) -> Bool {
+        let hasRoom = self.loop.outstanding + self.bulk <= self.limit
+        guard hasRoom || !self.isClosedLoop else { return false }
         let operation = self.plan.mix.draw(using: &self.random)
         self.loop.counts[operation].totals.offered += self.bulk
         var sent = 0
-        if self.loop.outstanding + self.bulk <= self.limit, let connection = self.connection() {
+        if hasRoom, let connection = connection ?? self.connection() {
             let owners = self.owners(operation)
             if !owners.isEmpty {
                 self.send(operation, owners, on: connection, due: due, timeout: self.plan.timeout, now)
@@ -164,6 +174,7 @@ final class OpenWorkload: Workload {
             sent = owners.count
         }
         self.loop.counts[operation].totals.notSent += self.bulk - sent
+        return sent > 0
     }
 
     /// Chooses the leases of the next call. Returns fewer than `bulk` if too few leases can be extended.
