@@ -5,6 +5,7 @@ SEEDS ?= 300
 ROUNDS ?= 200
 ONLY ?=
 DURATION ?= 60
+RUNS ?= 10
 PREVIOUS ?= HEAD~1
 # The number of comments that Scripts/lint-english accepts. Never raise it.
 UNCLEAR_COMMENTS := 5
@@ -17,10 +18,10 @@ PROCESSES := ^IntegrationTests[.]
 # Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 
-.PHONY: deb image test-debian test-upgrade plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api fuzz format
+.PHONY: deb image test-debian test-upgrade plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api bench-peers fuzz format
 
 setup:
-	@Scripts/setup $(filter test faults bench-api deb image test-debian,$(MAKECMDGOALS))
+	@Scripts/setup $(filter test faults bench-api bench-peers deb image test-debian,$(MAKECMDGOALS))
 
 clean-run:
 	rm -rf run
@@ -28,7 +29,7 @@ clean-run:
 ifeq ($(HOLDFAST_SETUP),print)
 
 # Only print what the setup would do.
-build run test simulate faults bench bench-juju bench-api fuzz docs examples plugin-sdk deb image test-debian test-upgrade: setup
+build run test simulate faults bench bench-juju bench-api bench-peers fuzz docs examples plugin-sdk deb image test-debian test-upgrade: setup
 
 else
 
@@ -105,6 +106,11 @@ bench: setup
 bench-juju: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	.build/release/benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick --output run/juju/quick.html)
+
+# Compares Holdfast with etcd, in RUNS alternations of about a minute each.
+bench-peers: setup
+	$(SWIFT_RELEASE) --product benchmarks
+	Scripts/bench-peers $(RUNS)
 
 # Measures claims while hostile clients put the highest possible load on the API.
 bench-api: build

@@ -67,12 +67,14 @@ func executable(
     _ name: String,
     _ dependencies: [Target.Dependency],
     path: String? = nil,
+    exclude: [String] = [],
     linking: [LinkerSetting] = []
 ) -> Target {
     .executableTarget(
         name: name,
         dependencies: dependencies,
         path: path,
+        exclude: exclude,
         swiftSettings: settings,
         linkerSettings: linking
     )
@@ -262,7 +264,8 @@ let package = Package(
                 "RaftManifold",
                 argumentParser, histogram, lifecycle, logging, nioConcurrency, nioCore, nioPosix, nioSSL,
             ],
-            path: "Benchmarks"
+            path: "Benchmarks",
+            exclude: ["Peers"]
         ),
 
         // Tests

@@ -145,6 +145,19 @@ actor LocalCluster {
     /// The configuration file for clients. Programs find it through the environment variable `HOLDFAST_CONFIG`.
     nonisolated var clientFile: String { "\(self.directory)/cluster/client.json" }
 
+    /// Writes a configuration file for clients that names only one controller, and returns its path.
+    nonisolated func clientFile(of id: Int) throws -> String {
+        let path = "\(self.directory)/cluster/client-\(id).json"
+        guard case .object(var file) = try JSONValue.parse(Array(Data(contentsOf: URL(filePath: self.clientFile))))
+        else {
+            throw BenchmarkError("the clients' configuration is not a JSON object")
+        }
+        file["controllers"] = [.string(self.configuration.controllers[id - 1])]
+        try Data(JSONValue.object(file).serialized).write(to: URL(filePath: path))
+        chmod(path, 0o600)
+        return path
+    }
+
     /// Returns the path for a file with this name in the cluster's directory. `stop()` deletes the directory.
     nonisolated func file(_ name: String) -> String { "\(self.directory)/\(name)" }
 

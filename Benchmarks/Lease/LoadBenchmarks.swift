@@ -10,11 +10,12 @@ struct LoadProcess: Sendable {
     private let log: String
 
     /// Starts `leaseclaimer`, which sends operations to the cluster. It also measures the memory and processor time of
-    /// the controllers.
+    /// the controllers. With `id`, it connects only to this controller.
     init(
         _ arguments: [String],
         label: String = "",
         on cluster: LocalCluster,
+        only id: Int? = nil,
         _ children: ChildProcesses
     ) async throws {
         let name = UUID().uuidString.lowercased()
@@ -25,7 +26,7 @@ struct LoadProcess: Sendable {
         self.command =
             [try LocalCluster.program("leaseclaimer"), "run", "--output", self.output, "--label", label]
             + ["--watch-pids", pids] + arguments
-        let environment = ["HOLDFAST_CONFIG": cluster.clientFile]
+        let environment = ["HOLDFAST_CONFIG": try id.map(cluster.clientFile(of:)) ?? cluster.clientFile]
         self.child = try await children.spawn(self.command, log: self.log, environment: environment)
     }
 
@@ -131,7 +132,7 @@ struct RejectionBenchmark {
 
 extension LoadResult {
     /// The total processor time of all controllers during the run, in seconds.
-    fileprivate var controllerSeconds: Double {
+    var controllerSeconds: Double {
         self.processes.filter { !$0.isSelf }.reduce(0) { $0 + $1.cpuSeconds }
     }
 

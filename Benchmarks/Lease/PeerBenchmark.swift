@@ -1,0 +1,87 @@
+import FoundationEssentials
+import LoadReport
+
+/// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes, and the clients
+/// use 16 connections to the leader.
+///
+/// `etcd` and `etcdbench` must be on the `PATH`; see `Scripts/bench-peers`.
+struct PeerBenchmark {
+    let runs: Int
+    let children: ChildProcesses
+
+    private struct Work {
+        var name: String
+        /// The operation of `etcdbench`, and the number of calls in flight.
+        var etcd: String
+        /// The arguments of `leaseclaimer`.
+        var holdfast: String
+        var isLatency = false
+    }
+
+    private static let seconds = 4
+    private static let works = [
+        Work(name: "claims", etcd: "claim:256", holdfast: "--mix claim=1 --in-flight 256"),
+        Work(name: "extensions", etcd: "extend:256", holdfast: "--mix extend=1 --in-flight 256"),
+        Work(name: "bulk", etcd: "batch128:32", holdfast: "--mix extend=1 --in-flight 4096 --bulk 128"),
+        Work(name: "one-claim", etcd: "claim:1", holdfast: "--mix claim=1 --in-flight 1", isLatency: true),
+        // Controllers collect heartbeats for an eighth of their time limit, so more of them must be in flight than with etcd.
+        Work(
+            name: "heartbeats",
+            etcd: "keepalive:256",
+            holdfast: "--mix extend=1 --in-flight 4096 --namespace session --timeout 400ms"
+        ),
+    ]
+
+    func measure() async throws -> [Figure] {
+        var figures: [Figure] = []
+        for work in Self.works {
+            var (etcd, holdfast): ([Double], [Double]) = ([], [])
+            for _ in 0..<self.runs {
+                etcd.append(try await self.measureEtcd(work))
+                holdfast.append(try await self.measureHoldfast(work))
+            }
+            let unit = work.isLatency ? "ms" : "1/s"
+            figures += [
+                Figure("peers.\(work.name)-etcd", unit: unit, etcd), Figure("peers.\(work.name)", unit: unit, holdfast),
+                Figure("peers.\(work.name)-ratio", unit: "times", zip(holdfast, etcd).map(/)),
+            ]
+        }
+        return figures
+    }
+
+    private func measureEtcd(_ work: Work) async throws -> Double {
+        let directory = try await self.children.makeDirectory()
+        let command = [
+            "/usr/bin/env", "etcdbench", "-dir", "\(directory)/data", "-cells", work.etcd, "-secs", "\(Self.seconds)",
+        ]
+        let log = "\(directory)/output"
+        let status = await self.children.status(of: try await self.children.spawn(command, log: log))
+        guard status == 0, let line = try Data(contentsOf: URL(filePath: log)).split(separator: 10).last,
+            let result = try? JSONDecoder().decode([String: Double].self, from: line), result["errors"] == 0,
+            let value = result[work.isLatency ? "p50_ms" : "ops_per_s"]
+        else { throw BenchmarkError("etcdbench failed: see \(log), and use 'make bench-peers'") }
+        await self.children.removeDirectory(directory)
+        return value
+    }
+
+    private func measureHoldfast(_ work: Work) async throws -> Double {
+        // As with etcd, no lease expires during a run. The first and the last second are not measured.
+        let arguments =
+            "\(work.holdfast) --leases 10000 --claim-time 1h --fresh-time 1h --connections 16 --for \(Self.seconds + 2)s"
+        let result = try await LocalCluster.with(self.children) { cluster in
+            let words = arguments.split(separator: " ").map(String.init)
+            return try await LoadProcess(words, on: cluster, only: cluster.leader(), self.children).result()
+        }
+        return work.isLatency ? try result.latency(of: "claim").p50 : result.grantedPerSecond(of: "claim", "extend")
+    }
+}
+
+extension LoadResult {
+    /// The latency of the operations of this kind that were granted.
+    func latency(of operation: String) throws -> Latency {
+        guard let latency = self.latencies.first(where: { $0.operation == operation && $0.outcome == "granted" }) else {
+            throw BenchmarkError("no \(operation) was granted: \(self.failures)")
+        }
+        return latency
+    }
+}

@@ -1,0 +1,266 @@
+// Command etcdbench starts three etcd servers on loopback, and measures what a lease client would ask of their leader.
+// It prints one line of JSON for each element of -cells, which has the form operation:calls-in-flight.
+//
+//	claim      a transaction that puts a new key with a lease, if the key does not exist
+//	extend     a transaction that puts one of 10,000 keys with a lease, if its value is unchanged
+//	batch128   a transaction with 128 puts, which is etcd's default limit; counted as 128 operations
+//	keepalive  a message on an open stream; the leader answers from memory, and replicates nothing
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"math/rand"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sort"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"go.etcd.io/etcd/clientv3"
+	pb "go.etcd.io/etcd/etcdserver/etcdserverpb"
+)
+
+const keys, leaseCount = 10000, 100
+
+func must(err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "etcdbench:", err)
+		stopAll()
+		os.Exit(1)
+	}
+}
+
+var servers []*exec.Cmd
+
+func stopAll() {
+	for _, c := range servers {
+		c.Process.Signal(syscall.SIGTERM)
+	}
+	for _, c := range servers {
+		c.Wait()
+	}
+}
+
+func freePorts(count int) (ports []int) {
+	for len(ports) < count {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		must(err)
+		defer listener.Close()
+		ports = append(ports, listener.Addr().(*net.TCPAddr).Port)
+	}
+	return ports
+}
+
+func start(dir string) (eps []string) {
+	must(os.RemoveAll(dir))
+	must(os.MkdirAll(dir, 0755))
+	ports := freePorts(6)
+	url := func(i int) string { return fmt.Sprintf("http://127.0.0.1:%d", ports[i]) }
+	var cluster []string
+	for i := 0; i < 3; i++ {
+		cluster = append(cluster, fmt.Sprintf("n%d=%s", i, url(3+i)))
+	}
+	for i := 0; i < 3; i++ {
+		log, err := os.Create(filepath.Join(dir, fmt.Sprintf("log.%d", i)))
+		must(err)
+		cmd := exec.Command("etcd", "--name", fmt.Sprintf("n%d", i), "--data-dir", filepath.Join(dir, strconv.Itoa(i)),
+			"--listen-client-urls", url(i), "--advertise-client-urls", url(i),
+			"--listen-peer-urls", url(3+i), "--initial-advertise-peer-urls", url(3+i),
+			"--initial-cluster", strings.Join(cluster, ","), "--initial-cluster-state", "new",
+			"--quota-backend-bytes", "8589934592", "--logger", "zap", "--log-level", "warn")
+		cmd.Stdout, cmd.Stderr = log, log
+		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		must(cmd.Start())
+		servers = append(servers, cmd)
+		eps = append(eps, fmt.Sprintf("127.0.0.1:%d", ports[i]))
+	}
+	return eps
+}
+
+func leaderOf(eps []string) string {
+	for try := 0; try < 150; try++ {
+		time.Sleep(200 * time.Millisecond)
+		for _, ep := range eps {
+			c, err := clientv3.New(clientv3.Config{Endpoints: []string{ep}, DialTimeout: time.Second})
+			if err != nil {
+				continue
+			}
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			st, err := c.Status(ctx, ep)
+			cancel()
+			c.Close()
+			if err == nil && st.Leader == st.Header.MemberId {
+				return ep
+			}
+		}
+	}
+	must(fmt.Errorf("no leader"))
+	return ""
+}
+
+type result struct {
+	OpsSec float64 `json:"ops_per_s"`
+	P50    float64 `json:"p50_ms"`
+	Errors int64   `json:"errors"`
+}
+
+type bench struct {
+	clients []*clientv3.Client
+	leases  []clientv3.LeaseID
+	value   string
+	next    int64
+}
+
+func (b *bench) key(i int) string { return fmt.Sprintf("/lease/singular/model/app-%05d", i) }
+
+// worker returns one operation of the given kind, for one worker to repeat.
+func (b *bench) worker(op string, w int) (func() error, int) {
+	ctx := context.Background()
+	cli := b.clients[w%len(b.clients)]
+	lease := clientv3.WithLease(b.leases[w%len(b.leases)])
+	rnd := rand.New(rand.NewSource(int64(w)))
+	switch op {
+	case "claim":
+		return func() error {
+			k := fmt.Sprintf("/claim/singular/model/app-%09d", atomic.AddInt64(&b.next, 1))
+			r, err := cli.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(k), "=", 0)).
+				Then(clientv3.OpPut(k, b.value, lease)).Commit()
+			if err == nil && !r.Succeeded {
+				err = fmt.Errorf("claim refused")
+			}
+			return err
+		}, 1
+	case "extend":
+		return func() error {
+			k := b.key(rnd.Intn(keys))
+			r, err := cli.Txn(ctx).If(clientv3.Compare(clientv3.Value(k), "=", b.value)).
+				Then(clientv3.OpPut(k, b.value, lease)).Commit()
+			if err == nil && !r.Succeeded {
+				err = fmt.Errorf("extend refused")
+			}
+			return err
+		}, 1
+	case "batch128":
+		n, _ := strconv.Atoi(op[5:])
+		return func() error {
+			ops, from := make([]clientv3.Op, n), rnd.Intn(keys)
+			for i := range ops {
+				ops[i] = clientv3.OpPut(b.key((from+i)%keys), b.value, lease)
+			}
+			_, err := cli.Txn(ctx).Then(ops...).Commit()
+			return err
+		}, n
+	case "keepalive":
+		s, err := pb.NewLeaseClient(cli.ActiveConnection()).LeaseKeepAlive(ctx)
+		must(err)
+		id := int64(b.leases[w%len(b.leases)])
+		return func() error {
+			if err := s.Send(&pb.LeaseKeepAliveRequest{ID: id}); err != nil {
+				return err
+			}
+			r, err := s.Recv()
+			if err == nil && r.TTL <= 0 {
+				err = fmt.Errorf("lease gone")
+			}
+			return err
+		}, 1
+	}
+	must(fmt.Errorf("unknown op %q", op))
+	return nil, 0
+}
+
+func (b *bench) measure(op string, conc int, secs float64) result {
+	lats := make([][]int64, conc)
+	var errs, recording, stop int64
+	var wg sync.WaitGroup
+	per := 1
+	for w := 0; w < conc; w++ {
+		var do func() error
+		do, per = b.worker(op, w)
+		wg.Add(1)
+		go func(w int) {
+			defer wg.Done()
+			for atomic.LoadInt64(&stop) == 0 {
+				t := time.Now()
+				err := do()
+				d := time.Since(t).Nanoseconds()
+				if atomic.LoadInt64(&recording) == 0 {
+					continue
+				}
+				if err != nil {
+					atomic.AddInt64(&errs, 1)
+					continue
+				}
+				lats[w] = append(lats[w], d)
+			}
+		}(w)
+	}
+	time.Sleep(time.Second) // warm-up
+	begun := time.Now()
+	atomic.StoreInt64(&recording, 1)
+	time.Sleep(time.Duration(secs * 1e9))
+	atomic.StoreInt64(&recording, 0)
+	elapsed := time.Since(begun).Seconds()
+	atomic.StoreInt64(&stop, 1)
+	wg.Wait()
+	var all []int64
+	for _, l := range lats {
+		all = append(all, l...)
+	}
+	sort.Slice(all, func(i, j int) bool { return all[i] < all[j] })
+	if len(all) == 0 {
+		must(fmt.Errorf("no %s succeeded", op))
+	}
+	return result{float64(len(all)*per) / elapsed, float64(all[len(all)/2]) / 1e6, errs}
+}
+
+func main() {
+	dir := flag.String("dir", "etcdbench.data", "scratch directory, removed first")
+	cells := flag.String("cells", "claim:256", "operation:calls-in-flight")
+	secs := flag.Float64("secs", 10, "seconds per cell, after 1 s warm-up")
+	conns := flag.Int("conns", 16, "client connections, at most one per worker")
+	flag.Parse()
+	ep := leaderOf(start(*dir))
+	ctx := context.Background()
+	b := &bench{value: `{"v":1,"op":"extend","h":"app-00001/0","d":60000000000,"pad":"` + strings.Repeat("x", 56) + `"}`}
+	for i := 0; i < *conns; i++ {
+		c, err := clientv3.New(clientv3.Config{Endpoints: []string{ep}, DialTimeout: 5 * time.Second})
+		must(err)
+		b.clients = append(b.clients, c)
+	}
+	for i := 0; i < leaseCount; i++ {
+		l, err := b.clients[0].Grant(ctx, 3600)
+		must(err)
+		b.leases = append(b.leases, l.ID)
+	}
+	for i := 0; i < keys; i += 100 {
+		var ops []clientv3.Op
+		for j := i; j < i+100; j++ {
+			ops = append(ops, clientv3.OpPut(b.key(j), b.value))
+		}
+		_, err := b.clients[0].Txn(ctx).Then(ops...).Commit()
+		must(err)
+	}
+	all := b.clients
+	for _, cell := range strings.Split(*cells, ",") {
+		f := strings.Split(cell, ":")
+		conc, err := strconv.Atoi(f[1])
+		must(err)
+		if b.clients = all; conc < len(all) {
+			b.clients = all[:conc]
+		}
+		out, _ := json.Marshal(b.measure(f[0], conc, *secs))
+		fmt.Println(string(out))
+	}
+	stopAll()
+	os.RemoveAll(*dir)
+}
