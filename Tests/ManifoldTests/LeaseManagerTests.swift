@@ -35,6 +35,22 @@ import Testing
         try await test.stop()
     }
 
+    @Test("under load, extensions wait for each other, but claims and extensions with a short time-out do not")
+    func delayedExtensions() async throws {
+        let test = try await ManagerUnderTest(leader: 2)
+        for id in 1...32 as ClosedRange<UInt64> { test.performing(extend("db"), id: id) }
+        try await test.advanceClock(by: .milliseconds(50))
+        let answers = [33, 34].map { test.performing(extend("db"), id: $0) }
+        test.performing(claim("other"), id: 35)
+        test.performing(extend("urgent"), id: 36, timeout: .milliseconds(999))
+        #expect(test.transport.count == 34)
+        try await test.advanceClock(by: .milliseconds(50))
+        _ = try await test.transport.submittedItem(35)
+        for item in test.transport.submitted { item.submission.reply(.applied(granted, index: 1)) }
+        #expect(answers.map(\.count) == [1, 1])
+        try await test.stop()
+    }
+
     private let otherLeader = Leader(id: 2, address: "controller-2:17070")
 
     @Test("each outcome in a group is handled separately, and replies to an earlier attempt are ignored")

@@ -53,6 +53,7 @@ extension LeaseManagerWorker {
         self.wakeWaiters(of: self.waiters.keys, from: raft)
         for await entry in events {
             self.watchers.receive(entry)
+            guard self.waiters.count > 0 else { continue }
             let keys = entry.gap ? self.waiters.keys : self.waiters.awaited(of: Self.keys(changedBy: entry.events))
             self.wakeWaiters(of: keys, from: raft)
         }

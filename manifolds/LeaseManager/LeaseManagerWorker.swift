@@ -55,6 +55,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let reads = ReadIndexQueue()
     /// Extensions of sessions that were not sent yet; see `perform`.
     private let sessionCalls = NIOLockedValueBox<[PendingCall]>([])
+    private let extensions = NIOLockedValueBox(ExtensionBatcher<PendingCall>())
 
     init(
         operations: any OperationHub,
@@ -91,6 +92,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
         for call in self.calls.close() { call.finish(.stopping) }
         // These calls end immediately, because the list of calls is closed.
         self.startSessionCalls()
+        self.startExtensions()
         self.reads.close()
         self.waiters.close()
         self.watchers.close()
@@ -165,7 +167,11 @@ final class LeaseManagerWorker: Worker, LeaseService {
         let pendingCall = PendingCall(pending, manager: self, cancellation: call.cancellation) { finished in
             completion(finished.entries.compactMap(\.operation), finished.entries.compactMap(\.outcome))
         }
-        guard call.operations.allSatisfy(\.extendsSession) else { return pendingCall.start() }
+        guard call.operations.allSatisfy(\.extendsSession) else {
+            let mayWait = call.operations.count < 16 && timeout >= .seconds(1)
+            return mayWait && call.operations.allSatisfy { $0.operationClass == .extend }
+                ? self.delay(pendingCall) : pendingCall.start()
+        }
         // Thousands of clients extend one session each. Without this delay, almost every extension would cause a message to
         // the leader and a log entry.
         let delay = min(Self.sessionDelay, timeout / 8)
@@ -178,11 +184,35 @@ final class LeaseManagerWorker: Worker, LeaseService {
     }
 
     private func startSessionCalls() {
-        let calls = self.sessionCalls.withLockedValue { calls in
-            defer { calls = [] }
-            return calls
+        PendingCall.start(self.sessionCalls.withLockedValue { exchange(&$0, with: []) })
+    }
+
+    private func delay(_ call: PendingCall) {
+        let now = self.now
+        let (ready, timer) = self.extensions.withLockedValue { $0.add(call, now: now) }
+        if let timer { self.timers.schedule(at: timer) { [weak self] in self?.startExtensions() } }
+        // After the worker has stopped, no timer fires any more.
+        if self.calls.isClosed { self.startExtensions() }
+        PendingCall.start(ready)
+    }
+
+    private func startExtensions() {
+        let now = self.now
+        PendingCall.start(self.extensions.withLockedValue { $0.takeWaiting(now: now) })
+    }
+
+    /// Passes submissions to this controller's queue, or to the lease transport.
+    func send(_ submissions: [Submission], by route: Route) {
+        switch route {
+        case .here:
+            guard let raft = self.routing.raft.current else { return self.operations.submit(submissions) }
+            self.operations.submit(submissions, expiriesFrom: raft, now: self.now)
+        case .to(let leader):
+            guard let transport = self.routing.transport.current else {
+                return submissions.reply(.rejected(Rejection(.tryAgain)))
+            }
+            transport.submit(submissions, to: leader)
         }
-        for call in calls { call.start() }
     }
 
     /// Determines the outcomes of some operations on this controller, without sending them to the leader. Denies claims

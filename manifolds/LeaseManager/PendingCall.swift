@@ -51,12 +51,32 @@ final class PendingCall: Sendable {
     var isCancelled: Bool { self.cancellation?.isCancelled ?? false }
 
     /// Registers the call and sends its operations. Call this once.
-    func start() {
+    func start() { if let effect = self.register() { self.perform(effect) } }
+
+    /// Starts several calls of one lease manager, and sends their operations together.
+    static func start(_ calls: [PendingCall]) {
+        guard calls.count > 1 else { return calls.first?.start() ?? () }
+        var outgoing: [Route: [Submission]] = [:]
+        for call in calls {
+            switch call.register() {
+            case .send(let submissions, let route): outgoing[route, default: []] += submissions
+            case let effect?: call.perform(effect)
+            case nil: break
+            }
+        }
+        for (route, submissions) in outgoing { calls[0].manager.send(submissions, by: route) }
+        guard outgoing.keys.contains(where: { $0 != .here }) else { return }
+        for call in calls { call.checkForMissedChange() }
+    }
+
+    /// Adds the call to the open calls, and returns its first step.
+    private func register() -> Effect? {
         switch self.manager.calls.add(self, limit: OpenCalls.limit(for: self.state.withLockedValue { $0.pending })) {
-        case .accepted: self.proceed()
+        case .accepted: return self.nextStep()
         case .closed: self.finish(.stopping)
         case .full: self.finish(.overloaded)
         }
+        return nil
     }
 
     /// Call this when Raft's status or the lease transport has changed. If the operations were sent to a former leader
@@ -99,12 +119,17 @@ final class PendingCall: Sendable {
 
     // MARK: Steps
 
-    /// Chooses and performs the next step: send operations, wait, or finish the call.
+    private func proceed() { if let effect = self.nextStep() { self.perform(effect) } }
+
+    /// Chooses the next step: send operations, wait, or finish the call.
     ///
     /// If this controller can determine all outcomes itself, nothing has to be sent. The loop then immediately chooses
     /// the next step.
-    private func proceed() {
-        if self.isCancelled { return self.finish(.abandoned) }
+    private func nextStep() -> Effect? {
+        guard !self.isCancelled else {
+            self.finish(.abandoned)
+            return nil
+        }
         while true {
             let now = self.manager.now
             let (routing, raft) = self.manager.routing.state()
@@ -122,9 +147,7 @@ final class PendingCall: Sendable {
                     return Self.finish(&state)
                 }
             }
-            if isDecidedHere { continue }
-            if let effect { self.perform(effect, raft: raft, now: now) }
-            return
+            if !isDecidedHere { return effect }
         }
     }
 
@@ -145,21 +168,11 @@ final class PendingCall: Sendable {
         return submissions
     }
 
-    private func perform(_ effect: Effect, raft: (any RaftService)? = nil, now: Uptime = .zero) {
+    private func perform(_ effect: Effect) {
         switch effect {
-        case .send(let submissions, .here):
-            if let raft {
-                self.manager.operations.submit(submissions, expiriesFrom: raft, now: now)
-            } else {
-                self.manager.operations.submit(submissions)
-            }
-        case .send(let submissions, .to(let leader)):
-            if let transport = self.manager.routing.transport.current {
-                transport.submit(submissions, to: leader)
-            } else {
-                submissions.reply(.rejected(Rejection(.tryAgain)))
-            }
-            self.checkForMissedChange()
+        case .send(let submissions, let route):
+            self.manager.send(submissions, by: route)
+            if route != .here { self.checkForMissedChange() }
         case .wait(let instant, let orChange, let round):
             let timer = self.manager.timers.schedule(at: instant) {
                 if self.state.withLockedValue({ $0.pending.waitElapsed(inRound: round) }) { self.proceed() }

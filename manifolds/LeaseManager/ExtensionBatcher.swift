@@ -1,0 +1,46 @@
+import Utilities
+
+/// Delays small calls that only extend leases, so that many of them share one message to the leader and one log entry.
+///
+/// Time is divided into periods. Calls wait for the end of their period, but only if the previous period had many calls. So a
+/// controller with little load adds no delay.
+struct ExtensionBatcher<Call: Sendable>: Sendable {
+    static var period: Duration { .milliseconds(50) }
+    /// Calls wait only if the previous period had at least this many.
+    static var fewestCalls: Int { 32 }
+    /// This many calls do not wait any longer.
+    static var mostCalls: Int { 128 }
+
+    private var waiting: [Call] = []
+    private var end = Uptime.zero
+    private var count = 0
+    private var isDelaying = false
+    private var lastArrival = Uptime.zero
+    private var suspendedUntil = Uptime.zero
+
+    /// Adds a call.
+    ///
+    /// - Returns: the calls to start now, and the time at which the caller must call `takeWaiting`, if that is necessary.
+    mutating func add(_ call: Call, now: Uptime) -> (ready: [Call], timer: Uptime?) {
+        var timer: Uptime?
+        if now >= self.end {
+            self.isDelaying =
+                self.count >= Self.fewestCalls && now < self.end + Self.period && now >= self.suspendedUntil
+            (self.end, self.count) = (now + Self.period, 0)
+            if self.isDelaying { timer = self.end }
+        }
+        self.count += 1
+        self.lastArrival = now
+        self.waiting.append(call)
+        return (self.isDelaying && self.waiting.count < Self.mostCalls ? [] : exchange(&self.waiting, with: []), timer)
+    }
+
+    /// Removes and returns the calls that wait.
+    ///
+    /// If no call has arrived for half a period, the clients probably wait for their responses before they send more. A delay only
+    /// slows such clients down, so there is none for the next second.
+    mutating func takeWaiting(now: Uptime) -> [Call] {
+        if !self.waiting.isEmpty, now >= self.lastArrival + Self.period / 2 { self.suspendedUntil = now + .seconds(1) }
+        return exchange(&self.waiting, with: [])
+    }
+}
