@@ -35,7 +35,7 @@ import Testing
         try await test.stop()
     }
 
-    @Test("under load, extensions wait for each other, but claims and extensions with a short time-out do not")
+    @Test("under load, extensions wait for each other, but claims and urgent extensions do not")
     func delayedExtensions() async throws {
         let test = try await ManagerUnderTest(leader: 2)
         for id in 1...32 as ClosedRange<UInt64> { test.performing(extend("db"), id: id) }
@@ -43,9 +43,12 @@ import Testing
         let answers = [33, 34].map { test.performing(extend("db"), id: $0) }
         test.performing(claim("other"), id: 35)
         test.performing(extend("urgent"), id: 36, timeout: .milliseconds(999))
-        #expect(test.transport.count == 34)
+        test.raft.apply([operation(claim("ending", for: 2_000), id: 99, notAfter: 5_000)])
+        test.raft.apply(clock: 1_500)
+        test.performing(extend("ending"), id: 37)
+        #expect(test.transport.count == 35)
         try await test.advanceClock(by: .milliseconds(50))
-        _ = try await test.transport.submittedItem(35)
+        _ = try await test.transport.submittedItem(36)
         for item in test.transport.submitted { item.submission.reply(.applied(granted, index: 1)) }
         #expect(answers.map(\.count) == [1, 1])
         try await test.stop()

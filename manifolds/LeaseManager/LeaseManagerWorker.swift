@@ -168,9 +168,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
             completion(finished.entries.compactMap(\.operation), finished.entries.compactMap(\.outcome))
         }
         guard call.operations.allSatisfy(\.extendsSession) else {
-            let mayWait = call.operations.count < 16 && timeout >= .seconds(1)
-            return mayWait && call.operations.allSatisfy { $0.operationClass == .extend }
-                ? self.delay(pendingCall) : pendingCall.start()
+            return self.mayWait(call) ? self.delay(pendingCall) : pendingCall.start()
         }
         // Thousands of clients extend one session each. Without this delay, almost every extension would cause a message to
         // the leader and a log entry.
@@ -179,6 +177,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
             calls.append(pendingCall)
             return calls.count == 1
         }
+        if self.calls.isClosed { return self.startSessionCalls() }
         guard isFirst || delay < Self.sessionDelay else { return }
         self.timers.schedule(at: self.now + delay) { [weak self] in self?.startSessionCalls() }
     }
@@ -187,9 +186,17 @@ final class LeaseManagerWorker: Worker, LeaseService {
         PendingCall.start(self.sessionCalls.withLockedValue { exchange(&$0, with: []) })
     }
 
+    /// Whether a call is small and only extends leases, and neither its time-out nor one of these leases ends within a second.
+    private func mayWait(_ call: LeaseCall) -> Bool {
+        call.operations.count < 16 && call.timeout >= .seconds(1)
+            && call.operations.allSatisfy {
+                $0.operationClass == .extend && self.leaseExpiry($0, now: .zero) ?? .seconds(1) >= .seconds(1)
+            }
+    }
+
     private func delay(_ call: PendingCall) {
-        let now = self.now
-        let (ready, timer) = self.extensions.withLockedValue { $0.add(call, now: now) }
+        // Read the clock under the lock. With an earlier time, the call could join a period whose timer has already fired.
+        let (ready, timer) = self.extensions.withLockedValue { $0.add(call, now: self.now) }
         if let timer { self.timers.schedule(at: timer) { [weak self] in self?.startExtensions() } }
         // After the worker has stopped, no timer fires any more.
         if self.calls.isClosed { self.startExtensions() }
