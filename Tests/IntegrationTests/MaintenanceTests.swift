@@ -53,19 +53,20 @@ extension TestCluster {
         try await self.leader()
         let client = try LeaseClient(.load(path: self.clientFile))
         // Most leases are in a session, because debug builds are too slow to extend each of them.
+        let singles = ProcessInfo.processInfo.environment["HOLDFAST_SINGLE_LEASES"].flatMap { Int($0) } ?? 100
         let (granted, continuation) = AsyncStream.makeStream(of: [HeldLease].self)
         let session = Task {
             defer { continuation.finish() }
             try await client.withSession { session in
                 continuation.yield(
-                    try await session.claim((0..<3_900).map { Lease("in-session-\($0)") }, timeout: .seconds(60))
+                    try await session.claim((singles..<4_000).map { Lease("in-session-\($0)") }, timeout: .seconds(60))
                 )
                 try await Task.sleep(for: .seconds(3_600))
             }
         }
         defer { session.cancel() }
         var held = try #require(await granted.first { _ in true })
-        for number in 0..<100 { held.append(try await client.hold(Lease("single-\(number)"))) }
+        for number in 0..<singles { held.append(try await client.hold(Lease("single-\(number)"))) }
         let claims = Task {
             var (last, longest) = (ContinuousClock.now, Duration.zero)
             while !Task.isCancelled {

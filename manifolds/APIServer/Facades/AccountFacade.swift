@@ -98,7 +98,11 @@ extension FacadeCall {
             guard accounts.byName[name] != new else { return result }
             if accounts.table.version == 0, let id = self.services.currentIdentity.value.possiblyOlderControllers.first
             {
-                throw .notValid("controller \(id) may have a version without accounts: upgrade it, and start it")
+                throw RPCFailure(
+                    code: "refused",
+                    message:
+                        "controller \(id) may have a version without accounts: upgrade and start it, or run 'holdfast cluster remove \(id)'"
+                )
             }
             let outcome = await withCheckedContinuation { continuation in
                 let operation = accounts.operation(setting: name, to: new)
