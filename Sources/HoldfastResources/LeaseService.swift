@@ -55,6 +55,8 @@ package struct LeaseQuery: Sendable, Hashable {
     /// with the first lease.
     package var after: LeaseKey?
     package var limit: Int
+    /// Only leases whose name, holder or instance contains this text are listed.
+    package var search = ""
 
     package init(namespace: String?, model: String?, prefix: String = "", after: LeaseKey? = nil, limit: Int) {
         self.namespace = namespace

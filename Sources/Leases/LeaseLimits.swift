@@ -1,5 +1,7 @@
 /// Limits for operations and for the replicated state. Every replica checks them when it applies a log entry.
 package enum LeaseLimits {
+    /// The longest text that a list can search for.
+    package static let searchBytes = 64
     /// The maximum length of a name, in bytes of UTF-8. This limit applies to namespaces, models, leases, holders, and
     /// entities that pin a lease.
     package static let nameBytes = 512

@@ -170,3 +170,28 @@ struct KeyedHash: Sendable {
         return product.high ^ product.low ^ (left << 32 | left >> 32)
     }
 }
+
+/// Finds a text in other texts, with one step for each of their bytes. Uses "shift-and" (Baeza-Yates and Gonnet, 1992).
+struct TextSearch {
+    /// For each byte, one bit for each position at which it occurs in the text.
+    private var positions = [UInt64](repeating: 0, count: 256)
+    private var lastPosition: UInt64 = 0
+
+    /// Returns `nil` for an empty text. Uses only the first `LeaseLimits.searchBytes` bytes.
+    init?(_ text: String) {
+        guard !text.isEmpty else { return nil }
+        for (position, byte) in text.utf8.prefix(LeaseLimits.searchBytes).enumerated() {
+            self.lastPosition = 1 << position
+            self.positions[Int(byte)] |= self.lastPosition
+        }
+    }
+
+    func isFound(in text: UnsafeRawBufferPointer) -> Bool {
+        var matched: UInt64 = 0
+        for byte in text {
+            matched = (matched << 1 | 1) & self.positions[Int(byte)]
+            if matched & self.lastPosition != 0 { return true }
+        }
+        return false
+    }
+}

@@ -1,5 +1,6 @@
-import Leases
 import Testing
+
+@testable import Leases
 
 @Suite struct ListTests {
     private static func filled() -> Scene {
@@ -32,6 +33,22 @@ import Testing
         #expect(state.list(namespace: "ns1", model: "m2", prefix: "db-", limit: 100).map(\.0.name) == ["db-1", "db-2"])
         #expect(state.list(prefix: "w", limit: 100).count == 4)
         #expect(state.list(namespace: "other", limit: 100).isEmpty)
+    }
+
+    @Test("a search finds any part of a name, and respects the other filters")
+    func search() {
+        let state = Self.filled().state
+        for text in ["b-", "-2", "db-1"] {
+            let all = state.list(namespace: "ns1", limit: 100).map(\.0).filter { $0.name.contains(text) }
+            #expect(!all.isEmpty && state.list(namespace: "ns1", search: text, limit: 100).map(\.0) == all)
+            #expect(state.list(namespace: "ns1", search: text, after: all[0], limit: 1).map(\.0) == [all[1]])
+        }
+        #expect(state.list(search: "db-1 and more", limit: 100).isEmpty)
+        let longest = String(repeating: "a", count: LeaseLimits.searchBytes - 1) + "b"
+        let found = ["a" + longest, String(longest.dropFirst())].map { text in
+            text.withBytes { TextSearch(longest)?.isFound(in: $0) }
+        }
+        #expect(found == [true, false])
     }
 
     @Test("the pages of a list contain every lease once")

@@ -27,9 +27,17 @@ extension LeaseManagerWorker {
         // state is being read.
         let state = try await self.currentReplica(timeout: timeout).read { $0.frozen }
         let (namespace, model, prefix, after) = (query.namespace, query.model, query.prefix, query.after)
-        let held = state.list(namespace: namespace, model: model, prefix: prefix, after: after, limit: query.limit)
-            .map { LeaseRecord($0.0, $0.1) }
+        let held = state.list(
+            namespace: namespace,
+            model: model,
+            prefix: prefix,
+            search: query.search,
+            after: after,
+            limit: query.limit
+        )
+        .map { LeaseRecord($0.0, $0.1) }
         let pinned = state.pinnedKeys(namespace: namespace, model: model, prefix: prefix, after: after)
+            .filter { query.search.isEmpty || $0.name.utf8.contains(query.search.utf8) }
         guard !pinned.isEmpty else { return held }
         let free = Set(pinned).subtracting(held.map(\.key)).map(LeaseRecord.init(pinned:))
         return Array((held + free).sorted { $0.key < $1.key }.prefix(query.limit))

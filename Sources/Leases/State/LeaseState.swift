@@ -129,10 +129,12 @@ extension LeaseState {
         namespace: String? = nil,
         model: String? = nil,
         prefix: String = "",
+        search: String = "",
         after: LeaseKey? = nil,
         limit: Int
     ) -> [(LeaseKey, Lease)] {
         var leases: [(LeaseKey, Lease)] = []
+        let search = TextSearch(search)
         var start: LeaseKey? = LeaseKey(
             namespace: namespace ?? "",
             model: namespace == nil ? "" : model ?? "",
@@ -142,6 +144,7 @@ extension LeaseState {
         // Each search continues until a key does not match. The next one begins at the smallest key that can match.
         while let from = start.take(), leases.count < limit {
             self.table.forEach(from: from) { slot in
+                if let search, !self.table.matches(search, slot) { return true }
                 let key = self.table.key(slot)
                 guard key.isIn(namespace: namespace, model: nil) else { return false }
                 let isInModel = key.isIn(namespace: nil, model: model)
@@ -202,10 +205,11 @@ package struct FrozenState: Sendable {
         namespace: String? = nil,
         model: String? = nil,
         prefix: String = "",
+        search: String = "",
         after: LeaseKey? = nil,
         limit: Int
     ) -> [(LeaseKey, Lease)] {
-        self.state.list(namespace: namespace, model: model, prefix: prefix, after: after, limit: limit)
+        self.state.list(namespace: namespace, model: model, prefix: prefix, search: search, after: after, limit: limit)
     }
 
     package var accounts: AccountTable { self.state.accounts }

@@ -186,6 +186,13 @@ struct LeaseTable: Sendable {
         return LeaseKey(namespace: group.namespace, model: group.model, name: name)
     }
 
+    /// Whether the name, the holder or the instance of a lease contains the text.
+    func matches(_ search: TextSearch, _ slot: Int) -> Bool {
+        self.names.withTexts(at: self.leases[slot].names) {
+            search.isFound(in: $0) || search.isFound(in: Holder.identity(in: $1))
+        }
+    }
+
     func holder(_ slot: Int) -> Holder {
         self.names.withTexts(at: self.leases[slot].names) { Holder(text: String(decoding: $1, as: UTF8.self)) }
     }

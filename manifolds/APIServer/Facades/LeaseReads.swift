@@ -70,9 +70,10 @@ enum LeaseReads {
             call,
             timeouts: LeaseCallLimits.timeoutMilliseconds,
             defaultTimeout: LeaseCallLimits.defaultTimeoutMilliseconds,
-            unit: "leases"
+            unit: "leases",
+            knowing: ["search"]
         )
-        let query = LeaseQuery(
+        var query = LeaseQuery(
             namespace: parameters.namespace,
             model: call.model,
             prefix: parameters.prefix,
@@ -80,6 +81,7 @@ enum LeaseReads {
             // Request one more lease than needed, to find out whether there is another page.
             limit: parameters.limit + 1
         )
+        query.search = try parameters.fields.text("search", bytes: 0...LeaseLimits.searchBytes) ?? ""
         let cursor = call.services.cursor
         let records = try await call.services.read(timeout: parameters.timeout) { leases, timeout in
             try await leases.list(query, timeout: timeout)

@@ -51,11 +51,12 @@ struct PageParameters: Sendable {
         _ call: FacadeCall,
         timeouts: ClosedRange<Int64>,
         defaultTimeout: Int64,
-        unit: String
+        unit: String,
+        knowing more: Set<String> = []
     ) throws(RPCFailure) {
         let fields = try Fields(
             call.parameters,
-            knowing: ["namespace", "model", "prefix", "after", "limit", "timeout-ms"]
+            knowing: more.union(["namespace", "model", "prefix", "after", "limit", "timeout-ms"])
         )
         self.fields = fields
         self.timeout = try fields.timeout(in: timeouts, default: defaultTimeout)
