@@ -17,11 +17,13 @@ COMPUTING := ^(ConsensusTests|LeasesTests|LeaseQueueTests|LogStoreTests|Simulati
 PROCESSES := ^IntegrationTests[.]
 # Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
+# Debian's own Python, which has the package python3-selenium.
+BROWSER_PYTHON := /usr/bin/python3 -B
 
-.PHONY: deb image test-debian test-upgrade plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api bench-peers fuzz format
+.PHONY: screenshots bench-dashboard deb image test-debian test-upgrade plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api bench-peers fuzz format
 
 setup:
-	@Scripts/setup $(filter test faults bench-api bench-peers deb image test-debian,$(MAKECMDGOALS))
+	@Scripts/setup $(filter test faults bench-api bench-peers bench-dashboard screenshots deb image test-debian,$(MAKECMDGOALS))
 
 clean-run:
 	rm -rf run
@@ -29,7 +31,7 @@ clean-run:
 ifeq ($(HOLDFAST_SETUP),print)
 
 # Only print what the setup would do.
-build run test simulate faults bench bench-juju bench-api bench-peers fuzz docs examples plugin-sdk deb image test-debian test-upgrade: setup
+build run test simulate faults bench bench-juju bench-api bench-peers bench-dashboard screenshots fuzz docs examples plugin-sdk deb image test-debian test-upgrade: setup
 
 else
 
@@ -81,6 +83,7 @@ test: setup lint
 	swift test --skip-build --filter '$(COMPUTING)'
 	$(FEW_AT_ONCE) swift test --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'
 	swift test --skip-build --filter '$(PROCESSES)'
+	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Dashboard
 	@$(MAKE) --no-print-directory simulate
 	@$(MAKE) --no-print-directory docs examples
 
@@ -111,6 +114,14 @@ bench-juju: setup
 bench-peers: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	Scripts/bench-peers $(RUNS)
+
+# Measures claims with ten open pages of the dashboard, and with none.
+bench-dashboard: build
+	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Dashboard/benchmark.py
+
+# Writes screenshots of the dashboard to run/screenshots and docs/images.
+screenshots: build
+	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Dashboard/screenshots.py
 
 # Measures claims while hostile clients put the highest possible load on the API.
 bench-api: build

@@ -194,16 +194,27 @@ let package = Package(
         manifold("LeaseTransport", ["Leases", "PeerLink", nioConcurrency, nioCore]),
         manifold("Metrics", ["LeaseQueue", "Leases", "Prometheus", nioConcurrency]),
         manifold("HealthMonitor", ["ClusterIdentity"]),
+        manifold("Overview", ["ClusterIdentity", "Leases", "PeerLink", "RPC", nioConcurrency]),
         manifold("ServiceNotifier", ["Systemd", nioCore]),
         manifold(
             "APIServer",
             [
-                "ClusterIdentity", "Leases", "PeerLink", "RPC", deque, nioConcurrency, nioCore, nioHTTP1, nioPosix,
+                "ClusterIdentity", "Dashboard", "Leases", "PeerLink", "RPC", deque, nioConcurrency, nioCore, nioHTTP1,
+                nioPosix,
                 nioSSL,
             ]
         ),
 
         // The agent
+        .target(
+            name: "Dashboard",
+            dependencies: ["Utilities"],
+            resources: [
+                "index.html", "style.css", "icon.svg", "operations.md", "app.js", "api.js", "dom.js", "cluster.js",
+                "leases.js", "workers.js",
+            ].map { .embedInCode("Page/\($0)") },
+            swiftSettings: settings
+        ),
         library("AgentServices", ["DependencyEngine", metrics]),
         library(
             "HoldfastAgent",
@@ -213,7 +224,8 @@ let package = Package(
                 "HoldfastClient",
                 "HoldfastResources", "Holding", "IdentityManifold", "LeaderFlagManifold", "LeaseManagerManifold",
                 "Leases", "LogStore",
-                "LeaseTransportManifold", "MetricsManifold", "OperationHubManifold", "PeerLink", "PeerLinksManifold",
+                "LeaseTransportManifold", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
+                "PeerLinksManifold",
                 "Prometheus", "RaftManifold", "RPC", "ServiceNotifierManifold", "Systemd", "Utilities", lifecycle,
                 logging, metrics, nioConcurrency, nioCore, nioPosix, unixSignals,
             ]
@@ -362,7 +374,8 @@ let package = Package(
                 "ClusterIdentity", "DependencyEngine", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
                 "HoldfastResources",
                 "LeaderFlagManifold", "LeaseManagerManifold", "LeaseQueue", "Leases", "LeaseTransportManifold",
-                "MetricsClient", "MetricsManifold", "OperationHubManifold", "PeerLink", "PeerLinksManifold",
+                "MetricsClient", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
+                "PeerLinksManifold",
                 "PeerTesting", "Prometheus", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioPosix,
             ]
         ),

@@ -15,6 +15,7 @@ import MetricsManifold
 import NIOCore
 package import NIOPosix
 import OperationHubManifold
+import OverviewManifold
 import PeerLinksManifold
 import Prometheus
 import RaftManifold
@@ -79,7 +80,7 @@ package struct Agent: Service {
         _ watched: Watched<AgentConfiguration>,
         reloadError: Watched<String?>,
         droppedLogLines: @escaping @Sendable () -> Int,
-        engine: any EngineAccess,
+        engine: EngineOperator,
         metrics: MetricRegistry,
         group: MultiThreadedEventLoopGroup
     ) -> [Manifold] {
@@ -127,6 +128,7 @@ package struct Agent: Service {
             .apiServer(api),
             .metrics(registry: metrics, version: programVersion),
             .healthMonitor(droppedLogLines: droppedLogLines),
+            .overview { await engine.engine.report() },
             .serviceNotifier(apiLoops: [group, APIServerOptions.peerLoop], reloadError: reloadError),
         ]
     }

@@ -2,10 +2,24 @@ package import FoundationEssentials
 
 /// What the worker `health-monitor` has last measured. Values that it could not measure are `nil`.
 package struct Health: Sendable {
+    /// Operators are warned if less space is left, in bytes.
+    package static let lowDiskBytes: UInt64 = 512 << 20
+    /// Operators are warned this long before a certificate expires.
+    package static let certificateDueSeconds = 30 * 86_400.0
+
     /// The space that the agent can still use in its data directory, in bytes.
     package var availableBytes: UInt64?
     package var certificateExpiry: Date?
     package var droppedLogLines = 0
 
     package init() {}
+}
+
+/// The state of all controllers, their alarms and their history. Thread-safe.
+package protocol ClusterOverview: Sendable {
+    /// Waits for a newer state than the one with this cursor, which takes at most about a second, and returns it as JSON. Returns `nil`
+    /// if the worker is not running.
+    ///
+    /// - Parameter showsErrors: whether alarms contain error messages.
+    func next(after cursor: Int64?, showsErrors: Bool) async -> [UInt8]?
 }

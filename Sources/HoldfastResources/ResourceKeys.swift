@@ -51,3 +51,7 @@ extension Input where Self == Resource<any MetricsPage> {
 extension Input where Self == Resource<Watched<Health>> {
     package static var health: Self { .init("health-monitor") }
 }
+
+extension Input where Self == Resource<any ClusterOverview> {
+    package static var overview: Self { .init("overview") }
+}

@@ -63,6 +63,9 @@ final class Link: Sendable {
     /// The connection in use, or `nil` if the two controllers are not connected.
     var channel: (any Channel)? { self.state.withLockedValue { $0.channel } }
 
+    /// Why the two controllers are not connected, or `nil` if they are.
+    var failure: String? { self.state.withLockedValue { $0.channel == nil ? $0.loggedFailure : nil } }
+
     /// How often the two controllers have reconnected.
     var reconnects: UInt64 { self.state.withLockedValue { max($0.connections, 1) - 1 } }
 

@@ -145,6 +145,9 @@ package final class PeerLinks: Sendable {
 
     package func isConnected(to peer: UInt64) -> Bool { self.links[peer]?.channel != nil }
 
+    /// Why there is no connection to a controller, or `nil` if there is one. Empty if the reason is unknown.
+    package func failure(of peer: UInt64) -> String? { self.links[peer].map(\.failure) ?? "" }
+
     /// How often this controller has reconnected to other controllers, in total.
     package var reconnects: UInt64 { self.links.values.reduce(0) { $0 + $1.reconnects } }
 

@@ -169,6 +169,7 @@ import Testing
         #expect(
             kinds == [
                 "identity": "optional", "lease-manager": "deferred", "raft": "deferred", "metrics": "deferred",
+                "overview": "deferred",
                 "operation-hub": "deferred",
             ]
         )

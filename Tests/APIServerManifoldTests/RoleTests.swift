@@ -30,7 +30,9 @@ import Testing
         self.agent.setRaft(raft)
     }
 
-    private static let forUsers = ["Lease", "ModelManager", "Controller", "ModelConfig", "Client", "AllWatcher"]
+    private static let forUsers = [
+        "Lease", "Overview", "ModelManager", "Controller", "ModelConfig", "Client", "AllWatcher",
+    ]
 
     @Test(
         "a role cannot call any method outside its facades",

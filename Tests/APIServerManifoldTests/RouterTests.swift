@@ -7,6 +7,7 @@ import NIOSSL
 import PeerLink
 import RPC
 import Testing
+import Utilities
 
 @testable import APIServerManifold
 
@@ -60,7 +61,7 @@ import Testing
     @Test("the root path returns the product name and version")
     func root() {
         #expect(self.answer("/")?.status == 200)
-        #expect(self.answer("/")?.text.contains("Holdfast 0.1.0") == true)
+        #expect(self.answer("/")?.text.contains("Holdfast \(programVersion)") == true)
     }
 
     @Test("health returns 200 only while Raft has a leader and the agent is not stopping")

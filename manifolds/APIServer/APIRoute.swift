@@ -1,4 +1,5 @@
 import ClusterIdentity
+import Dashboard
 import DependencyEngine
 import HoldfastResources
 import NIOConcurrencyHelpers
@@ -44,8 +45,8 @@ struct APIRouter: Sendable {
     /// Routes a request on the port for clients. It also accepts other controllers, because older clusters have no peer addresses.
     func route(_ request: HTTPRequest) -> RouteDecision {
         if let route = APIRoute(path: request.path) { return self.session(route, RouteDecision.rpc) }
+        if let file = DashboardFile.all[request.path] { return .respond(HTTPResponse(file)) }
         switch request.path {
-        case "/": return .respond(HTTPResponse(.ok, "Holdfast \(self.services.version)"))
         case "/metrics" where !self.servesMetrics:
             return .respond(HTTPResponse(.notFound, "the metrics have their own port"))
         case PeerLinks.path: return self.routePeer(request)
@@ -125,6 +126,20 @@ struct APIRouter: Sendable {
 }
 
 extension HTTPResponse {
+    fileprivate init(_ file: DashboardFile) {
+        let headers: HTTPHeaders = [
+            "content-security-policy": DashboardFile.policy, "x-content-type-options": "nosniff",
+            "referrer-policy": "no-referrer",
+            "cache-control": "no-cache",
+        ]
+        self.init(
+            .ok,
+            contentType: "\(file.type); charset=utf-8",
+            body: ByteBuffer(bytes: file.bytes),
+            headers: headers
+        )
+    }
+
     fileprivate static var shuttingDown: HTTPResponse {
         HTTPResponse(.serviceUnavailable, "apiserver shutdown in progress, try another controller")
     }

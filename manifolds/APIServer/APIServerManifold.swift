@@ -57,8 +57,9 @@ extension Manifold {
             .leaseManager.deferred,
             .raft.deferred,
             .operations.deferred,
-            .metrics.deferred
-        ) { identity, leases, raft, operations, metrics in
+            .metrics.deferred,
+            .overview.deferred
+        ) { identity, leases, raft, operations, metrics, overview in
             let identity = try CurrentIdentity(from: identity)
             return try await APIServerWorker(
                 options,
@@ -73,7 +74,8 @@ extension Manifold {
                     version: options.version,
                     accounts: AccountDirectory(initial: identity.value.accounts, limits: options.limits),
                     audit: AuditLog(logger: .current),
-                    hasPublicMetrics: options.hasPublicMetrics
+                    hasPublicMetrics: options.hasPublicMetrics,
+                    overview: overview
                 ),
                 logger: .current
             )

@@ -24,6 +24,7 @@ struct APIServices: Sendable {
     let audit: AuditLog
     /// Whether clients can read the metrics without a log-in.
     var hasPublicMetrics = false
+    var overview: Deferred<any ClusterOverview>?
     let gate = ServiceGate()
     let meter = APIMeter(.all)
 

@@ -21,7 +21,7 @@ struct HealthWarnings {
 
     mutating func events(for health: Health, date: Date, now: Uptime) -> [HealthEvent] {
         var events: [HealthEvent] = []
-        if let bytes = health.availableBytes, bytes < 512 << 20, now >= self.nextDiskWarning {
+        if let bytes = health.availableBytes, bytes < Health.lowDiskBytes, now >= self.nextDiskWarning {
             self.nextDiskWarning = now + .seconds(3_600)
             events.append(
                 HealthEvent(
@@ -30,7 +30,9 @@ struct HealthWarnings {
                 )
             )
         }
-        if let expiry = health.certificateExpiry, expiry < date + 30 * 86_400, now >= self.nextCertificateWarning {
+        if let expiry = health.certificateExpiry, expiry < date + Health.certificateDueSeconds,
+            now >= self.nextCertificateWarning
+        {
             self.nextCertificateWarning = now + .seconds(86_400)
             let message =
                 "a certificate in \(self.path)/identity is valid only until \(expiry.formatted(.iso8601)): run "

@@ -103,7 +103,7 @@ struct FacadeRegistry: Sendable {
     static let all = FacadeRegistry(
         [
             .admin, .pinger, .leadershipService, .leadershipPinning, .singular, .raftLease, .lease, .cluster, .engine,
-            .account, .certificates, .members, .join, .backup,
+            .account, .certificates, .members, .join, .backup, .overview,
         ]
             + Facade.jujuModel
     )

@@ -1,6 +1,7 @@
 import ClusterIdentity
 import DependencyEngine
 import HoldfastResources
+import NIOCore
 import RPC
 
 extension Facade {
@@ -27,6 +28,26 @@ extension Facade {
             "Status": .immediate { call throws(RPCFailure) in
                 _ = try Fields(call.parameters, knowing: [])
                 return call.services.clusterStatus
+            }
+        ]
+    )
+
+    /// `Overview` version 1, with which the dashboard follows the state of all controllers.
+    static let overview = Facade(
+        name: "Overview",
+        version: 1,
+        audience: .users,
+        role: .user,
+        methods: [
+            "Next": .task(.wait) { call async throws(RPCFailure) in
+                let cursor = try Fields(call.parameters, knowing: ["after"])
+                    .whole("after", in: 0...LeaseCallLimits.largestInteger, unit: "milliseconds")
+                let showsErrors = call.client.role.includes(.operator)
+                guard let json = await call.services.overview?.current?.next(after: cursor, showsErrors: showsErrors)
+                else {
+                    throw .tryAgain("the worker overview does not run", retryAfter: 1_000)
+                }
+                return .text(ByteBuffer(bytes: json))
             }
         ]
     )

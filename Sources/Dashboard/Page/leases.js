@@ -1,0 +1,152 @@
+// The view that lists and searches leases, shows the history of one, and pins and revokes it.
+
+import { Failure, pause } from './api.js'
+import { $, button, card, confirm, dateAndTime, duration, facts, failure, h, number, quiet, showDetails, table, update } from './dom.js'
+
+const pageSize = 50
+const keyOf = ({ namespace, lease }) => ({ namespace, lease })
+const remaining = lease => lease.holder == null ? 'free' : lease.end > Date.now() ? duration(lease.end - Date.now()) : lease.pinned ? 'kept by its pin' : 'due'
+const session = lease => lease['session-version'] && lease.namespace !== 'session' ? lease.instance : null
+const withEnd = lease => ({ ...lease, end: Date.now() + lease['expires-in-ms'] })
+
+export function leasesView(connection, signal, parameters) {
+  const search = parameters.get('search') ?? ''
+  // The last lease of each page before the current one.
+  let previous = []
+  let page, error, selected, total, readAt
+  let isChanged = false
+  let refreshing = Promise.resolve()
+
+  async function check(leases) {
+    const { results, cursor } = leases.length === 0 ? { results: [] } : await connection.call('Lease', 'Check', { leases: leases.map(keyOf) })
+    return { cursor, leases: results.map((result, index) => withEnd({ ...keyOf(leases[index]), ...result })) }
+  }
+
+  /**
+   * Reads the page and the selected lease again. A search reads all leases, so it is repeated only on request.
+   * `requested` is the new value of `previous`, if the user has asked for a page.
+   */
+  function refresh(requested) {
+    return refreshing = refreshing.then(async () => {
+      if (signal.aborted) return
+      readAt = Date.now()
+      if (search && !requested) {
+        if (!page) return
+        page = { ...page, ...await check(page.leases) }
+      } else {
+        const list = await connection.call('Lease', 'List', { search, after: (requested ?? previous).at(-1), limit: pageSize })
+        ;[page, previous] = [{ ...list, leases: list.leases.map(withEnd) }, requested ?? previous]
+      }
+      const shown = selected
+      if (shown) {
+        const [{ leases: [lease] }, { tenures }] = await Promise.all([check([shown]), connection.call('Lease', 'History', keyOf(shown))])
+        if (selected === shown) selected = { ...lease, tenures }
+      }
+      error = null
+    }).catch(failed => { error = failed }).then(show)
+  }
+
+  /** Notices when a lease gets or loses a holder. Extensions cause no event; see `isDue`. */
+  async function watch() {
+    await refresh([])
+    while (!signal.aborted) {
+      await connection.call('Lease', 'Watch', { after: page?.cursor, limit: 1, 'timeout-ms': 15000 }).then(
+        answer => { isChanged ||= answer.gap || answer.changes.length > 0 }, () => { isChanged = true })
+      await pause(2000, signal)
+    }
+  }
+
+  /** Whether a lease that is shown has used a third of its time, so that its holder may have extended it. */
+  const isDue = lease => lease['expires-in-ms'] > 0 && lease.end - Date.now() < lease['expires-in-ms'] * 2 / 3
+
+  async function perform(method, lease, fields) {
+    const { results: [result] } = await connection.call('Lease', method, { leases: [{ ...keyOf(lease), ...fields }] })
+    await refresh()
+    if (result.outcome === 'applied') return
+    const reasons = { 'not-held': 'The lease no longer has this holder.', held: 'The lease has another holder now.' }
+    throw new Failure(result.error?.message ?? reasons[result.reason ?? result.outcome] ?? `The outcome is "${result.outcome}" (${result.reason}).`)
+  }
+
+  function actions(lease) {
+    const target = `This lease is in the namespace ${lease.namespace}, and ${lease.holder == null ? 'is free' : `its holder is ${lease.holder}`}.`
+    const ask = (verb, consequences, method, fields) =>
+      button(verb, () => confirm(`${verb} ${lease.lease}?`, [target, ...consequences], verb, () => perform(method, lease, fields)))
+    const members = lease.namespace === 'session' && 'This is a session. All leases in it end with it.'
+    const next = lease.candidates > 0 ? 'Then the best candidate gets it.' : 'Then any client can claim it.'
+    return h('div', { class: 'row' },
+      lease.pinned
+        ? ask('Unpin', ['This removes all pins of the lease, including those of other accounts.', 'It then expires unless its holder extends it. If its time has already passed, it expires at once.'], 'Unpin', { force: true })
+        : ask('Pin', ['The lease will not expire, even if its holder crashes. No other client gets it until you unpin or revoke it.'], 'Pin', {}),
+      lease.holder != null && [
+        ask('Revoke', [`${lease.holder} can no longer extend the lease, and keeps it until its granted time has passed.`, next, members], 'Revoke', { token: lease.token }),
+        ask('Revoke at once', [`${lease.holder} loses the lease immediately, but may continue its work until it notices.`, `${next} So two programs can act as the holder at the same time.`, members], 'Revoke', { token: lease.token, force: true }),
+      ])
+  }
+
+  function showSelected() {
+    const { tenures, token } = selected
+    const start = tenures?.find(tenure => tenure.token === token)?.['start-ms']
+    showDetails(selected.lease,
+      facts({
+        Namespace: selected.namespace, Holder: selected.holder, Remaining: remaining(selected), Token: token && String(token),
+        Session: session(selected), Instance: !session(selected) && selected.instance, Value: selected.value,
+        'Held since': token && tenures && (start ? dateAndTime(start) : 'before the stored history'),
+        Pinned: selected.pinned ? 'yes' : 'no', Candidates: selected.candidates ? number(selected.candidates) : null,
+      }),
+      connection.isOperator ? actions(selected) : quiet('Pinning and revoking need the role operator.'),
+      h('h3', {}, 'History'),
+      failure(error),
+      !tenures?.length ? quiet(tenures ? 'No tenure is stored.' : 'Loading…') : table(tenures.toReversed(), {
+        Holder: tenure => tenure.holder, Token: tenure => String(tenure.token), Start: tenure => dateAndTime(tenure['start-ms']),
+        End: tenure => tenure.reason ? `${dateAndTime(tenure['end-ms'])} (${tenure.reason})` : '–',
+      }))
+  }
+
+  function select(lease) {
+    selected = lease
+    showSelected()
+    refresh()
+  }
+
+  function submit(event) {
+    event.preventDefault()
+    const text = event.target.search.value.trim()
+    if (text === search) refresh([])
+    else location.hash = `#leases/${new URLSearchParams({ search: text })}`
+  }
+
+  function show() {
+    if (signal.aborted) return
+    update($('#view'), card(total == null ? 'Leases' : `Leases (${number(total)} held)`,
+      h('form', { class: 'row', role: 'search', onsubmit: submit },
+        h('input', { name: 'search', type: 'search', value: search, maxlength: 64, autocapitalize: 'none', 'aria-label': 'Part of a name or holder', placeholder: 'Part of a name or holder' }),
+        h('button', { class: 'primary' }, 'Search')),
+      failure(error),
+      !page ? !error && quiet('Loading…') : page.leases.length === 0 ? quiet(search ? `No name or holder contains "${search}". Case matters.` : 'No lease is held.') : table(page.leases, {
+        Lease: lease => button(lease.lease, () => select(lease), { class: 'link', 'data-key': JSON.stringify(keyOf(lease)) }),
+        Namespace: lease => lease.namespace,
+        Holder: lease => lease.holder ?? '–',
+        Remaining: lease => remaining(lease) + (lease.pinned && !remaining(lease).includes('pin') ? ', pinned' : ''),
+        Token: lease => String(lease.token ?? '–'),
+        Session: lease => session(lease) ?? '–',
+      }),
+      (page?.more || previous.length > 0) && h('div', { class: 'row' },
+        button('Previous', () => refresh(previous.slice(0, -1)), { disabled: previous.length === 0 }),
+        button('Next', () => refresh([...previous, keyOf(page.leases.at(-1))]), { disabled: !page.more }))))
+    if (!$('#details').open) selected = null
+    if (selected) showSelected()
+  }
+
+  show()
+  watch()
+  let isRefreshing = false
+  return overview => {
+    total = overview.controllers.find(controller => controller.id === overview.id)?.leases
+    // Pins cause no event either.
+    if (!isRefreshing && (isChanged || Date.now() - readAt > 10000 || page?.leases.some(isDue) || selected && isDue(selected))) {
+      [isChanged, isRefreshing] = [false, true]
+      refresh().then(() => { isRefreshing = false })
+    }
+    show()
+  }
+}

@@ -1,0 +1,105 @@
+"""Three real controllers and a real browser, for the tests, the screenshots and the benchmark of the dashboard."""
+import contextlib, json, os, pathlib, signal, socket, subprocess, tempfile
+
+from selenium import webdriver
+from selenium.common.exceptions import StaleElementReferenceException
+from selenium.webdriver.chrome.service import Service
+from selenium.webdriver.support.wait import WebDriverWait
+
+PROGRAMS = pathlib.Path(os.environ.get("HOLDFAST_PROGRAMS", ".build/debug")).resolve()
+WAIT = int(os.environ.get("HOLDFAST_WAIT", 60))
+
+
+def eventually(condition, description):
+    """Returns the first true value of `condition`. Fails after `WAIT` seconds, with the text that `description` returns."""
+    try:
+        return WebDriverWait(None, WAIT, 0.05, [StaleElementReferenceException]).until(lambda _: condition())
+    except Exception as error:
+        raise AssertionError(description()) from error
+
+
+class Cluster(contextlib.ExitStack):
+    def __init__(self):
+        super().__init__()
+        self.folder, self.processes = self.enter_context(tempfile.TemporaryDirectory()), {}
+        with contextlib.ExitStack() as sockets:
+            ports = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(6)]
+        self.addresses = {id: f"127.0.0.1:{ports[id - 1]}" for id in (1, 2, 3)}
+        options = [f"--controller={id}={address},127.0.0.1:{ports[id + 2]}" for id, address in self.addresses.items()]
+        subprocess.run([PROGRAMS / "holdfastd", "bootstrap", "--fault-injection", "--directory", self.folder, *options], check=True, capture_output=True)
+        self.environment = os.environ | {"HOLDFAST_CONFIG": f"{self.folder}/client.json"}
+        self.token = json.loads(pathlib.Path(self.environment["HOLDFAST_CONFIG"]).read_text())["token"]
+        for id in self.addresses: self.start(id)
+        eventually(lambda: self.run("cluster", "transfer", "1").returncode == 0, lambda: "controller 1 does not become the leader")
+
+    def start(self, id, *wrapper):
+        command = [*wrapper, PROGRAMS / "holdfastd", "run", "--config", f"{self.folder}/{id}/holdfastd.json"]
+        self.processes[id] = subprocess.Popen(command, stderr=subprocess.DEVNULL)
+        self.callback(self.kill, id)
+
+    def kill(self, id):
+        process = self.processes[id]
+        if process.poll() is not None: return
+        # A wrapper cleans up and ends when its child has ended.
+        children = pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+        os.kill(int(children[0]) if children else process.pid, signal.SIGKILL)
+        process.wait()
+
+    def run(self, *arguments):
+        return subprocess.run([PROGRAMS / "holdfast", *arguments, "--format", "json"], capture_output=True, env=self.environment)
+
+    def holdfast(self, *arguments):
+        result = self.run(*arguments)
+        assert result.returncode == 0, result.stderr
+        return json.loads(result.stdout)
+
+    def load(self, arguments):
+        """Runs `leaseclaimer`, and returns its result."""
+        output = pathlib.Path(self.folder, "load.json")
+        subprocess.run([PROGRAMS / "leaseclaimer", "run", "--output", output, *arguments.split()], capture_output=True, env=self.environment)
+        return json.loads(output.read_text())
+
+
+class Browser(webdriver.Chrome):
+    def __init__(self, is_idle=False):
+        """With `is_idle`, the browser takes no processor time from the controllers, as if it ran on another machine."""
+        options = webdriver.ChromeOptions()
+        # Chromium's sandbox does not work for root or in most containers.
+        for argument in ["--headless", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1280,900"]: options.add_argument(argument)
+        options.accept_insecure_certs = True
+        options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+        service = Service("/usr/bin/chromedriver")
+        if is_idle: service.popen_kw = {"preexec_fn": lambda: os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))}
+        super().__init__(service=service, options=options)
+
+    def find(self, selector): return self.find_element("css selector", selector)
+
+    def expect(self, text, selector="body", is_shown=True):
+        eventually(lambda: (text in self.find(selector).text) == is_shown, lambda: f"{text!r} is {'not ' * is_shown}in:\n{self.find(selector).text}")
+
+    def click(self, text):
+        """Clicks the link or button with this text. If dialogs are open, only the topmost one is searched."""
+        script = """
+            const scope = [...document.querySelectorAll('dialog[open]')].at(-1) ?? document
+            return [...scope.querySelectorAll('a, button:enabled')].find(each => each.checkVisibility() && each.textContent === arguments[0])"""
+        eventually(lambda: self.execute_script(script, text), lambda: f"there is no {text!r} in:\n{self.find('body').text}").click()
+
+    def type(self, name, text):
+        field = self.find(f"[name={name}]")
+        field.clear()
+        field.send_keys(text)
+
+    def log_in(self, address, token, account="admin"):
+        self.get(f"https://{address}/")
+        self.type("account", account)
+        self.type("token", token + "\n")
+
+    def emulate(self, width, scheme, height=900):
+        self.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600})
+        self.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
+
+    def overflowing(self):
+        """Returns the start of each element that is wider than its space. Only the graph may scroll sideways."""
+        return self.execute_script("""
+            return [...document.querySelectorAll('html, .card, dialog[open], td')]
+                .filter(each => each.scrollWidth > each.clientWidth + 1).map(each => each.outerHTML.slice(0, 200))""")

@@ -1,0 +1,194 @@
+"""Tests the dashboard in Chromium, with three real controllers. Each test fails if the browser's console has a message."""
+import base64, ssl, unittest, urllib.request
+
+from selenium.webdriver import Keys
+
+from support import Browser, Cluster, eventually
+
+
+class DashboardTests(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls): cls.page = cls.enterClassContext(Browser())
+
+    def setUp(self):
+        self.cluster = self.enterContext(Cluster())
+        self.page.emulate(1280, "light")
+        self.expects_refused_connections = False
+
+    def tearDown(self):
+        self.page.get("about:blank")
+        messages = [entry["message"] for entry in self.page.get_log("browser")]
+        # Chromium itself logs each failed attempt to connect, and a page cannot prevent that.
+        self.assertEqual([text for text in messages if not (self.expects_refused_connections and "WebSocket connection to" in text)], [])
+
+    def log_in(self, id=2, role=None):
+        token = self.cluster.holdfast("account", "add", "alice", "--role", role)["token"] if role else self.cluster.token
+        self.page.log_in(self.cluster.addresses[id], token, "alice" if role else "admin")
+        self.page.expect("The cluster is healthy")
+
+    def claim(self, lease, holder="a", time="1h"): return self.cluster.holdfast("lease", "claim", lease, "--holder", holder, "--for", time)
+
+    def test_a_wrong_token_is_rejected_and_a_correct_one_lasts_until_the_log_out(self):
+        self.page.log_in(self.cluster.addresses[1], "wrong")
+        self.page.expect("The account or the token is wrong")
+        self.log_in()
+        self.page.refresh()
+        self.page.expect("3 of 3 controllers")
+        self.assertNotIn(self.cluster.token, self.page.current_url + self.page.page_source)
+        self.assertEqual(self.page.execute_script("return localStorage.length + document.cookie.length"), 0)
+        self.page.click("Log out")
+        self.page.refresh()
+        self.page.expect("Log in", "h2")
+
+    def test_a_user_can_only_look_and_is_logged_out_when_the_token_is_revoked(self):
+        self.claim("db")
+        self.log_in(role="user")
+        self.cluster.holdfast("engine", "park", "metrics", "--controller", "3")
+        self.page.expect("metrics of controller 3 is parked")
+        self.page.expect("parked on request", is_shown=False)
+        self.page.click("Workers")
+        self.page.expect("This view needs the role operator")
+        self.page.click("Leases")
+        self.page.click("db")
+        self.page.expect("Pinning and revoking need the role operator")
+        self.cluster.holdfast("account", "remove", "alice")
+        self.page.expect("Your token is no longer valid")
+        self.assertEqual(self.page.execute_script("return sessionStorage.length + document.querySelectorAll('td').length"), 0)
+
+    def test_the_page_follows_a_change_of_leader_and_a_restarted_controller_has_the_history(self):
+        self.log_in()
+        self.page.expect("Controller 1 leads")
+        for number in range(10): self.claim(f"lease-{number}")
+        eventually(lambda: self.page.execute_script("return /Highest: (?!0\\n)/.test(document.querySelector('.charts .card').innerText)"), lambda: "no claims")
+        self.cluster.holdfast("cluster", "transfer", "2")
+        self.page.expect("Controller 2 leads")
+        self.cluster.kill(3)
+        self.page.expect("Controller 3 cannot be reached")
+        self.cluster.start(3)
+        self.page.expect("The cluster is healthy")
+        self.log_in(3)
+        self.page.expect("controller 1", "#view > .card:last-child")
+        self.page.expect("Highest: 0\n", ".charts .card", is_shown=False)
+
+    def test_the_page_offers_other_controllers_while_its_own_is_down_and_then_reconnects(self):
+        self.expects_refused_connections = True
+        self.log_in()
+        self.cluster.kill(2)
+        self.page.expect("This controller cannot be reached")
+        self.page.expect("Open the page of controller 3")
+        self.cluster.start(2)
+        self.page.expect("The cluster is healthy")
+        for id in (1, 3): self.cluster.kill(id)
+        self.page.expect("Critical: Controller 2 knows of no leader")
+
+    def test_a_wrong_clock_is_named_and_each_alarm_is_in_the_guide(self):
+        self.log_in()
+        self.cluster.kill(3)
+        self.cluster.start(3, "faketime", "-m", "--exclude-monotonic", "-f", "+3h")
+        self.page.expect("The clock of controller 3 is 3 hours ahead")
+        address, text = self.page.find(".alarm a:last-child").get_attribute("href").split("#:~:text=")
+        self.assertIn(text, urllib.request.urlopen(address, context=ssl._create_unverified_context()).read().decode())
+
+    def test_leases_can_be_searched_and_paged_and_new_ones_appear(self):
+        self.log_in()
+        self.page.click("Leases")
+        self.page.expect("No lease is held")
+        self.claim("<b>db</b>", "primary-7")
+        self.page.expect("<b>db</b>")
+        for number in range(50): self.claim(f"job-{number:02}")
+        self.page.click("Next")
+        self.page.expect("job-49")
+        self.page.click("Previous")
+        self.page.expect("job-48")
+        for text, found in [("ary-7", "<b>db</b>"), ("b-49", "job-49"), ("none", "No name or holder contains")]:
+            self.page.type("search", text + "\n")
+            self.page.expect(found)
+            self.page.expect("job-48", is_shown=False)
+
+    def test_an_operator_pins_and_revokes_after_seeing_the_consequences(self):
+        self.claim("db")
+        self.log_in(role="operator")
+        self.page.click("Leases")
+        self.page.click("db")
+        self.page.expect("Held since", "#details")
+        self.page.click("Revoke at once")
+        self.page.click("Cancel")
+        for verb, consequence, result in [
+            ("Pin", "will not expire", "Pinned\nyes"), ("Unpin", "removes all pins", "Pinned\nno"),
+            ("Revoke", "until its granted time has passed", "Holder\na"), ("Revoke at once", "two programs", "(revoked)"),
+        ]:
+            self.page.click(verb)
+            self.page.expect(consequence, "#confirm")
+            self.page.click(verb)
+            self.page.expect(consequence, "#confirm", is_shown=False)
+            self.page.expect(result, "#details")
+        self.claim("db", "b")
+        self.page.expect("Holder\nb", "#details")
+
+    def test_an_operator_controls_workers_after_seeing_the_impact(self):
+        self.log_in(1)
+        self.page.click("Workers")
+        self.page.click("leader-flag")
+        self.page.click("Bounce")
+        self.page.expect("restart with it: global-clock-updater", "#confirm")
+        self.page.click("Bounce")
+        self.page.expect("Starts\n2", "#details")
+        self.page.click("Park")
+        self.page.expect("stop with it: global-clock-updater", "#confirm")
+        self.page.click("Park")
+        self.page.expect("State\nparked", "#details")
+        self.page.click("Close")
+        self.page.find(".graph .parked[role=button]").click()
+        self.page.expect("parked on request", "#details")
+        self.page.click("Close")
+        self.page.click("Show the worker")
+        self.page.click("Resume")
+        self.page.expect("The cluster is healthy")
+        self.cluster.holdfast("engine", "fail", "leader-flag", "--controller", "1")
+        self.page.expect("Last error\nfailed on request", "#details")
+
+    def test_a_keyboard_opens_and_closes_details_and_keeps_its_focus_during_updates(self):
+        self.claim("db")
+        self.log_in()
+        self.page.find("nav [href='#leases']").send_keys(Keys.ENTER)
+        self.page.expect("db", "#view")
+        self.page.find("[name=search]").send_keys("typed", Keys.TAB, Keys.TAB)
+        self.claim("new")
+        self.page.expect("new", "#view")
+        self.assertEqual(self.page.find("[name=search]").get_property("value"), "typed")
+        self.page.switch_to.active_element.send_keys(Keys.ENTER)
+        self.page.expect("Held since", "#details")
+        self.page.switch_to.active_element.send_keys(Keys.ESCAPE)
+        self.assertEqual(self.page.switch_to.active_element.text, "db")
+
+    def test_all_views_fit_on_a_phone_and_have_named_controls(self):
+        self.claim("x" * 512, "y" * 512)
+        self.page.emulate(320, "dark")
+        self.log_in()
+        for link, text in [("Cluster", "Changes of the leader"), ("Workers", "lease-manager"), ("Leases", "yyy"), ("x" * 512, "Held since")]:
+            self.page.click(link)
+            self.page.expect(text)
+            self.assertEqual(self.page.overflowing(), [])
+            nodes = self.page.execute_cdp_cmd("Accessibility.getFullAXTree", {})["nodes"]
+            controls = [node for node in nodes if node.get("role", {}).get("value") in ("button", "link", "searchbox", "dialog", "image")]
+            self.assertEqual([node for node in controls if not node["name"]["value"]], [])
+
+    def test_a_hidden_tab_has_no_connection(self):
+        def has_connection():
+            credentials = {"Authorization": "Basic " + base64.b64encode(f"admin:{self.cluster.token}".encode()).decode()}
+            request = urllib.request.Request(f"https://{self.cluster.addresses[2]}/metrics", headers=credentials)
+            lines = urllib.request.urlopen(request, context=ssl._create_unverified_context()).read().decode().splitlines()
+            return 'holdfast_api_connections{endpoint="controller"} 0' not in lines
+        self.log_in()
+        self.assertTrue(has_connection())
+        self.page.minimize_window()
+        eventually(lambda: not has_connection(), lambda: "the connection is still open")
+        self.page.maximize_window()
+        self.cluster.holdfast("cluster", "transfer", "3")
+        self.page.expect("Controller 3 leads")
+
+    def test_numbers_and_dates_have_the_format_of_the_user(self):
+        self.page.execute_cdp_cmd("Emulation.setLocaleOverride", {"locale": "de-DE"})
+        self.addCleanup(self.page.execute_cdp_cmd, "Emulation.setLocaleOverride", {})
+        self.log_in()
+        self.assertRegex(self.page.find("[data-label='Certificate until']").text, r"^\d\d\.\d\d\.\d{4}$")

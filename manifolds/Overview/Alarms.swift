@@ -1,0 +1,182 @@
+import DependencyEngine
+import HoldfastResources
+import Utilities
+
+/// A problem that an operator should solve.
+struct Alarm: Sendable {
+    /// The alert in docs/operations.md that describes this kind of problem.
+    var alert: String
+    var controller: UInt64?
+    var worker: String?
+    var isCritical = false
+    var text: String
+    /// An error message. Only operators may see it.
+    var detail: String?
+    var remedy: String
+    var since = Uptime.zero
+
+    var key: String { "\(self.alert) \(self.controller ?? 0) \(self.worker ?? "")" }
+}
+
+extension ClusterView {
+    /// A wall clock counts as wrong if it differs from the median of all controllers by more than this, in seconds.
+    private static let clockTolerance = 10.0
+
+    /// Returns the alarms that apply now. Critical ones come first.
+    func findAlarms() -> [Alarm] {
+        let offsets = self.controllers.filter { self.report(of: $0) != nil }.map(\.clockOffset).sorted()
+        // With two clocks, assume that this controller's is the correct one.
+        let median = offsets.count > 2 ? offsets[offsets.count / 2] : 0
+        var alarms = self.clusterAlarms
+        for controller in self.controllers {
+            let report = self.report(of: controller)
+            let found = report.map { self.alarms(of: controller.id, $0, clockError: controller.clockOffset - median) }
+            for var alarm in found ?? self.silenceAlarms(of: controller) {
+                alarm.controller = controller.id
+                alarms.append(alarm)
+            }
+        }
+        for index in alarms.indices where alarms[index].since == .zero { alarms[index].since = self.now }
+        return alarms.filter(\.isCritical) + alarms.filter { !$0.isCritical }
+    }
+
+    private var clusterAlarms: [Alarm] {
+        var alarms: [Alarm] = []
+        if !self.controllers.contains(where: { self.report(of: $0)?.leader != nil }) {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastNoLeader",
+                    isCritical: true,
+                    text: "Controller \(self.id) knows of no leader. Without one, nobody can claim or extend a lease.",
+                    remedy:
+                        "Start a majority of the controllers, and check that they can reach each other. Other alarms may name the cause."
+                )
+            )
+        }
+        if self.history.current.rejected + (self.history.periods.last?.rejected ?? 0) > 0 {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastOverloaded",
+                    text: "The cluster is overloaded and rejects operations.",
+                    remedy: "Use longer leases or sessions, fewer contenders, or faster disks."
+                )
+            )
+        }
+        let elections = self.history.leaders.count { self.now - $0.time < .seconds(600) }
+        if elections > 5 {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastFrequentElections",
+                    text: "There were \(elections) elections in the last ten minutes.",
+                    remedy:
+                        "Check the network, the disks and the processor load. On slow networks, raise raft.election-timeout-ms."
+                )
+            )
+        }
+        return alarms
+    }
+
+    private func silenceAlarms(of controller: Controller) -> [Alarm] {
+        guard self.now - controller.lastHeard >= Self.silence else { return [] }
+        let isConnected = controller.linkFailure == nil
+        return [
+            Alarm(
+                alert: "HoldfastControllerDown",
+                text: isConnected
+                    ? "Controller \(controller.id) is connected, but sends no reports."
+                    : "Controller \(controller.id) cannot be reached.",
+                detail: controller.linkFailure,
+                remedy: isConnected
+                    ? "Check that it has the same version as this controller, and that its worker overview runs."
+                    : "On its host, run 'systemctl status holdfastd@\(controller.id)'. If it runs, check the network and the clock of the host.",
+                since: controller.lastHeard
+            )
+        ]
+    }
+
+    private func alarms(of id: UInt64, _ report: ControllerReport, clockError: Double) -> [Alarm] {
+        var alarms: [Alarm] = []
+        if let bytes = report.availableBytes, bytes < Health.lowDiskBytes {
+            let isFull = bytes < 1 << 20
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastDiskLow",
+                    isCritical: isFull,
+                    text: "The disk of controller \(id) \(isFull ? "is full" : "has only \(bytes >> 20) MiB left").",
+                    remedy:
+                        "Free space on its file system, but delete nothing in the data directory. No restart is needed."
+                )
+            )
+        }
+        if abs(clockError) > Self.clockTolerance {
+            let difference = Duration.seconds(min(abs(clockError), 1e10)).roughText
+            alarms.append(
+                Alarm(
+                    alert: "ClockWrong",
+                    text:
+                        "The clock of controller \(id) is \(difference) \(clockError > 0 ? "ahead of" : "behind") the others.",
+                    remedy:
+                        "Set the clock of its host, for example with 'timedatectl set-ntp true'. Leases are not affected, but certificates can be."
+                )
+            )
+        }
+        if let expiry = report.certificateExpiry, expiry < report.date + Health.certificateDueSeconds {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastCertificateDue",
+                    isCritical: expiry < report.date,
+                    text:
+                        "A certificate of controller \(id) \(expiry < report.date ? "has expired" : "expires within 30 days").",
+                    remedy: "Run 'holdfast cluster certificates', and check the clock."
+                )
+            )
+        }
+        alarms += report.problems.map { Alarm($0, of: id) }
+        guard self.leader != nil, report.term != nil else { return alarms }
+        if report.leader == nil {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastControllerIsolated",
+                    text: "Controller \(id) runs, but has no leader.",
+                    remedy:
+                        "Check the firewall between the controllers, and run 'holdfast logs peer-links' on its host."
+                )
+            )
+        } else if report.clockLag ?? 0 > 5 {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastClockLag",
+                    text:
+                        "Controller \(id) has applied no new log entry for more than 5 seconds. On the leader, this makes leases expire late.",
+                    remedy:
+                        "Check the worker global-clock-updater on the leader. If only one controller is affected, check its disk and network."
+                )
+            )
+        }
+        return alarms
+    }
+}
+
+extension Alarm {
+    fileprivate init(_ problem: ControllerReport.Problem, of id: UInt64) {
+        let isParked = problem.state == .parked
+        self.init(
+            alert: isParked ? "HoldfastWorkerParked" : "HoldfastWorkerFailing",
+            worker: problem.worker,
+            text: "The worker \(problem.worker) of controller \(id) \(isParked ? "is parked" : "fails").",
+            detail: problem.reason,
+            remedy: isParked
+                ? "Resume it on that controller's page, or run 'holdfast engine resume \(problem.worker) --controller \(id)'."
+                : "Remove the cause of its error. It restarts by itself."
+        )
+    }
+}
+
+extension Duration {
+    /// The duration in the largest unit of which it has at least two.
+    fileprivate var roughText: String {
+        let units = [(86_400.0, "days"), (3_600, "hours"), (60, "minutes")]
+        let (length, name) = units.first { self.inSeconds >= 2 * $0.0 } ?? (1, "seconds")
+        return "\(Int((self.inSeconds / length).rounded())) \(name)"
+    }
+}

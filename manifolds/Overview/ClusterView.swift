@@ -1,0 +1,139 @@
+import ClusterIdentity
+import Utilities
+
+/// The activity of the whole cluster in the last hour, and its latest leaders.
+struct History: Sendable, Codable, Equatable {
+    struct LeaderChange: Sendable, Codable, Equatable {
+        var leader: UInt64
+        var term: UInt64
+        var time: Uptime
+    }
+
+    static let period = Duration.seconds(10)
+    static let periodLimit = 360
+    static let leaderLimit = 50
+
+    /// The periods that have ended, oldest first.
+    var periods: [Activity] = []
+    var current = Activity()
+    var currentStart: Uptime
+    /// Oldest first.
+    var leaders: [LeaderChange] = []
+
+    mutating func advance(to now: Uptime) {
+        while now >= self.currentStart + Self.period {
+            self.periods = self.periods.suffix(Self.periodLimit - 1) + [exchange(&self.current, with: Activity())]
+            self.currentStart += Self.period
+        }
+    }
+
+    /// Converts the times of another controller, which counts from the boot of its own machine. Returns `nil` if the history is invalid.
+    func converted(from theirs: Uptime, to now: Uptime) -> History? {
+        let range = Duration.seconds(-1e10)...Duration.seconds(1e10)
+        guard ([theirs, self.currentStart] + self.leaders.map(\.time)).allSatisfy(range.contains),
+            (.zero...Self.period).contains(theirs - self.currentStart), self.periods.count <= Self.periodLimit,
+            self.leaders.count <= Self.leaderLimit
+        else { return nil }
+        var history = self
+        history.currentStart += now - theirs
+        for index in history.leaders.indices { history.leaders[index].time += now - theirs }
+        return history
+    }
+}
+
+/// What this controller knows about all controllers of the cluster.
+struct ClusterView: Sendable {
+    struct Controller: Sendable {
+        var id: UInt64
+        var address: String
+        var report: ControllerReport?
+        /// When the last report arrived, or when this controller began to expect reports.
+        var lastHeard: Uptime
+        /// How far the controller's wall clock is ahead of this one's, in seconds.
+        var clockOffset = 0.0
+        /// Why there is no connection to the controller, or `nil` if there is one.
+        var linkFailure: String?
+    }
+
+    /// A controller counts as silent after this time without a report.
+    static let silence = Duration.seconds(3)
+
+    let id: UInt64
+    private(set) var now: Uptime
+    private(set) var controllers: [Controller] = []
+    private(set) var history: History
+    /// When `history.periods` last changed.
+    private(set) var historyChanged = Uptime.zero
+    /// Whether another controller has sent its history.
+    private(set) var hasReceivedHistory = false
+    private(set) var alarms: [Alarm] = []
+    /// Changes whenever a worker of this controller changes its state.
+    var workersVersion = 0
+
+    init(id: UInt64, now: Uptime) {
+        self.id = id
+        self.now = now
+        self.history = History(currentStart: now)
+    }
+
+    /// The controller's report, unless it is silent.
+    func report(of controller: Controller) -> ControllerReport? {
+        self.now - controller.lastHeard < Self.silence ? controller.report : nil
+    }
+
+    /// The controller that reports that it leads, with the highest term.
+    var leader: Controller? {
+        self.controllers.filter { self.report(of: $0)?.role == "leader" }.max {
+            $0.report?.term ?? 0 < $1.report?.term ?? 0
+        }
+    }
+
+    mutating func setMembers(_ members: [ClusterController], now: Uptime, linkFailure: (UInt64) -> String?) {
+        self.controllers = members.map { member in
+            var controller =
+                self.controllers.first { $0.id == member.id }
+                ?? Controller(id: member.id, address: member.address, lastHeard: now)
+            controller.linkFailure = member.id == self.id ? nil : linkFailure(member.id)
+            return controller
+        }
+    }
+
+    /// Stores a report, which can be this controller's own.
+    ///
+    /// - Parameter date: this controller's wall clock when the report arrived, in seconds since 1970.
+    mutating func receive(_ report: ControllerReport, from id: UInt64, date: Double, now: Uptime) {
+        guard let index = self.controllers.firstIndex(where: { $0.id == id }) else { return }
+        // After a gap, it is unknown in which periods the new operations happened.
+        if let previous = self.controllers[index].report, now - self.controllers[index].lastHeard <= History.period {
+            // The totals begin again at zero when a worker restarts.
+            let new = report.totals.combined(with: previous.totals) { $0 >= $1 ? $0 - $1 : $0 }
+            self.history.current = self.history.current.combined(with: new, +)
+        }
+        self.controllers[index].report = report
+        self.controllers[index].lastHeard = now
+        self.controllers[index].clockOffset = report.date - date
+        if let leader = report.leader, let term = report.term, term > self.history.leaders.last?.term ?? 0 {
+            self.history.leaders =
+                self.history.leaders.suffix(History.leaderLimit - 1) + [.init(leader: leader, term: term, time: now)]
+        }
+    }
+
+    /// Uses the history of another controller if it is longer than this one's.
+    mutating func receive(_ history: History, now: Uptime) {
+        self.hasReceivedHistory = true
+        if history.periods.count > self.history.periods.count { (self.history, self.historyChanged) = (history, now) }
+    }
+
+    /// Updates the history and the alarms. An alarm that was already active keeps its start.
+    mutating func advance(to now: Uptime) {
+        self.now = now
+        if now >= self.history.currentStart + History.period { self.historyChanged = now }
+        self.history.advance(to: now)
+        let starts = Dictionary(self.alarms.map { ($0.key, $0.since) }) { first, _ in first }
+        self.alarms = self.findAlarms().map { alarm in
+            var alarm = alarm
+            alarm.since = starts[alarm.key] ?? alarm.since
+            return alarm
+        }
+    }
+}

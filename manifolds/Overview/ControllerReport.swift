@@ -1,0 +1,100 @@
+import DependencyEngine
+import HoldfastResources
+import Leases
+import Utilities
+
+/// What a controller tells the others about itself every second. Values of workers that do not run are `nil`.
+struct ControllerReport: Sendable, Codable, Equatable {
+    /// A worker that needs an operator's attention.
+    struct Problem: Sendable, Codable, Equatable {
+        var worker: String
+        var state: ManifoldState
+        var reason: String
+    }
+
+    var version: String
+    /// The controller's wall clock, in seconds since 1970.
+    var date: Double
+    var role = "unknown"
+    var term: UInt64?
+    var leader: UInt64?
+    var leases: Int?
+    /// On the leader, how many committed entries each other controller lacks.
+    var lags: [UInt64: UInt64] = [:]
+    /// See `RaftStatistics.clockLagSeconds`.
+    var clockLag: Double?
+    var availableBytes: UInt64?
+    /// In seconds since 1970.
+    var certificateExpiry: Double?
+    var problems: [Problem] = []
+    /// What the controller's clients have done since its start.
+    var totals = Activity()
+
+    mutating func add(_ raft: RaftStatistics) {
+        (self.role, self.term, self.leader) = (raft.status.role.rawValue, raft.status.term, raft.status.leader?.id)
+        self.leases = NamespaceKind.allCases.reduce(0) { $0 + Int(raft.heldLeases[$1]) }
+        (self.lags, self.clockLag) = (raft.peerLag, raft.clockLagSeconds)
+    }
+
+    /// Adds the workers that are parked or fail. Those that wait are left out: they wait for these, or until the controller leads.
+    mutating func add(_ engine: EngineReport) {
+        let failing = engine.manifolds.filter {
+            [.parked, .backingOff].contains($0.state) || $0.attempt > 2 && $0.state != .waiting
+        }
+        self.problems = failing.prefix(20).map {
+            let reason = $0.state == .parked ? $0.reason : $0.lastError
+            return Problem(worker: $0.name, state: $0.state, reason: String((reason ?? "").prefix(500)))
+        }
+    }
+}
+
+/// Numbers of operations.
+struct Activity: Sendable, Codable, Equatable {
+    var claims = 0.0
+    var extensions = 0.0
+    var rejectedClaims = 0.0
+    var rejectedExtensions = 0.0
+    var rejectedCritical = 0.0
+    /// The number of claim calls in each bucket of `Distribution.callSeconds`. Missing elements are 0.
+    var latencies: [Double] = []
+
+    var rejected: Double { self.rejectedClaims + self.rejectedExtensions + self.rejectedCritical }
+
+    mutating func add(_ leases: LeaseStatistics) {
+        func rejected(_ kinds: LeaseStatistics.Kind...) -> Double { kinds.reduce(0) { $0 + Double(leases[$1, .shed]) } }
+        (self.claims, self.extensions) = (Double(leases[.claim, .applied]), Double(leases[.extend, .applied]))
+        (self.rejectedClaims, self.rejectedExtensions) = (rejected(.claim), rejected(.extend, .resolve))
+        self.rejectedCritical = rejected(.revoke, .pin, .unpin, .account)
+    }
+
+    mutating func add(_ api: APIStatistics) {
+        for times in api.times where ["Claim", "ClaimLeadership"].contains(times.method) {
+            self = self.combined(with: Activity(latencies: times.seconds.counts.map { Double($0) }), +)
+        }
+    }
+
+    func combined(with other: Activity, _ combine: (Double, Double) -> Double) -> Activity {
+        Activity(
+            claims: combine(self.claims, other.claims),
+            extensions: combine(self.extensions, other.extensions),
+            rejectedClaims: combine(self.rejectedClaims, other.rejectedClaims),
+            rejectedExtensions: combine(self.rejectedExtensions, other.rejectedExtensions),
+            rejectedCritical: combine(self.rejectedCritical, other.rejectedCritical),
+            latencies: (0..<max(self.latencies.count, other.latencies.count)).map {
+                combine(self.latencies.dropFirst($0).first ?? 0, other.latencies.dropFirst($0).first ?? 0)
+            }
+        )
+    }
+
+    /// Estimates a percentile of the claims' latency in seconds, by linear interpolation within its bucket. `nil` without claims.
+    func latency(percentile: Double) -> Double? {
+        let bounds = [0] + Distribution.callSeconds
+        var rank = self.latencies.reduce(0, +) * percentile / 100
+        guard rank > 0 else { return nil }
+        for (count, (low, high)) in zip(self.latencies, zip(bounds, bounds.dropFirst())) {
+            if rank <= count { return low + (high - low) * rank / count }
+            rank -= count
+        }
+        return bounds.last
+    }
+}

@@ -1,0 +1,134 @@
+import ClusterIdentity
+package import DependencyEngine
+import FoundationEssentials
+import HoldfastResources
+import NIOConcurrencyHelpers
+import PeerLink
+import RPC
+import Utilities
+
+extension Manifold {
+    /// Exchanges reports with the other controllers every second, and provides the state of the whole cluster for the dashboard.
+    ///
+    /// - Parameter workers: returns the state of this controller's workers.
+    package static func overview(workers: @escaping @Sendable () async -> EngineReport) -> Manifold {
+        Manifold(
+            .overview,
+            needs: .identity,
+            .peerLinks.deferred,
+            .raft.deferred,
+            .leaseManager.deferred,
+            .apiServer.deferred,
+            .health.deferred
+        ) { identity, links, raft, leases, api, health in
+            OverviewWorker(identity: identity, links: links, workers: workers) {
+                var report = ControllerReport(version: programVersion, date: Date().timeIntervalSince1970)
+                if let raft = raft.current { report.add(raft.statistics) }
+                if let leases = leases.current { report.totals.add(leases.statistics) }
+                if let api = api.current { report.totals.add(api.statistics) }
+                report.availableBytes = health.current?.current.availableBytes
+                report.certificateExpiry = health.current?.current.certificateExpiry?.timeIntervalSince1970
+                return report
+            }
+        } provides: {
+            $0
+        }
+    }
+}
+
+struct OverviewWorker: Worker, ClusterOverview {
+    /// The JSON message between controllers. Later versions may add only optional fields.
+    private struct Message: Codable {
+        var report: ControllerReport
+        /// The sender's uptime.
+        var now: Uptime
+        /// True until the sender has received a history. The receiver then replies with `history`.
+        var needsHistory: Bool
+        var history: History?
+    }
+
+    private static let topic = "overview"
+    private static let messageLimit = 256 << 10
+
+    let identity: ControllerIdentity
+    let links: Deferred<PeerLinks>
+    let workers: @Sendable () async -> EngineReport
+    let measure: @Sendable () -> ControllerReport
+    /// `nil` before the first report, and after the worker has stopped.
+    private let view = Watched<ClusterView?>.make(nil)
+    /// The messages since the last second. They arrive on Raft's event loop, so they are decoded later.
+    private let inbox = NIOLockedValueBox<[(bytes: [UInt8], sender: UInt64, date: Date, time: Uptime)]>([])
+
+    init(
+        identity: ControllerIdentity,
+        links: Deferred<PeerLinks>,
+        workers: @escaping @Sendable () async -> EngineReport,
+        measure: @escaping @Sendable () -> ControllerReport
+    ) {
+        (self.identity, self.links, self.workers, self.measure) = (identity, links, workers, measure)
+    }
+
+    func next(after cursor: Int64?, showsErrors: Bool) async -> [UInt8]? {
+        for await view in self.view.watched.changes() {
+            guard let view else { break }
+            if view.cursor != cursor { return view.json(after: cursor, showsErrors: showsErrors).serialized }
+        }
+        return nil
+    }
+
+    func run(_ context: WorkerContext) async throws {
+        defer { self.view.setter.set(nil) }
+        try await context.untilStopped {
+            async let _ = self.receiveMessages()
+            var view = ClusterView(id: self.identity.id, now: .sinceBoot())
+            while true {
+                await self.update(&view)
+                self.view.setter.set(view)
+                try await context.clock.sleep(for: .seconds(1))
+            }
+        }
+    }
+
+    private func receiveMessages() async {
+        var unsubscribe = {}
+        for await links in self.links.changes() {
+            unsubscribe()
+            guard let topics = links?.topics else { continue }
+            let subscription = topics.subscribe(to: Self.topic) { [inbox] messages, sender in
+                let new = messages.filter { $0.count <= Self.messageLimit }.map {
+                    ($0, sender, Date(), Uptime.sinceBoot())
+                }
+                inbox.withLockedValue { $0 = ($0 + new).suffix(32) }
+            }
+            unsubscribe = { topics.unsubscribe(subscription) }
+        }
+        unsubscribe()
+    }
+
+    private func update(_ view: inout ClusterView) async {
+        let workers = await self.workers()
+        let (now, links) = (Uptime.sinceBoot(), self.links.current)
+        var own = Message(report: self.measure(), now: now, needsHistory: !view.hasReceivedHistory)
+        own.report.add(workers)
+        view.workersVersion =
+            workers.manifolds.map { "\($0.name) \($0.state) \($0.generation)" }.hashValue & 0xFFFF_FFFF
+        view.setMembers(self.identity.controllers, now: now) { id in
+            links.map { $0.failure(of: id) } ?? "the worker peer-links of controller \(self.identity.id) does not run"
+        }
+        view.receive(own.report, from: self.identity.id, date: own.report.date, now: now)
+        var needHistory: Set<UInt64> = []
+        for (bytes, sender, date, time) in self.inbox.withLockedValue({ exchange(&$0, with: []) }) {
+            guard let message = try? JSONDecoder().decode(Message.self, from: Data(bytes)) else { continue }
+            if let history = message.history?.converted(from: message.now, to: time) { view.receive(history, now: now) }
+            view.receive(message.report, from: sender, date: date.timeIntervalSince1970, now: time)
+            if message.needsHistory { needHistory.insert(sender) }
+        }
+        view.advance(to: now)
+        for peer in view.controllers where peer.id != self.identity.id {
+            own.history = needHistory.contains(peer.id) ? view.history : nil
+            if let data = try? JSONEncoder().encode(own) {
+                links?.topics.publish(Array(data), on: Self.topic, to: peer.id)
+            }
+        }
+    }
+}
