@@ -21,6 +21,8 @@ package struct DashboardFile: Sendable {
         ),
         "/style.css": .init(type: "text/css", bytes: PackageResources.style_css),
         "/icon.svg": .init(type: "image/svg+xml", bytes: PackageResources.icon_svg),
+        // Browsers request this path for the guide, which is not HTML.
+        "/favicon.ico": .init(type: "image/svg+xml", bytes: PackageResources.icon_svg),
         "/operations.txt": .init(type: "text/plain", bytes: PackageResources.operations_md),
         "/app.js": .init(type: "text/javascript", bytes: PackageResources.app_js),
         "/api.js": .init(type: "text/javascript", bytes: PackageResources.api_js),

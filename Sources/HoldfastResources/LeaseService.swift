@@ -35,6 +35,8 @@ package struct LeaseRecord: Sendable, Hashable {
     package var grant: Grant?
     /// Whether the lease is pinned. A pinned lease does not expire.
     package var isPinned: Bool
+    /// Whether the lease was revoked, and ends when its granted time has passed.
+    package var isRevoking = false
     /// How many clients wait for the lease as candidates. `LeaseService.list` does not count them.
     package var candidates: Int
 

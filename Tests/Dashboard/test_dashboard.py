@@ -115,7 +115,7 @@ class DashboardTests(unittest.TestCase):
         self.page.click("Cancel")
         for verb, consequence, result in [
             ("Pin", "will not expire", "Pinned\nyes"), ("Unpin", "removes all pins", "Pinned\nno"),
-            ("Revoke", "until its granted time has passed", "Holder\na"), ("Revoke at once", "two programs", "(revoked)"),
+            ("Revoke", "until its granted time has passed", "min (revoked)"), ("Revoke at once", "two programs", "not held"),
         ]:
             self.page.click(verb)
             self.page.expect(consequence, "#confirm")

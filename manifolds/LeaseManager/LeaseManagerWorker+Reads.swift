@@ -115,5 +115,6 @@ extension LeaseRecord {
 
     fileprivate init(_ key: LeaseKey, _ lease: Lease) {
         self.init(key: key, grant: lease.grant, isPinned: lease.isPinned)
+        self.isRevoking = lease.isRevoking
     }
 }

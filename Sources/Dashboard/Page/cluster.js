@@ -27,6 +27,8 @@ function chart(title, activity, series) {
       `${label}: ${number(periods.at(-1)[key])}`)))
 }
 
+const alarmCount = count => count > 0 ? h('strong', { class: 'critical' }, number(count)) : 'none'
+
 function role(controller) {
   const level = { leader: 'good', follower: '', standby: '' }[controller.role] ?? 'warning'
   return h(controller.role === 'leader' ? 'strong' : 'span', { class: level }, controller.role ?? 'no report')
@@ -36,6 +38,7 @@ export const clusterView = () => overview => update($('#view'),
   card('Controllers', table(overview.controllers, {
     Controller: ({ id, address }) => h('span', {}, `${id} · `, id === overview.id ? address : h('a', { href: `https://${address}/` }, address)),
     Role: role,
+    Alarms: ({ id }) => alarmCount(overview.alarms.filter(alarm => alarm.controller === id).length),
     Term: controller => number(controller.term),
     'Entries behind': controller => number(controller.lag),
     Leases: controller => number(controller.leases),

@@ -54,6 +54,8 @@ export function showDetails(title, ...children) {
   const dialog = $('#details')
   update(dialog, h('div', { class: 'row title' }, h('h2', { id: 'details-title' }, title), button('Close', () => dialog.close())), children)
   if (!dialog.open) dialog.showModal()
+  // The button that had the focus may be gone.
+  else if (document.activeElement === document.body && !$('#confirm').open) dialog.querySelector('button').focus()
 }
 
 let latestAction

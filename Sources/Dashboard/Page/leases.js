@@ -5,7 +5,8 @@ import { $, button, card, confirm, dateAndTime, duration, facts, failure, h, num
 
 const pageSize = 50
 const keyOf = ({ namespace, lease }) => ({ namespace, lease })
-const remaining = lease => lease.holder == null ? 'free' : lease.end > Date.now() ? duration(lease.end - Date.now()) : lease.pinned ? 'kept by its pin' : 'due'
+const note = lease => lease.revoking ? ' (revoked)' : lease.pinned ? ' (pinned)' : ''
+const remaining = lease => (lease.holder == null ? 'not held' : lease.end > Date.now() ? duration(lease.end - Date.now()) : 'no time left') + note(lease)
 const session = lease => lease['session-version'] && lease.namespace !== 'session' ? lease.instance : null
 const withEnd = lease => ({ ...lease, end: Date.now() + lease['expires-in-ms'] })
 
@@ -70,7 +71,7 @@ export function leasesView(connection, signal, parameters) {
   function actions(lease) {
     const target = `This lease is in the namespace ${lease.namespace}, and ${lease.holder == null ? 'is free' : `its holder is ${lease.holder}`}.`
     const ask = (verb, consequences, method, fields) =>
-      button(verb, () => confirm(`${verb} ${lease.lease}?`, [target, ...consequences], verb, () => perform(method, lease, fields)))
+      button(verb, () => confirm(`${verb}: ${lease.lease}`, [target, ...consequences], verb, () => perform(method, lease, fields)))
     const members = lease.namespace === 'session' && 'This is a session. All leases in it end with it.'
     const next = lease.candidates > 0 ? 'Then the best candidate gets it.' : 'Then any client can claim it.'
     return h('div', { class: 'row' },
@@ -78,7 +79,7 @@ export function leasesView(connection, signal, parameters) {
         ? ask('Unpin', ['This removes all pins of the lease, including those of other accounts.', 'It then expires unless its holder extends it. If its time has already passed, it expires at once.'], 'Unpin', { force: true })
         : ask('Pin', ['The lease will not expire, even if its holder crashes. No other client gets it until you unpin or revoke it.'], 'Pin', {}),
       lease.holder != null && [
-        ask('Revoke', [`${lease.holder} can no longer extend the lease, and keeps it until its granted time has passed.`, next, members], 'Revoke', { token: lease.token }),
+        !lease.revoking && ask('Revoke', [`${lease.holder} can no longer extend the lease, and keeps it until its granted time has passed. A pin does not keep it longer.`, next, members], 'Revoke', { token: lease.token }),
         ask('Revoke at once', [`${lease.holder} loses the lease immediately, but may continue its work until it notices.`, `${next} So two programs can act as the holder at the same time.`, members], 'Revoke', { token: lease.token, force: true }),
       ])
   }
@@ -126,7 +127,7 @@ export function leasesView(connection, signal, parameters) {
         Lease: lease => button(lease.lease, () => select(lease), { class: 'link', 'data-key': JSON.stringify(keyOf(lease)) }),
         Namespace: lease => lease.namespace,
         Holder: lease => lease.holder ?? '–',
-        Remaining: lease => remaining(lease) + (lease.pinned && !remaining(lease).includes('pin') ? ', pinned' : ''),
+        Remaining: remaining,
         Token: lease => String(lease.token ?? '–'),
         Session: lease => session(lease) ?? '–',
       }),

@@ -53,7 +53,7 @@ export function workersView(connection, signal, parameters) {
       isPark ? `${name} stops until someone resumes it or the controller restarts.` : `${name} stops and starts again.`,
       stopped.length ? `These workers ${isPark ? 'stop' : 'restart'} with it: ${stopped.join(', ')}.` : `No other worker ${isPark ? 'stops' : 'restarts'}.`,
       affected.length > 0 && `These keep running, but without it: ${affected.join(', ')}.`,
-      !isPark && impact['gap-ms'] != null && `Judging by earlier starts, all are ready again after ${impact.least ? 'at least' : 'about'} ${duration(impact['gap-ms'])}.`,
+      !isPark && impact['gap-ms'] != null && `Judging by earlier starts, this takes ${impact.least ? 'at least' : 'about'} ${duration(impact['gap-ms'])}.`,
       [name, ...stopped].includes('apiserver') && `All clients of this controller are disconnected, including this page.${isPark ? " Only 'holdfast engine resume --socket' on its host can undo this." : ''}`,
     ], verb, () => engine(verb, { name }).then(refresh))
   }
@@ -101,10 +101,10 @@ export function workersView(connection, signal, parameters) {
   function show() {
     if (signal.aborted) return
     update($('#view'),
-      card('Graph of this controller', failure(error), graph
+      card('Workers of this controller only', quiet('An arrow leads to the worker that needs the other one. On a follower, leader-flag is only started and global-clock-updater waits.'), failure(error), graph
         ? h('div', { class: 'graph', tabindex: 0, role: 'group', 'aria-label': 'Graph of the workers. The table below has the same workers.' }, graphElement(graph, workers, select))
         : quiet('Loading…')),
-      card('Workers', table(workers, {
+      card('States', table(workers, {
         Worker: worker => button(worker.name, () => select(worker.name), { class: 'link' }),
         State: state,
         Starts: worker => number(worker['start-count']),

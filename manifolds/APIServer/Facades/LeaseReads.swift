@@ -52,6 +52,7 @@ enum LeaseReads {
                     text.writeStaticString(",\"outcome\":\"held\"")
                     text.writeGrant(grant)
                     text.writeMember(",\"pinned\":", record.isPinned)
+                    if record.isRevoking { text.writeMember(",\"revoking\":", true) }
                     text.writeMember(",\"candidates\":", UInt64(record.candidates))
                 } else {
                     text.writeStaticString(",\"outcome\":\"free\"")
@@ -97,6 +98,7 @@ enum LeaseReads {
                 text.writeMember(",\"model\":", record.key.model)
                 text.writeMember(",\"lease\":", record.key.name)
                 if let grant = record.grant { text.writeGrant(grant) }
+                if record.isRevoking { text.writeMember(",\"revoking\":", true) }
                 text.writeMember(",\"pinned\":", record.isPinned)
                 text.writeInteger(UInt8(ascii: "}"))
             }
