@@ -53,7 +53,7 @@ export function leasesView(connection, signal, parameters) {
     while (!signal.aborted) {
       await connection.call('Lease', 'Watch', { after: page?.cursor, limit: 1, 'timeout-ms': 15000 }).then(
         answer => { isChanged ||= answer.gap || answer.changes.length > 0 }, () => { isChanged = true })
-      await pause(2000, signal)
+      await pause(3000, signal)
     }
   }
 
@@ -120,7 +120,7 @@ export function leasesView(connection, signal, parameters) {
     if (signal.aborted) return
     update($('#view'), card(total == null ? 'Leases' : `Leases (${number(total)} held)`,
       h('form', { class: 'row', role: 'search', onsubmit: submit },
-        h('input', { name: 'search', type: 'search', value: search, maxlength: 64, autocapitalize: 'none', 'aria-label': 'Part of a name or holder', placeholder: 'Part of a name or holder' }),
+        h('input', { name: 'search', type: 'search', value: search, maxlength: 64, autocapitalize: 'none', 'aria-label': 'Part of a name or holder', placeholder: 'Name or holder' }),
         h('button', { class: 'primary' }, 'Search')),
       failure(error),
       !page ? !error && quiet('Loading…') : page.leases.length === 0 ? quiet(search ? `No name or holder contains "${search}". Case matters.` : 'No lease is held.') : table(page.leases, {
@@ -143,8 +143,9 @@ export function leasesView(connection, signal, parameters) {
   let isRefreshing = false
   return overview => {
     total = overview.controllers.find(controller => controller.id === overview.id)?.leases
-    // Pins cause no event either.
-    if (!isRefreshing && (isChanged || Date.now() - readAt > 10000 || page?.leases.some(isDue) || selected && isDue(selected))) {
+    // Each read makes the leader write a log entry, so read rarely. Pins cause no event, so read at least every ten seconds.
+    const age = Date.now() - readAt
+    if (!isRefreshing && age > 3000 && (isChanged || age > 10000 || page?.leases.some(isDue) || selected && isDue(selected))) {
       [isChanged, isRefreshing] = [false, true]
       refresh().then(() => { isRefreshing = false })
     }
