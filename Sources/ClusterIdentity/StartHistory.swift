@@ -101,7 +101,7 @@ package final class StartHistory: Sendable {
         }
     }
 
-    /// The last committed entry that another controller has acknowledged to this one, or 0.
+    /// The last committed entry that a controller, which can be this one, is known to have stored, or 0.
     package func acknowledged(by peer: UInt64) -> UInt64 { self.state.withLock { $0.stored.acknowledged?[peer] ?? 0 } }
 
     /// The last committed entry that this controller has acknowledged, according to the others. Its log must not end before it.

@@ -1,6 +1,6 @@
 /// Limits for operations and for the replicated state. Every replica checks them when it applies a log entry.
 package enum LeaseLimits {
-    /// The longest text that a list can search for.
+    /// The maximum length of the parameter `search` of `Lease.List`, in bytes.
     package static let searchBytes = 64
     /// The maximum length of a name, in bytes of UTF-8. This limit applies to namespaces, models, leases, holders, and
     /// entities that pin a lease.

@@ -105,6 +105,14 @@ class DashboardTests(unittest.TestCase):
             self.page.expect(found)
             self.page.expect("job-48", is_shown=False)
 
+    def test_a_search_can_have_64_bytes(self):
+        self.claim("x" * 70)
+        self.log_in()
+        self.page.get(f"https://{self.cluster.addresses[2]}/#leases/search={'x' * 64}")
+        self.page.expect("x" * 70, "#view")
+        self.page.get(f"https://{self.cluster.addresses[2]}/#leases/search={'x' * 65}")
+        self.page.expect("64 bytes", "#view")
+
     def test_an_operator_pins_and_revokes_after_seeing_the_consequences(self):
         self.claim("db")
         self.log_in(role="operator")

@@ -8,7 +8,7 @@ struct ExtensionBatcher<Call: Sendable>: Sendable {
     static var period: Duration { .milliseconds(50) }
     /// Calls wait only if the previous period had at least this many.
     static var fewestCalls: Int { 32 }
-    /// This many calls do not wait any longer.
+    /// When this many calls wait, they start immediately.
     static var mostCalls: Int { 128 }
 
     private var waiting: [Call] = []

@@ -4,7 +4,7 @@ import Utilities
 
 /// A problem that an operator should solve.
 struct Alarm: Sendable {
-    /// The alert in docs/operations.md that describes this kind of problem.
+    /// The name under which docs/operations.md explains this kind of problem, such as `HoldfastDiskLow`.
     var alert: String
     var controller: UInt64?
     var worker: String?
@@ -173,7 +173,7 @@ extension Alarm {
 }
 
 extension Duration {
-    /// The duration in the largest unit of which it has at least two.
+    /// The duration as rounded text, such as "90 seconds" or "3 hours".
     fileprivate var roughText: String {
         let units = [(86_400.0, "days"), (3_600, "hours"), (60, "minutes")]
         let (length, name) = units.first { self.inSeconds >= 2 * $0.0 } ?? (1, "seconds")

@@ -47,7 +47,7 @@ struct ClusterView: Sendable {
         var id: UInt64
         var address: String
         var report: ControllerReport?
-        /// When the last report arrived, or when this controller began to expect reports.
+        /// When the last report arrived. Before the first report, the time at which the controller was added to this view.
         var lastHeard: Uptime
         /// How far the controller's wall clock is ahead of this one's, in seconds.
         var clockOffset = 0.0
@@ -55,7 +55,7 @@ struct ClusterView: Sendable {
         var linkFailure: String?
     }
 
-    /// A controller counts as silent after this time without a report.
+    /// A report is outdated after this time.
     static let silence = Duration.seconds(3)
 
     let id: UInt64
@@ -76,12 +76,12 @@ struct ClusterView: Sendable {
         self.history = History(currentStart: now)
     }
 
-    /// The controller's report, unless it is silent.
+    /// Returns the controller's last report, or `nil` if none has arrived for the time `silence`.
     func report(of controller: Controller) -> ControllerReport? {
         self.now - controller.lastHeard < Self.silence ? controller.report : nil
     }
 
-    /// The controller that reports that it leads, with the highest term.
+    /// The controller that reports to be the leader. If several do, the one with the highest term.
     var leader: Controller? {
         self.controllers.filter { self.report(of: $0)?.role == "leader" }.max {
             $0.report?.term ?? 0 < $1.report?.term ?? 0
@@ -118,13 +118,13 @@ struct ClusterView: Sendable {
         }
     }
 
-    /// Uses the history of another controller if it is longer than this one's.
+    /// Replaces this controller's history with that of another controller, if that one reaches further back.
     mutating func receive(_ history: History, now: Uptime) {
         self.hasReceivedHistory = true
         if history.periods.count > self.history.periods.count { (self.history, self.historyChanged) = (history, now) }
     }
 
-    /// Updates the history and the alarms. An alarm that was already active keeps its start.
+    /// Updates the history and the alarms. An alarm that was already active keeps its value of `since`.
     mutating func advance(to now: Uptime) {
         self.now = now
         if now >= self.history.currentStart + History.period { self.historyChanged = now }

@@ -3,7 +3,7 @@ import HoldfastResources
 import Leases
 import Utilities
 
-/// What a controller tells the others about itself every second. Values of workers that do not run are `nil`.
+/// What a controller tells the others about itself every second. A value is `nil` while the worker that measures it is stopped.
 struct ControllerReport: Sendable, Codable, Equatable {
     /// A worker that needs an operator's attention.
     struct Problem: Sendable, Codable, Equatable {
@@ -36,7 +36,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
         (self.lags, self.clockLag) = (raft.peerLag, raft.clockLagSeconds)
     }
 
-    /// Adds the workers that are parked or fail. Those that wait are left out: they wait for these, or until the controller leads.
+    /// Records the workers that are parked or failing. Waiting workers are left out, because some always wait on a follower.
     mutating func add(_ engine: EngineReport) {
         let failing = engine.manifolds.filter {
             [.parked, .backingOff].contains($0.state) || $0.attempt > 2 && $0.state != .waiting
@@ -48,7 +48,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
     }
 }
 
-/// Numbers of operations.
+/// Counts of granted and rejected operations, and a histogram of the latency of claims.
 struct Activity: Sendable, Codable, Equatable {
     var claims = 0.0
     var extensions = 0.0

@@ -56,7 +56,7 @@ struct OverviewWorker: Worker, ClusterOverview {
     let measure: @Sendable () -> ControllerReport
     /// `nil` before the first report, and after the worker has stopped.
     private let view = Watched<ClusterView?>.make(nil)
-    /// The messages since the last second. They arrive on Raft's event loop, so they are decoded later.
+    /// The messages that `update` has not handled yet. They arrive on Raft's event loop, so they are decoded later.
     private let inbox = NIOLockedValueBox<[(bytes: [UInt8], sender: UInt64, date: Date, time: Uptime)]>([])
 
     init(
