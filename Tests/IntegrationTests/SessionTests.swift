@@ -73,27 +73,20 @@ import Testing
     func candidates() async throws {
         try await TestCluster.withClient { client, _ in
             let order = NIOLockedValueBox<[Int]>([])
-            let first = try await client.hold("db", as: Contender(holder: "same-name"))
+            let first = try await client.hold("db", as: Contender(holder: "same-name", for: .seconds(3_600)))
             try await withThrowingTaskGroup(of: Void.self) { group in
-                for priority in [1, 3, 2] {
+                for priority in [1, 3, 0, 2] {
                     group.addTask {
-                        try await client.withLease("db", holder: "same-name", priority: priority) { held in
-                            #expect(held.token > first.token)
-                            order.withLockedValue { $0.append(priority) }
+                        // Outside a session, a candidacy lasts only 4 s, so it could end on a busy machine.
+                        try await client.withSession(holder: "same-name", for: .seconds(3_600)) { session in
+                            try await session.withLease("db", priority: priority) { held in
+                                #expect(held.token > first.token)
+                                order.withLockedValue { $0.append(priority) }
+                            }
                         }
                     }
                 }
-                // A claim with an own instance shows whether all three are waiting: they are candidates already, so this
-                // one, with the lowest priority, is the last to get the lease.
-                group.addTask {
-                    try await client.withLease("db", holder: "same-name", priority: 0) { _ in
-                        order.withLockedValue { $0.append(0) }
-                    }
-                }
-                _ = try await eventually("four clients wait") {
-                    let status = try await client.check("db")
-                    return status.candidates == 4 ? true : nil
-                }
+                try await eventually("four clients wait") { try await client.check("db").candidates == 4 }
                 await first.release()
                 try await group.waitForAll()
             }
