@@ -10,6 +10,7 @@ extension Simulation {
     func changeMembers() throws(Violation) {
         self.queue.schedule(.changeMembers, at: self.now + self.random.pick(20...600))
         let hasFaults = self.now < self.healAt
+        try self.changeVersion()
         if hasFaults, self.random.chance(permille: 400) { try self.loseDisk() }
         let copied = self.controllers[self.randomMember()]
         copied.diskCopy = (copied.disk.durable, copied.startCount)
@@ -29,7 +30,10 @@ extension Simulation {
         } else {
             kind = .remove(self.random.choose(self.members.servers).id, isConfirmed: true)
         }
-        try self.drive(self.random.choose(leaders), .changeMembers(MemberChange(kind), tag: self.now))
+        let leader = self.random.choose(leaders)
+        guard self.versionsAllow(kind, at: leader) else { return }
+        self.hasChangedFormat = true
+        try self.drive(leader, .changeMembers(MemberChange(kind), tag: self.now))
     }
 
     private func isGone(_ server: Server) -> Bool { self.controllers[Int(server.id.rawValue) - 1].isGone }

@@ -90,6 +90,8 @@ package final class Simulation {
     /// The current members, which are those in the newest committed configuration.
     var members: ClusterConfiguration
     var membersIndex: LogIndex = 0
+    /// Whether a leader may have written a configuration that the older version cannot read.
+    var hasChangedFormat = false
 
     package init(_ options: SimulationOptions) {
         self.options = options
@@ -143,6 +145,9 @@ package final class Simulation {
                 )
             )
         }
+        if options.changesMembers, self.random.chance(permille: 500) {
+            for controller in self.controllers { controller.isOlder = true }
+        }
         // Several clients have the same name, so that the leader can merge their extensions. In half of the runs, some
         // clients also have an instance of their own.
         let instances = self.random.choose([0, 6])
@@ -190,8 +195,7 @@ package final class Simulation {
         case .timer(let index, let startCount):
             if let controller = self.running(index, startCount) { try self.timer(controller) }
         case .deliver(let message, let from, let to):
-            let sender = self.controllers[from].server.id
-            try self.drive(self.controllers[to], .received(message, from: sender))
+            try self.deliver(message, from: self.controllers[from], to: self.controllers[to])
         case .diskDone(let index, let startCount, let count):
             if let controller = self.running(index, startCount) { try self.diskDone(controller, count: count) }
         case .written(let index, let startCount, let ticket):

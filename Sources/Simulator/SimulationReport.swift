@@ -15,7 +15,7 @@ package struct SimulationOptions: Sendable {
     package var isCalm: Bool
     /// Whether the run also has programs that use the client library; see `SimulatedProgram`.
     package var runsPrograms: Bool
-    /// Whether an operator adds and removes controllers, and replaces those that lose their disks.
+    /// Whether an operator adds, removes and upgrades controllers, and replaces those that lose their disks.
     package var changesMembers = false
 
     package init(
@@ -75,6 +75,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case forgetRelease = "forget-release"
     /// Programs keep using a controller that does not answer.
     case keepController = "keep-controller"
+    /// Leaders change the members although a controller still has the older version.
+    case ignoreVersions = "ignore-versions"
 }
 
 /// The error that a check throws when a guarantee is violated.
@@ -130,7 +132,7 @@ package struct SimulationTotals: Sendable, Hashable {
         case memberChanges = "changes of members"
         case lostDisks = "lost disks"
         case acceptedCopies = "accepted copies of disks"
-        case backups
+        case backups, upgrades, downgrades
         case lostControllers = "controllers lost by programs"
     }
 

@@ -45,7 +45,7 @@ import Testing
                 Simulation.run(SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30, runsPrograms: true))
                 .totals
         }
-        for seed in 1...4 as ClosedRange<UInt64> {
+        for seed in 1...8 as ClosedRange<UInt64> {
             var options = SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30)
             options.changesMembers = true
             let report = Simulation.run(options)
@@ -54,7 +54,7 @@ import Testing
         }
         // Old copies of disks are accepted too rarely for so few runs.
         for counter in SimulationTotals.Counter.allCases where counter != .acceptedCopies {
-            #expect(totals[counter] > 0, "no \(counter.rawValue) in sixteen runs")
+            #expect(totals[counter] > 0, "no \(counter.rawValue) in twenty runs")
         }
     }
 }

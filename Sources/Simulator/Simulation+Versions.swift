@@ -1,0 +1,71 @@
+import Consensus
+import Utilities
+
+/// Upgrades and downgrades of controllers during all other faults.
+///
+/// A controller of the older version runs the same code as the others. But it never changes the members, and it stops if it
+/// receives a configuration in the format that the first such change introduces.
+extension Simulation {
+    /// Restarts a random member with the other version. After the faults, and after the first change, it only upgrades.
+    func changeVersion() throws(Violation) {
+        let hasFaults = self.now < self.healAt
+        let older = self.controllers.filter(\.isOlder)
+        if hasFaults, !self.hasChangedFormat, !older.isEmpty, self.random.chance(permille: 100) {
+            try self.restart(self.controllers[self.randomMember()], asOlder: true)
+        } else if !older.isEmpty, !hasFaults || self.random.chance(permille: 300) {
+            try self.restart(self.random.choose(older), asOlder: false)
+        }
+    }
+
+    private func restart(_ controller: SimulatedController, asOlder: Bool) throws(Violation) {
+        guard controller.isOlder != asOlder else { return }
+        try self.crash(controller)
+        controller.isOlder = asOlder
+        self.report.totals[asOlder ? .downgrades : .upgrades] += 1
+    }
+
+    /// Whether the versions of the members allow `leader` to make a change. See `ControllerIdentity.possiblyOlderControllers`.
+    func versionsAllow(_ change: MemberChange.Kind, at leader: SimulatedController) -> Bool {
+        guard !leader.isOlder, let members = leader.node?.appliedConfiguration else { return false }
+        // After a downgrade, the operator waits until the leader has reached the controller again.
+        guard !self.controllers.contains(where: { $0.isOlder && leader.upgradedPeers.contains($0.server.id) }) else {
+            return false
+        }
+        guard members.lastID == 0, self.options.sabotage != .ignoreVersions else { return true }
+        return members.servers.allSatisfy { server in
+            if case .remove(server.id, _) = change { return true }
+            return server.id == leader.server.id || leader.upgradedPeers.contains(server.id)
+        }
+    }
+
+    /// Passes a message to a controller if it can read it. Only a controller that is being removed may be unable to do so.
+    func deliver(_ message: Message, from sender: SimulatedController, to receiver: SimulatedController)
+        throws(Violation)
+    {
+        guard receiver.isUp else { return }
+        if sender.isOlder || receiver.isOlder {
+            receiver.upgradedPeers.remove(sender.server.id)
+        } else {
+            receiver.upgradedPeers.insert(sender.server.id)
+        }
+        guard receiver.isOlder,
+            let unreadable = message.configurations.first(where: {
+                $0.encoded().first != FormatVersion.clusterConfiguration.written
+            })
+        else { return try self.drive(receiver, .received(message, from: sender.server.id)) }
+        guard unreadable[receiver.server.id] == nil else {
+            throw Violation("\(receiver.server.id) is a member, but its version cannot read the configuration")
+        }
+        try self.restart(receiver, asOlder: false)
+    }
+}
+
+extension Message {
+    fileprivate var configurations: [ClusterConfiguration] {
+        switch self {
+        case .appendEntries(let append): append.entries.compactMap(\.configuration)
+        case .installSnapshot(let install): [install.snapshot.configuration]
+        default: []
+        }
+    }
+}
