@@ -1,8 +1,10 @@
 import ClusterIdentity
+import FoundationEssentials
 import NIOCore
 import NIOEmbedded
 import NIOPosix
 import PeerTesting
+import TestSupport
 import Testing
 
 @testable import PeerLink
@@ -81,6 +83,27 @@ private struct Inbox: Sendable {
         await Self.connected(first, second)
         await first.close()
         await second.close()
+        await controllers.close()
+    }
+
+    @Test("a controller reports its last committed entry, and is reminded of it when it connects with an older log")
+    func progress() async throws {
+        let controllers = try await TestControllers(count: 3)
+        let directory = FileManager.default.temporaryDirectory.appending(path: "\(UUID())")
+        try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(at: directory) }
+        func start(_ position: Int) throws -> (links: PeerLinks, history: StartHistory) {
+            let history = try StartHistory(path: "\(directory.path)/\(position)")
+            return (controllers.links(position, starts: history), history)
+        }
+        let (first, second) = (try start(0), try start(1))
+        first.history.record(42, acknowledgedBy: 1)
+        try await eventually("controller 2 knows the entry") { second.history.acknowledged(by: 1) == 42 }
+        await first.links.close()
+        let restarted = try start(0)
+        try await eventually("controller 1 is reminded of the entry") { restarted.history.requiredIndex == 42 }
+        await restarted.links.close()
+        await second.links.close()
         await controllers.close()
     }
 

@@ -71,12 +71,10 @@ package struct TestControllers: Sendable {
     }
 
     /// Connects the controller at this index of `identities` to the others.
-    package func links(_ position: Int) -> PeerLinks {
-        let links = PeerLinks(
-            self.identities[position],
-            eventLoop: MultiThreadedEventLoopGroup.singleton.next(),
-            logger: .silent
-        )
+    package func links(_ position: Int, starts: StartHistory? = nil) -> PeerLinks {
+        var identity = self.identities[position]
+        identity.starts = starts
+        let links = PeerLinks(identity, eventLoop: MultiThreadedEventLoopGroup.singleton.next(), logger: .silent)
         self.servers[position].acceptPeers { links.accept($0, from: $1) }
         links.connect()
         return links
