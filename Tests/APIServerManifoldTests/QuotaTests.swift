@@ -146,6 +146,22 @@ import Testing
         #expect(leases.timeouts.count > 5)
     }
 
+    @Test("the parts are smaller while other bulk calls are in progress")
+    func concurrentParts() throws {
+        let leases = FakeLeases { $0.completes = false }
+        let services = try self.services(leases) { _ in }.services
+        let key = LeaseKey(namespace: "lease", model: "model", name: "db")
+        let id = OperationID(high: 1, low: 1)
+        let claim = LeaseOperation(id: id, notAfter: .zero, command: .claim(key, holder: "a", milliseconds: 5_000))
+        let operations = [LeaseOperation](repeating: claim, count: 1_000)
+        let sizes = (1...8).map { _ in
+            let before = leases.operations.count
+            services.performInParts(LeaseCall(operations: operations, timeout: .seconds(5)) { _, _ in })
+            return leases.operations.count - before
+        }
+        #expect((1...sizes[0] / 4).contains(sizes[7]))
+    }
+
     @Test("a page of a list ends after 1 MiB")
     func page() async throws {
         let agent = try TestServices()

@@ -185,7 +185,7 @@ package struct APIServerWorker: Worker {
     private func maintain(_ context: WorkerContext) async throws {
         var certificates = self.services.identity.certificates.current
         var members = self.services.identity.controllers
-        var mostConnections = 0
+        var (mostConnections, releasesLeft) = (0, 0)
         while true {
             for _ in 1...5 {
                 try await context.clock.sleep(for: .seconds(1))
@@ -199,9 +199,10 @@ package struct APIServerWorker: Worker {
             }
             await self.services.checkQuotas()
             self.services.audit.summarize()
-            // The memory of many closed connections is not needed again soon.
-            guard self.server.connectionCount < mostConnections / 2 - 2 else { continue }
-            mostConnections = 0
+            // Release the memory of many closed connections. Repeat this for a minute, while their leases and results expire.
+            if self.server.connectionCount < mostConnections / 2 - 2 { (mostConnections, releasesLeft) = (0, 12) }
+            guard releasesLeft > 0 else { continue }
+            releasesLeft -= 1
             releaseFreeMemory()
         }
     }

@@ -2,6 +2,7 @@ import ClusterIdentity
 import DependencyEngine
 import HoldfastResources
 import Leases
+import NIOConcurrencyHelpers
 import RPC
 import Utilities
 
@@ -27,6 +28,8 @@ struct APIServices: Sendable {
     var overview: Deferred<any ClusterOverview>?
     let gate = ServiceGate()
     let meter = APIMeter(.all)
+    /// The number of calls that are performed in several parts at the moment.
+    let callsInParts = NIOLockedValueBox(0)
 
     /// This controller's newest identity.
     var identity: ControllerIdentity { self.currentIdentity.value }
@@ -59,18 +62,30 @@ extension APIServices {
         }
     }
 
+    /// The total size of the parts that all calls can perform at the same time, in `LeaseOperation.approximateBytes`.
+    private static let partBytes = 8 << 10
+
     /// Splits the operations of a call into small groups, and performs one group after the other. In a single Raft log entry, they
     /// would delay the operations of all other clients.
     func performInParts(_ call: LeaseCall) {
-        var bytes = 0
-        let count = call.operations.prefix { operation in
-            bytes += operation.approximateBytes
-            return bytes <= 16 << 10
-        }.count
         // Extensions of sessions would be delayed again for each part; see `LeaseManagerWorker.perform`.
-        guard count > 0, count < call.operations.count, !call.operations[0].extendsSession else {
-            return self.perform(call)
+        guard call.operations.count > 1, !call.operations[0].extendsSession else { return self.perform(call) }
+        self.callsInParts.withLockedValue { $0 += 1 }
+        var counted = call
+        counted.completion = { operations, outcomes in
+            self.callsInParts.withLockedValue { $0 -= 1 }
+            call.completion(operations, outcomes)
         }
+        self.performNextPart(of: counted)
+    }
+
+    private func performNextPart(of call: LeaseCall) {
+        var bytesLeft = Self.partBytes / max(self.callsInParts.withLockedValue { $0 }, 1)
+        let count = call.operations.prefix { operation in
+            defer { bytesLeft -= operation.approximateBytes }
+            return bytesLeft >= 0
+        }.count
+        guard count < call.operations.count else { return self.perform(call) }
         let deadline = ContinuousClock.now + call.timeout
         var first = call
         first.operations = Array(call.operations[..<count])
@@ -81,7 +96,7 @@ extension APIServices {
                 rest.operations.removeFirst(count)
                 rest.timeout = max(deadline - .now, .zero)
                 rest.completion = { call.completion(done + $0, outcomes + $1) }
-                self.performInParts(rest)
+                self.performNextPart(of: rest)
             }
         }
         self.perform(first)

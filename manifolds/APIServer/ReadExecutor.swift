@@ -1,5 +1,4 @@
 import DequeModule
-import Glibc
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
@@ -57,8 +56,7 @@ final class ReadExecutor: TaskExecutor {
         }
         guard let job else { return }
         self.threads.submit { _ in
-            // On Linux, this affects only the calling thread.
-            setpriority(numericCast(PRIO_PROCESS.rawValue), 0, 5)
+            lowerThreadPriority(niceness: 5)
             let start = Uptime.sinceBoot()
             job.runSynchronously(on: self.asUnownedTaskExecutor())
             let delay = self.budget?.charge(Int((Uptime.sinceBoot() - start).inSeconds * Self.bytesPerSecond)) ?? .zero

@@ -1,9 +1,6 @@
 import NIOCore
 import NIOPosix
-
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Utilities
 
 /// The threads that the Raft worker uses: one that writes to the disk, one that encodes snapshots, and the event loop,
 /// which also handles the connections that this controller opens to other controllers.
@@ -18,12 +15,8 @@ struct RaftThreads: Sendable {
         self.snapshots.start()
         self.snapshots.submit { state in
             guard case .active = state else { return }
-            #if canImport(Glibc)
-                // Lower the priority of this thread, because clients wait for Raft's event loop but not for snapshots.
-                // On Linux, `setpriority` affects only the calling thread. If the system does not permit the change,
-                // the priority stays the same.
-                _ = setpriority(numericCast(PRIO_PROCESS.rawValue), 0, 5)
-            #endif
+            // Clients wait for Raft's event loop, but not for snapshots.
+            lowerThreadPriority(niceness: 5)
         }
     }
 

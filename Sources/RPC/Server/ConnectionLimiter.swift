@@ -39,6 +39,8 @@ final class ConnectionLimiter: ChannelDuplexHandler {
 
     var isPaused: Bool { self.pause != nil }
 
+    var hasBudget: Bool { !self.budgets.isEmpty }
+
     // MARK: Channel events
 
     func handlerAdded(context: ChannelHandlerContext) {
@@ -65,7 +67,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        guard !self.budgets.isEmpty || self.isPaused else { return context.fireChannelRead(data) }
+        guard self.hasBudget || self.isPaused else { return context.fireChannelRead(data) }
         let bytes = Self.unwrapInboundIn(data)
         if !exchange(&self.hasReceived, with: true) {
             self.charge(ClientBudget.connectionBytes)
@@ -83,7 +85,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
 
     /// Counts work of the client. The caller must not start further work while `isPaused` is true.
     func charge(_ bytes: Int) {
-        guard !self.budgets.isEmpty else { return }
+        guard self.hasBudget else { return }
         self.unpaidBytes += bytes
         guard !self.isPaused, self.unpaidBytes > 0 else { return }
         self.pay(exchange(&self.unpaidBytes, with: 0), to: self.budgets[...])

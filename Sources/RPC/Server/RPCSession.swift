@@ -2,6 +2,7 @@ import DequeModule
 import Logging
 import NIOCore
 import NIOPosix
+import Utilities
 
 /// Receives JSON-RPC requests on a WebSocket and sends the responses. This is the server's end of the connection.
 ///
@@ -53,11 +54,15 @@ final class RPCSession: ChannelDuplexHandler {
     private static let writeBytes = 16_000
     /// Messages with more bytes than this are handled by `largeMessageThreads`, so that they do not delay other connections.
     private static let largeMessageBytes = 16 << 10
-    private static let largeMessageThreads = {
+    private static let largeMessageThreads = RPCSession.startThreads()
+    /// Replaces `largeMessageThreads` for clients with a budget. These threads have a low priority.
+    private static let limitedClientThreads = RPCSession.startThreads()
+
+    private static func startThreads() -> NIOThreadPool {
         let pool = NIOThreadPool(numberOfThreads: max(System.coreCount / 2, 1))
         pool.start()
         return pool
-    }()
+    }
 
     private let server: ServerContext
     private let limiter: ConnectionLimiter
@@ -217,8 +222,11 @@ final class RPCSession: ChannelDuplexHandler {
         guard let dispatcher = self.dispatcher, let eventLoop = self.context?.eventLoop else { return }
         guard bytes > Self.largeMessageBytes else { return self.finish(work(dispatcher), bytes: bytes) }
         self.isHandlingLargeMessage = true
-        Self.largeMessageThreads.runIfActive(eventLoop: eventLoop) { work(dispatcher) }.assumeIsolated().whenSuccess {
-            outcome in
+        let isLimited = self.limiter.hasBudget
+        (isLimited ? Self.limitedClientThreads : Self.largeMessageThreads).runIfActive(eventLoop: eventLoop) {
+            if isLimited { lowerThreadPriority(niceness: 10) }
+            return work(dispatcher)
+        }.assumeIsolated().whenSuccess { outcome in
             self.isHandlingLargeMessage = false
             self.finish(outcome, bytes: bytes)
             self.proceed()

@@ -25,6 +25,8 @@ final class FakeLeases: LeaseService {
         /// The result of `whenFree`: `true` if the lease is free, or `false` if it is still held at the deadline. With
         /// `nil`, `whenFree` never replies.
         var isFree: Bool? = true
+        /// Whether `perform` completes its calls.
+        var completes = true
     }
 
     private struct State {
@@ -64,6 +66,7 @@ final class FakeLeases: LeaseService {
             if let caller = call.cancellation { state.callers.append(caller) }
             return state.script
         }
+        guard script.completes else { return }
         var operations = call.operations
         for index in operations.indices where operations[index].notAfter == .zero {
             operations[index].notAfter = script.notAfter
