@@ -18,8 +18,14 @@ struct Overload: Sendable {
         var settings = self.bulk > 1 ? ClusterSettings() : ClusterSettings(appendMilliseconds: 20, batchOperations: 32)
         settings.transport = self.transport
         return try await LocalCluster.with(self.children, settings) { cluster in
-            let capacityArguments = self.capacityArguments
-            let probe = try await LoadProcess(capacityArguments, label: "capacity", on: cluster, self.children).result()
+            let isPinned = self.bulk > 1
+            let probe = try await LoadProcess(
+                self.capacityArguments,
+                label: "capacity",
+                on: cluster,
+                isPinned: isPinned,
+                self.children
+            ).result()
             let capacity = probe.grantedPerSecond(of: "claim", "extend", "critical", after: 2)
             guard capacity > 10 else { throw BenchmarkError("the cluster granted \(capacity) operations per second") }
             let (before, during, after) = self.isQuick ? (4, 6, 5) : (10, 30, 20)
@@ -34,6 +40,7 @@ struct Overload: Sendable {
                 ],
                 label: label,
                 on: cluster,
+                isPinned: isPinned,
                 self.children
             )
             let middle = Double(before) + Double(during) / 2
