@@ -165,7 +165,8 @@ package struct IdentityFiles: Sendable, Hashable {
         guard FileManager.default.fileExists(atPath: path) else {
             throw IdentityError(
                 .missing,
-                "\(path) does not exist: create a cluster with 'holdfastd bootstrap', or restore the file"
+                "\(path) does not exist: restore this one file. If the whole directory is lost, never use a copy of it, "
+                    + "but run 'holdfast cluster replace ID'. For a new cluster, run 'holdfastd bootstrap'"
             )
         }
         guard let data = FileManager.default.contents(atPath: path), data.count <= Self.largestFile else {

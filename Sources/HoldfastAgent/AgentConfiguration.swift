@@ -74,7 +74,10 @@ extension AgentConfiguration {
     /// file.
     package static func load(path: String) throws(ConfigurationError) -> AgentConfiguration {
         guard let data = FileManager.default.contents(atPath: path) else {
-            throw ConfigurationError("cannot read the configuration \(path): check the path and its permissions")
+            throw ConfigurationError(
+                "cannot read the configuration \(path): check the path, and the permissions of the file and all its directories. "
+                    + "If the controller's directory is lost, run 'holdfast cluster replace ID'"
+            )
         }
         do {
             let value = try JSONValue.parse(Array(data))

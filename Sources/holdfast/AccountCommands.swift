@@ -20,13 +20,13 @@ struct NewTokenOptions: ParsableArguments {
     var name: String
 
     @Option(
-        help: ArgumentHelp("Also write a file for HOLDFAST_CONFIG with the account and its token.", valueName: "file")
+        help: ArgumentHelp("Write the account and its token to this file, for HOLDFAST_CONFIG.", valueName: "file")
     )
     var save: String?
 
     @OptionGroup var output: OutputOptions
 
-    /// Calls a method that gives the account a new token, and prints the token.
+    /// Calls a method that gives the account a new token, and prints or saves the token.
     func call(_ method: String, _ parameters: JSONObject = [:]) async throws -> Int32 {
         let own = try ClientConfiguration.loadFromEnvironment()
         if let path = self.save, FileManager.default.fileExists(atPath: path) {
@@ -56,18 +56,19 @@ struct NewTokenOptions: ParsableArguments {
             return ExitStatus.unknown
         }
         new.account = answer["account"]?.string ?? self.name
-        try self.output.print(
-            ["account": .string(new.account), "token": .string(new.token)],
-            text:
-                "account: \(new.account)\ntoken: \(new.token)\nThe cluster does not store the token, so it cannot show it again."
-        )
+        var text = "token: \(new.token)\nThe cluster does not store the token, so it cannot show it again."
         if let path = self.save {
             do { try new.write(to: path) } catch {
-                throw CommandError("the token is valid, but \(path) cannot be written: check the free space")
+                throw CommandError("cannot write \(path): check the free space. The new token is \(new.token)")
             }
+            text = "wrote its token to \(path)"
         } else if new.account == own.account {
             Terminal.printError("your old token no longer works: put the new one into the file in HOLDFAST_CONFIG")
         }
+        try self.output.print(
+            ["account": .string(new.account), "token": .string(new.token)],
+            text: "account: \(new.account)\n\(text)"
+        )
         return ExitStatus.success
     }
 

@@ -40,11 +40,12 @@ struct NewControllerOptions: ParsableArguments {
         if statuses.contains(where: \.isReachable) { token.controllers = statuses.filter(\.isReachable).map(\.address) }
         if let directory = self.directory { return try await join(token, directory: directory, self.output) }
         let text = try JSONEncoder().encode(token).base64EncodedString()
+        let id = answer["id"] ?? .null
         Terminal.printError(
-            "added controller \(answer["id"] ?? .null). On its host, run 'holdfast cluster join - --directory DIRECTORY' and paste this "
+            "added controller \(id). On its host, run 'holdfast cluster join - --directory /var/lib/holdfast/\(id)' and paste this "
                 + "token. Keep it secret: it works once, and gives full control of the cluster"
         )
-        try self.output.print(["id": answer["id"] ?? .null, "join-token": .string(text)], text: text)
+        try self.output.print(["id": id, "join-token": .string(text)], text: text)
     }
 }
 
@@ -292,9 +293,12 @@ private func join(_ token: ClientConfiguration, directory: String, _ output: Out
     } catch {
         throw CommandError("cannot write to \(directory): check the free space, and \(remedy)")
     }
+    let id = answer["id"] ?? .null
+    let isForUnit = URL(filePath: directory).standardized.path == "/var/lib/holdfast/\(id)"
+    let start =
+        isForUnit ? "systemctl enable --now holdfastd@\(id)" : "holdfastd run --config \(directory)/holdfastd.json"
     try output.print(
-        ["id": answer["id"] ?? .null, "directory": .string(directory)],
-        text:
-            "wrote the files of controller \(answer["id"] ?? .null). Start it with: holdfastd run --config \(directory)/holdfastd.json"
+        ["id": id, "directory": .string(directory)],
+        text: "wrote the files of controller \(id). Start it with: \(start)"
     )
 }

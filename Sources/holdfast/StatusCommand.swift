@@ -41,6 +41,13 @@ struct StatusCommand: ClusterCommand {
             ["controllers": .array(controllers)],
             text: Terminal.table(["ID", "ADDRESS", "ROLE", "TERM", "COMMIT", "BEHIND", "VERSION", "REACHABLE"], rows)
         )
+        let ids = statuses.filter(\.isReachable).compactMap(\.id)
+        if Set(ids).count < ids.count {
+            Terminal.printError(
+                "one controller answers at several addresses: check the controllers in HOLDFAST_CONFIG, and whether a socket unit "
+                    + "listens on all interfaces"
+            )
+        }
         // A leader without a majority gives up its role within a second. Members that have not joined yet do not count.
         return roles.contains("leader") ? ExitStatus.success : ExitStatus.failure
     }

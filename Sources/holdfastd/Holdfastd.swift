@@ -117,7 +117,10 @@ struct RestoreCommand: ParsableCommand {
 
     func run() throws {
         AgentProcess.printError(
-            Self.warning + (self.yes ? "" : "\nNothing was written. When they are stopped, add --yes.")
+            Self.warning
+                + (self.yes
+                    ? "\nYou have confirmed this with --yes."
+                    : "\nNothing was written. When they are stopped, add --yes.")
         )
         guard self.yes else { throw ExitCode(1) }
         try self.cluster.write(from: self.file)

@@ -14,11 +14,13 @@ import Testing
         try await Shell.with(size: 3) { shell in
             try await shell.expect(
                 """
-                holdfast account add alice --role user --save alice.json
+                holdfast account add alice --role user --save alice.json | fails grep token:
                 holdfast account add mysql/0 --role agent --format json | grep '^{"account":"unit-mysql-0","token":"[0-9a-f]*"}$'
                 fails holdfast account add alice --role admin
                 fails holdfast account add bob --role user --save alice.json
                 fails holdfast account remove admin
+                python3 -c "import json; c = json.load(open('client.json')); c['controllers'] *= 2; print(json.dumps(c))" >twice.json
+                chmod 600 twice.json; HOLDFAST_CONFIG=twice.json holdfast status 2>&1 | grep 'answers at several addresses'
                 holdfast account list | grep 'user-alice *user'
                 HOLDFAST_CONFIG=alice.json holdfast lease run db -- holdfast lease check db | grep 'held by alice/'
                 HOLDFAST_CONFIG=alice.json fails holdfast lease claim db --holder bob
