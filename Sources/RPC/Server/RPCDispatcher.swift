@@ -18,20 +18,32 @@ struct RPCDispatcher: Sendable {
     let responses: EventLoopQueue<RPCSession.Response>
     let limits: JSONLimits
 
-    /// Parses a message, and starts it if it is an ordinary request. If `isDraining` is true, rejects it instead.
-    func handle(_ text: ByteBuffer, isDraining: Bool) -> Outcome {
-        let bytes = text.readableBytes
-        var execute: ((RPCReply) -> Void)?
-        let message: RPCMessage
-        do {
-            message = try RPCMessage.parse(text, limits: self.limits) { facade, version, method, parameters in
+    struct ParsedMessage: Sendable {
+        var message: Result<RPCMessage, RPCMessageError>
+        /// The result of `RPCHandler.readFrequentCall`.
+        var execute: (@Sendable (RPCReply) -> Void)?
+        var bytes: Int
+    }
+
+    func parse(_ text: ByteBuffer) -> ParsedMessage {
+        var execute: (@Sendable (RPCReply) -> Void)?
+        let message = Result { () throws(RPCMessageError) in
+            try RPCMessage.parse(text, limits: self.limits) { facade, version, method, parameters in
                 execute = self.handler.readFrequentCall(
                     RPCCallName(facade: facade, version: version, method: method),
                     parameters
                 )
                 return execute != nil
             }
-        } catch {
+        }
+        return ParsedMessage(message: message, execute: execute, bytes: text.readableBytes)
+    }
+
+    /// Starts a message if it is an ordinary request. If `isDraining` is true, rejects it instead.
+    func handle(_ parsed: ParsedMessage, isDraining: Bool) -> Outcome {
+        let bytes = parsed.bytes
+        let message: RPCMessage
+        do { message = try parsed.message.get() } catch {
             guard let id = error.id else { return .invalid(WebSocketViolation(.invalidMessage, error.description)) }
             self.reply(to: id, error.spelling, bytes: bytes).fail(.notValid(error.description))
             return .answeredWithError
@@ -43,7 +55,7 @@ struct RPCDispatcher: Sendable {
         }
         if isDraining {
             self.reply(to: message.request.id, message.spelling, bytes: bytes).fail(.shuttingDown)
-        } else if let execute {
+        } else if let execute = parsed.execute {
             execute(self.reply(to: message.request.id, message.spelling, bytes: bytes))
         } else {
             let kind = self.handler.kind(of: message.request)

@@ -16,10 +16,12 @@ package protocol RPCHandler: Sendable {
     /// Reads the parameters of a frequent call directly from their JSON text. This is faster than `handle`, because no
     /// `JSONValue` is created.
     ///
-    /// - Returns: a function that executes the call. The connection calls it immediately. Return `nil` for calls that
+    /// - Returns: a function that executes the call. The connection calls it before it reads the next message. Return `nil` for calls that
     ///   this method does not support, and if `parameters` is not exactly one valid JSON object. The connection then
     ///   reads the parameters as a `JSONValue` and calls `handle`.
-    func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> ((RPCReply) -> Void)?
+    func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> (
+        @Sendable (RPCReply) -> Void
+    )?
 
     func kind(of request: RPCRequest) -> RPCCallKind
 
@@ -41,7 +43,7 @@ extension RPCHandler {
     package func readFrequentCall(
         _ call: RPCCallName,
         _ parameters: UnsafeBufferPointer<UInt8>
-    ) -> ((RPCReply) -> Void)? { nil }
+    ) -> (@Sendable (RPCReply) -> Void)? { nil }
 }
 
 /// How the server schedules a request. Waits and scans have a limit of their own, so that they never delay ordinary requests.

@@ -55,8 +55,9 @@ final class RPCSession: ChannelDuplexHandler {
     /// Messages with more bytes than this are handled by `largeMessageThreads`, so that they do not delay other connections.
     private static let largeMessageBytes = 16 << 10
     private static let largeMessageThreads = RPCSession.startThreads()
-    /// Replaces `largeMessageThreads` for clients with a budget. These threads have a low priority.
-    private static let limitedClientThreads = RPCSession.startThreads()
+    /// These threads parse the large messages of clients with a budget. They do not start the requests, because that needs locks
+    /// for which Raft could then wait.
+    private static let lowPriorityThreads = RPCSession.startThreads()
 
     private static func startThreads() -> NIOThreadPool {
         let pool = NIOThreadPool(numberOfThreads: max(System.coreCount / 2, 1))
@@ -211,10 +212,24 @@ final class RPCSession: ChannelDuplexHandler {
         case (.text(let message), let state):
             let isDraining = if case .draining = state { true } else { false }
             self.ordinary.add(1, bytes: message.readableBytes)
-            self.dispatch(bytes: message.readableBytes) { $0.handle(message, isDraining: isDraining) }
+            self.handle(message, isDraining: isDraining)
         }
         self.limiter.charge(ClientBudget.requestBytes)
         return true
+    }
+
+    private func handle(_ message: ByteBuffer, isDraining: Bool) {
+        let bytes = message.readableBytes
+        guard bytes > Self.largeMessageBytes, self.limiter.hasBudget, let dispatcher = self.dispatcher,
+            let eventLoop = self.context?.eventLoop
+        else { return self.dispatch(bytes: bytes) { $0.handle($0.parse(message), isDraining: isDraining) } }
+        self.isHandlingLargeMessage = true
+        Self.lowPriorityThreads.runIfActive(eventLoop: eventLoop) {
+            lowerThreadPriority(niceness: 10)
+            return dispatcher.parse(message)
+        }.assumeIsolated().whenSuccess { parsed in
+            self.dispatch(bytes: bytes) { $0.handle(parsed, isDraining: isDraining) }
+        }
     }
 
     /// Runs `work` for a message of this size. The work for a large message runs on another thread.
@@ -222,11 +237,8 @@ final class RPCSession: ChannelDuplexHandler {
         guard let dispatcher = self.dispatcher, let eventLoop = self.context?.eventLoop else { return }
         guard bytes > Self.largeMessageBytes else { return self.finish(work(dispatcher), bytes: bytes) }
         self.isHandlingLargeMessage = true
-        let isLimited = self.limiter.hasBudget
-        (isLimited ? Self.limitedClientThreads : Self.largeMessageThreads).runIfActive(eventLoop: eventLoop) {
-            if isLimited { lowerThreadPriority(niceness: 10) }
-            return work(dispatcher)
-        }.assumeIsolated().whenSuccess { outcome in
+        Self.largeMessageThreads.runIfActive(eventLoop: eventLoop) { work(dispatcher) }.assumeIsolated().whenSuccess {
+            outcome in
             self.isHandlingLargeMessage = false
             self.finish(outcome, bytes: bytes)
             self.proceed()

@@ -99,7 +99,9 @@ final class APISession: RPCHandler {
         self.client.flatMap { try? self.registry.method(request, for: $0) }?.kind(of: request) ?? .ordinary
     }
 
-    func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> ((RPCReply) -> Void)? {
+    func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> (
+        @Sendable (RPCReply) -> Void
+    )? {
         guard call.facade == Facade.lease.name, call.version == Facade.lease.version,
             let method = BulkFastPath.Method(rawValue: call.method),
             self.services.gate.isOpen, let client = self.client, Facade.lease.admits(client),
