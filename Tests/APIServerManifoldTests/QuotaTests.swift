@@ -143,7 +143,11 @@ import Testing
         let items = (0..<1_000).map { ["lease": "\($0)", "holder": "a", "duration-ms": 5_000] as JSONValue }
         let results = try await session.lease("Claim", ["leases": .array(items)])["results"]?.array
         #expect(results?.map { $0["lease"] } == items.map { $0["lease"] })
-        #expect(leases.timeouts.count > 5)
+        let parts = leases.timeouts.count
+        #expect(parts > 5)
+        // A finished call does not make the parts of the next one smaller.
+        _ = try await session.lease("Claim", ["leases": .array(items)])
+        #expect(leases.timeouts.count == 2 * parts)
     }
 
     @Test("the parts are smaller while other bulk calls are in progress")

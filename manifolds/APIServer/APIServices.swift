@@ -28,7 +28,7 @@ struct APIServices: Sendable {
     var overview: Deferred<any ClusterOverview>?
     let gate = ServiceGate()
     let meter = APIMeter(.all)
-    /// The number of calls that are performed in several parts at the moment.
+    /// The number of unfinished calls that have more than one part.
     let callsInParts = NIOLockedValueBox(0)
 
     /// This controller's newest identity.
@@ -62,16 +62,17 @@ extension APIServices {
         }
     }
 
-    /// The total size of the parts that all calls can perform at the same time, in `LeaseOperation.approximateBytes`.
-    private static let partBytes = 8 << 10
-
     /// Splits the operations of a call into small groups, and performs one group after the other. In a single Raft log entry, they
     /// would delay the operations of all other clients.
     func performInParts(_ call: LeaseCall) {
-        // Extensions of sessions would be delayed again for each part; see `LeaseManagerWorker.perform`.
-        guard call.operations.count > 1, !call.operations[0].extendsSession else { return self.perform(call) }
+        // The lease manager collects the extensions of all sessions in one log entry anyway.
+        guard self.sizeOfNextPart(of: call) < call.operations.count, !call.operations.allSatisfy(\.extendsSession)
+        else {
+            return self.perform(call)
+        }
         self.callsInParts.withLockedValue { $0 += 1 }
         var counted = call
+        counted.isPart = true
         counted.completion = { operations, outcomes in
             self.callsInParts.withLockedValue { $0 -= 1 }
             call.completion(operations, outcomes)
@@ -79,12 +80,18 @@ extension APIServices {
         self.performNextPart(of: counted)
     }
 
-    private func performNextPart(of call: LeaseCall) {
-        var bytesLeft = Self.partBytes / max(self.callsInParts.withLockedValue { $0 }, 1)
-        let count = call.operations.prefix { operation in
-            defer { bytesLeft -= operation.approximateBytes }
+    /// Returns a number of operations, which is at least 1. The unfinished calls share 8 KiB, but each one gets at least 1 KiB.
+    private func sizeOfNextPart(of call: LeaseCall) -> Int {
+        var bytesLeft = (8 << 10) / min(max(self.callsInParts.withLockedValue { $0 }, 1), 8)
+        let fitting = call.operations.prefix { operation in
+            bytesLeft -= operation.approximateBytes
             return bytesLeft >= 0
-        }.count
+        }
+        return max(fitting.count, 1)
+    }
+
+    private func performNextPart(of call: LeaseCall) {
+        let count = self.sizeOfNextPart(of: call)
         guard count < call.operations.count else { return self.perform(call) }
         let deadline = ContinuousClock.now + call.timeout
         var first = call

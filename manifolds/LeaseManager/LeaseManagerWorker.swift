@@ -167,6 +167,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
         let pendingCall = PendingCall(pending, manager: self, cancellation: call.cancellation) { finished in
             completion(finished.entries.compactMap(\.operation), finished.entries.compactMap(\.outcome))
         }
+        if call.isPart { return pendingCall.start() }
         guard call.operations.allSatisfy(\.extendsSession) else {
             return self.mayWait(call) ? self.delay(pendingCall) : pendingCall.start()
         }
