@@ -51,6 +51,14 @@ import Testing
         #expect(found == [true, false])
     }
 
+    @Test("a long search can be stopped")
+    func stoppedSearch() {
+        var scene = Scene()
+        for number in 1_000..<3_000 { scene.apply(.claim(key("db-\(number)"), holder: "a", milliseconds: 60_000)) }
+        let counts = [false, true].map { stops in scene.state.list(search: "2999", limit: 10) { stops }.count }
+        #expect(counts == [1, 0])
+    }
+
     @Test("the pages of a list contain every lease once")
     func pages() {
         let state = Self.filled().state

@@ -23,6 +23,7 @@ extension LeaseManagerWorker {
     }
 
     func list(_ query: LeaseQuery, timeout: Duration) async throws -> [LeaseRecord] {
+        let deadline = self.now + min(timeout, Self.longestTimeout)
         // Read a copy of the lease state, which is cheap to create. Raft could not apply log entries while the original
         // state is being read.
         let state = try await self.currentReplica(timeout: timeout).read { $0.frozen }
@@ -33,9 +34,11 @@ extension LeaseManagerWorker {
             prefix: prefix,
             search: query.search,
             after: after,
-            limit: query.limit
+            limit: query.limit,
+            shouldStop: { (try? self.checkNeeded(until: deadline)) == nil }
         )
         .map { LeaseRecord($0.0, $0.1) }
+        try self.checkNeeded(until: deadline)
         let pinned = state.pinnedKeys(namespace: namespace, model: model, prefix: prefix, after: after)
             .filter { query.search.isEmpty || $0.name.utf8.contains(query.search.utf8) }
         guard !pinned.isEmpty else { return held }
@@ -51,9 +54,14 @@ extension LeaseManagerWorker {
         let raft = try await withCheckedThrowingContinuation { continuation in
             self.whenCurrent(deadline: deadline) { continuation.resume(with: $0) }
         }
+        try self.checkNeeded(until: deadline)
+        return raft
+    }
+
+    /// Throws if the task was cancelled or the deadline has passed.
+    private func checkNeeded(until deadline: Uptime) throws {
         try Task.checkCancellation()
         guard self.now <= deadline else { throw LeaseServiceError(Rejection(.deadlineExceeded)) }
-        return raft
     }
 
     /// Waits until the local replica contains all changes that were complete when this method was called. Then passes

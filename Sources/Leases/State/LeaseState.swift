@@ -125,16 +125,20 @@ extension LeaseState {
     ///
     /// The time is proportional to the size of the result, plus two searches for each namespace and model that it passes. For a long list, call
     /// this on a `frozen` copy in another thread, so that this state can apply log entries in the meantime.
+    ///
+    /// With `search`, this can read all leases. It then calls `shouldStop` regularly, and returns an incomplete list if that is true.
     package func list(
         namespace: String? = nil,
         model: String? = nil,
         prefix: String = "",
         search: String = "",
         after: LeaseKey? = nil,
-        limit: Int
+        limit: Int,
+        shouldStop: () -> Bool = { false }
     ) -> [(LeaseKey, Lease)] {
         var leases: [(LeaseKey, Lease)] = []
         let search = TextSearch(search)
+        var skipped = 0
         var start: LeaseKey? = LeaseKey(
             namespace: namespace ?? "",
             model: namespace == nil ? "" : model ?? "",
@@ -144,7 +148,10 @@ extension LeaseState {
         // Each search continues until a key does not match. The next one begins at the smallest key that can match.
         while let from = start.take(), leases.count < limit {
             self.table.forEach(from: from) { slot in
-                if let search, !self.table.matches(search, slot) { return true }
+                if let search, !self.table.matches(search, slot) {
+                    skipped += 1
+                    return !skipped.isMultiple(of: 1_024) || !shouldStop()
+                }
                 let key = self.table.key(slot)
                 guard key.isIn(namespace: namespace, model: nil) else { return false }
                 let isInModel = key.isIn(namespace: nil, model: model)
@@ -207,9 +214,18 @@ package struct FrozenState: Sendable {
         prefix: String = "",
         search: String = "",
         after: LeaseKey? = nil,
-        limit: Int
+        limit: Int,
+        shouldStop: () -> Bool = { false }
     ) -> [(LeaseKey, Lease)] {
-        self.state.list(namespace: namespace, model: model, prefix: prefix, search: search, after: after, limit: limit)
+        self.state.list(
+            namespace: namespace,
+            model: model,
+            prefix: prefix,
+            search: search,
+            after: after,
+            limit: limit,
+            shouldStop: shouldStop
+        )
     }
 
     package var accounts: AccountTable { self.state.accounts }
