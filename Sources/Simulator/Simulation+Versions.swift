@@ -4,7 +4,7 @@ import Utilities
 /// Upgrades and downgrades of controllers during all other faults.
 ///
 /// A controller of the older version runs the same code as the others. But it never changes the members, and it stops if it
-/// receives a configuration in the format that the first such change introduces.
+/// receives a configuration in the format that the first such change introduces. The operator then upgrades it.
 extension Simulation {
     /// Restarts a random member with the other version. After the faults, and after the first change, it only upgrades.
     func changeVersion() throws(Violation) {
@@ -21,16 +21,13 @@ extension Simulation {
         guard controller.isOlder != asOlder else { return }
         try self.crash(controller)
         controller.isOlder = asOlder
+        if asOlder { controller.wasDowngraded = true }
         self.report.totals[asOlder ? .downgrades : .upgrades] += 1
     }
 
-    /// Whether the versions of the members allow `leader` to make a change. See `ControllerIdentity.possiblyOlderControllers`.
+    /// Whether the versions of the members allow `leader` to make a change. This is a model of `ControllerIdentity.possiblyOlderControllers`.
     func versionsAllow(_ change: MemberChange.Kind, at leader: SimulatedController) -> Bool {
         guard !leader.isOlder, let members = leader.node?.appliedConfiguration else { return false }
-        // After a downgrade, the operator waits until the leader has reached the controller again.
-        guard !self.controllers.contains(where: { $0.isOlder && leader.upgradedPeers.contains($0.server.id) }) else {
-            return false
-        }
         guard members.lastID == 0, self.options.sabotage != .ignoreVersions else { return true }
         return members.servers.allSatisfy { server in
             if case .remove(server.id, _) = change { return true }
@@ -38,7 +35,8 @@ extension Simulation {
         }
     }
 
-    /// Passes a message to a controller if it can read it. Only a controller that is being removed may be unable to do so.
+    /// Passes a message to a controller if it can read it. A controller may be unable to do so only if it is being removed, or if the
+    /// leader may have missed its downgrade.
     func deliver(_ message: Message, from sender: SimulatedController, to receiver: SimulatedController)
         throws(Violation)
     {
@@ -53,7 +51,7 @@ extension Simulation {
                 $0.encoded().first != FormatVersion.clusterConfiguration.written
             })
         else { return try self.drive(receiver, .received(message, from: sender.server.id)) }
-        guard unreadable[receiver.server.id] == nil else {
+        guard unreadable[receiver.server.id] == nil || receiver.wasDowngraded else {
             throw Violation("\(receiver.server.id) is a member, but its version cannot read the configuration")
         }
         try self.restart(receiver, asOlder: false)
