@@ -20,7 +20,7 @@ FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 # Debian's own Python, which has the package python3-selenium.
 BROWSER_PYTHON := /usr/bin/python3 -B
 
-.PHONY: screenshots bench-dashboard deb image test-debian test-upgrade plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api bench-peers fuzz format
+.PHONY: bench-members screenshots bench-dashboard deb image test-debian test-upgrade plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api bench-peers fuzz format
 
 setup:
 	@Scripts/setup $(filter test faults bench-api bench-peers bench-dashboard screenshots deb image test-debian,$(MAKECMDGOALS))
@@ -31,7 +31,7 @@ clean-run:
 ifeq ($(HOLDFAST_SETUP),print)
 
 # Only print what the setup would do.
-build run test simulate faults bench bench-juju bench-api bench-peers bench-dashboard screenshots fuzz docs examples plugin-sdk deb image test-debian test-upgrade: setup
+build run test simulate faults bench bench-juju bench-api bench-members bench-peers bench-dashboard screenshots fuzz docs examples plugin-sdk deb image test-debian test-upgrade: setup
 
 else
 
@@ -114,6 +114,11 @@ bench-juju: setup
 bench-peers: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	Scripts/bench-peers $(RUNS)
+
+# Replaces, moves, adds and removes controllers while 4,000 leases are extended one by one. Prints the longest times without a grant.
+bench-members: build
+	swift build --build-tests
+	HOLDFAST_PROGRAMS=$(CURDIR)/.build/release HOLDFAST_SINGLE_LEASES=4000 swift test --skip-build --filter 'MaintenanceTests/(replaceAndMove|growAndShrink)'
 
 # Measures claims with ten open pages of the dashboard, and with none.
 bench-dashboard: build

@@ -40,6 +40,9 @@ import Testing
                 HOLDFAST_CONFIG=old-alice.json fails holdfast lease check db
                 HOLDFAST_CONFIG=alice.json holdfast lease check db
                 grep 'user-admin from 127.0.0.1 requested to rotate the token of user-alice' ?/log
+                grep 'user-alice from 127.0.0.1 logged in' ?/log
+                holdfast engine bounce metrics --controller \(shell.cluster.controllers[0].address)
+                grep 'user-admin from 127.0.0.1 requested to bounce the worker metrics' 1/log
                 cp client.json old.json
                 holdfast account rotate admin --save client.json
                 await '[ $(grep -l user-admin ?/data/accounts.json | wc -l) = 3 ]'

@@ -1,6 +1,8 @@
 import ClusterIdentity
 import Foundation
 import HoldfastClient
+import MetricsClient
+import NIOCore
 import RPC
 import TestSupport
 import Testing
@@ -178,7 +180,13 @@ extension TestCluster {
             for id in [4, 5] as [UInt64] { try cluster.add(id) }
             try await cluster.waitForVoters([1, 2, 3, 4, 5])
             #expect(try cluster.succeed("cluster", "transfer", "5") == "controller 5 is the leader")
+            try await eventually("the leader has metrics for its followers") {
+                String(buffer: try await cluster.get("/metrics", of: 5).body).contains(
+                    #"holdfast_raft_peer_lag_entries{peer="4"}"#
+                )
+            }
             try cluster.remove(5)
+            #expect((1...5).contains { cluster.log($0).contains("user-admin from 127.0.0.1 requested to remove") })
             // This controller learns of its removal only when it tries to connect.
             _ = cluster.terminate(1)
             try cluster.succeed("cluster", "remove", "1")
@@ -374,7 +382,7 @@ extension TestCluster {
     )
     func upgrade() async throws {
         let previous = try #require(Self.previous)
-        let cluster = try TestCluster(start: false, hasPeerPorts: false)
+        let cluster = try TestCluster(start: false)
         for id in 1...3 as ClosedRange<UInt64> { try cluster.start(id, executable: previous) }
         try await cluster.whileHolding {
             for executable in [program("holdfastd"), previous] {

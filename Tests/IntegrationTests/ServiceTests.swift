@@ -44,6 +44,27 @@ import Testing
         }
     }
 
+    @Test("the port for controllers has its own limit of connections")
+    func peerConnections() async throws {
+        try await Shell.with { shell in
+            shell.cluster.kill9(1)
+            try shell.cluster.configure(1, ["limits": ["peer-connections": 8]])
+            let agent = try shell.start("exec \(self.agent)")
+            _ = try await shell.holder()
+            let port = try #require(shell.cluster.controllers[0].peerAddress).replacing(":", with: "/")
+            try await shell.expect(
+                """
+                files() { ls /proc/\(agent.processIdentifier)/fd | wc -l; }
+                before=$(files)
+                for n in $(seq 100); do exec {socket}</dev/tcp/\(port); done 2>/dev/null
+                holdfast lease run db -- true
+                await '[ $(files) -ge $((before + 8)) ]'
+                [ $(files) -lt $((before + 32)) ]
+                """
+            )
+        }
+    }
+
     @Test("the log goes to standard error if the journal's socket is missing", .enabled(if: canCreateNamespaces))
     func missingJournal() async throws {
         try await Shell.with { shell in

@@ -20,14 +20,14 @@ final class TestCluster {
     private let tls: NIOSSLContext
 
     /// Creates the files of the cluster. Also starts all controllers, unless `start` is `false`.
-    init(size: Int = 3, start: Bool = true, hasPeerPorts: Bool = true) throws {
+    init(size: Int = 3, start: Bool = true) throws {
         let directory = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString)"
         let addresses = try freePorts(2 * size).map { "127.0.0.1:\($0)" }
         self.controllers = (0..<size).map {
             ClusterController(
                 id: UInt64($0 + 1),
                 address: addresses[$0],
-                peerAddress: hasPeerPorts ? addresses[size + $0] : nil
+                peerAddress: addresses[size + $0]
             )
         }
         self.directory = directory
