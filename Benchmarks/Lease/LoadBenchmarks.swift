@@ -10,13 +10,13 @@ struct LoadProcess: Sendable {
     private let log: String
 
     /// Starts `leaseclaimer`, which sends operations to the cluster. It also measures the memory and processor time of
-    /// the controllers. With `id`, it connects only to this controller. With `isPinned`, it runs only on the first core.
+    /// the controllers. With `id`, it connects only to this controller. With `usesOneCore`, it runs only on the first core.
     init(
         _ arguments: [String],
         label: String = "",
         on cluster: LocalCluster,
         only id: Int? = nil,
-        isPinned: Bool = false,
+        usesOneCore: Bool = false,
         _ children: ChildProcesses
     ) async throws {
         let name = UUID().uuidString.lowercased()
@@ -25,7 +25,7 @@ struct LoadProcess: Sendable {
         self.log = cluster.file("\(name).log")
         let pids = await cluster.processIDs.map(String.init).joined(separator: ",")
         self.command =
-            (isPinned ? ["/usr/bin/taskset", "--cpu-list", "0"] : []) + [
+            (usesOneCore ? ["/usr/bin/taskset", "--cpu-list", "0"] : []) + [
                 try LocalCluster.program("leaseclaimer"), "run", "--output", self.output, "--label", label,
             ]
             + ["--watch-pids", pids] + arguments

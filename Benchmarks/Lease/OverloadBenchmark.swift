@@ -18,12 +18,13 @@ struct Overload: Sendable {
         var settings = self.bulk > 1 ? ClusterSettings() : ClusterSettings(appendMilliseconds: 20, batchOperations: 32)
         settings.transport = self.transport
         return try await LocalCluster.with(self.children, settings) { cluster in
-            let isPinned = self.bulk > 1
+            // With bulk calls, the processors are the limit. So the load must not get more of them during the overload.
+            let usesOneCore = self.bulk > 1
             let probe = try await LoadProcess(
                 self.capacityArguments,
                 label: "capacity",
                 on: cluster,
-                isPinned: isPinned,
+                usesOneCore: usesOneCore,
                 self.children
             ).result()
             let capacity = probe.grantedPerSecond(of: "claim", "extend", "critical", after: 2)
@@ -40,7 +41,7 @@ struct Overload: Sendable {
                 ],
                 label: label,
                 on: cluster,
-                isPinned: isPinned,
+                usesOneCore: usesOneCore,
                 self.children
             )
             let middle = Double(before) + Double(during) / 2

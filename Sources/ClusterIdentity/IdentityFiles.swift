@@ -165,8 +165,7 @@ package struct IdentityFiles: Sendable, Hashable {
         guard FileManager.default.fileExists(atPath: path) else {
             throw IdentityError(
                 .missing,
-                "\(path) does not exist: restore this one file. If the whole directory is lost, never use a copy of it, "
-                    + "but run 'holdfast cluster replace ID'. For a new cluster, run 'holdfastd bootstrap'"
+                "\(path) does not exist: restore only this file. If the whole directory is lost, see 'Replace a lost disk' in operations.md"
             )
         }
         guard let data = FileManager.default.contents(atPath: path), data.count <= Self.largestFile else {

@@ -75,8 +75,7 @@ extension AgentConfiguration {
     package static func load(path: String) throws(ConfigurationError) -> AgentConfiguration {
         guard let data = FileManager.default.contents(atPath: path) else {
             throw ConfigurationError(
-                "cannot read the configuration \(path): check the path, and the permissions of the file and all its directories. "
-                    + "If the controller's directory is lost, run 'holdfast cluster replace ID'"
+                "cannot read the configuration \(path): check the path, and the permissions of the file and all its directories"
             )
         }
         do {
