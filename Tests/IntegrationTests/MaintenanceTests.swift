@@ -389,7 +389,7 @@ extension TestCluster {
                 for id in 1...3 as ClosedRange<UInt64> {
                     #expect(cluster.terminate(id) == 0)
                     try cluster.start(id, executable: executable)
-                    try await cluster.leader()
+                    try await cluster.waitForVoters([1, 2, 3])
                 }
             }
         }
