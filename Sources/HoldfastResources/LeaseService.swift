@@ -9,7 +9,7 @@ package struct LeaseCall: Sendable {
     /// This token is cancelled when the client disconnects. Operations that still wait in a queue on this controller
     /// are then dropped.
     package var cancellation: CancellationToken?
-    /// Whether this is one part of a larger call. The lease manager then does not delay it to collect other extensions.
+    /// Whether this is one part of a larger call. The lease manager sends parts immediately, and does not batch them.
     package var isPart = false
     /// Receives the operations and one outcome for each of them, in the same order. If the lease manager has set the
     /// `notAfter` of an operation, the operation contains the new value.

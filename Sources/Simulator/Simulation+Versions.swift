@@ -3,8 +3,8 @@ import Utilities
 
 /// Upgrades and downgrades of controllers during all other faults.
 ///
-/// A controller of the older version runs the same code as the others. But it never changes the members, and it stops if it
-/// receives a configuration in the format that the first such change introduces. The operator then upgrades it.
+/// The first change of the members switches the configuration to a new format. A controller of the older version cannot read
+/// this format: it stops, and the operator upgrades it. It also never changes the members. Otherwise, both versions run the same code.
 extension Simulation {
     /// Restarts a random member with the other version. After the faults, and after the first change, it only upgrades.
     func changeVersion() throws(Violation) {
@@ -35,8 +35,10 @@ extension Simulation {
         }
     }
 
-    /// Passes a message to a controller if it can read it. A controller may be unable to do so only if it is being removed, or if the
-    /// leader may have missed its downgrade.
+    /// Passes a message to a controller, or upgrades the controller if it cannot read the message.
+    ///
+    /// An unreadable message is a violation, unless the controller is being removed or was downgraded. The leader may not have
+    /// noticed a downgrade yet.
     func deliver(_ message: Message, from sender: SimulatedController, to receiver: SimulatedController)
         throws(Violation)
     {

@@ -77,7 +77,7 @@ import Testing
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for priority in [1, 3, 0, 2] {
                     group.addTask {
-                        // Outside a session, a candidacy lasts only 4 s, so it could end on a busy machine.
+                        // Use a long session. Without it, a candidate loses its place if the machine pauses for a few seconds.
                         try await client.withSession(holder: "same-name", for: .seconds(3_600)) { session in
                             try await session.withLease("db", priority: priority) { held in
                                 #expect(held.token > first.token)

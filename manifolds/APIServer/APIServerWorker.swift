@@ -199,7 +199,7 @@ package struct APIServerWorker: Worker {
             }
             await self.services.checkQuotas()
             self.services.audit.summarize()
-            // Release the memory of many closed connections. Repeat this for a minute, while their leases and results expire.
+            // After many clients have disconnected, release free memory every 5 s for a minute, because their leases expire later.
             if self.server.connectionCount < mostConnections / 2 - 2 { (mostConnections, releasesLeft) = (0, 12) }
             guard releasesLeft > 0 else { continue }
             releasesLeft -= 1

@@ -8,7 +8,7 @@ struct ExtensionBatcher<Call: Sendable>: Sendable {
     static var period: Duration { .milliseconds(50) }
     /// Calls wait only if the previous period had at least this many.
     static var fewestCalls: Int { 32 }
-    /// When this many calls wait, they start immediately.
+    /// The largest size of a batch. A full batch starts without waiting for the timer.
     static var mostCalls: Int { 128 }
 
     private var waiting: [Call] = []

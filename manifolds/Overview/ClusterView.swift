@@ -55,7 +55,7 @@ struct ClusterView: Sendable {
         var linkFailure: String?
     }
 
-    /// A report is outdated after this time.
+    /// The age at which the last report of a controller counts as outdated.
     static let silence = Duration.seconds(3)
 
     let id: UInt64
