@@ -94,6 +94,8 @@ package struct Certificates: Sendable {
 
             var server = TLSConfiguration.makeServerConfiguration(certificateChain: chain, privateKey: privateKey)
             server.minimumTLSVersion = .tlsv12
+            // The default also allows P-384, with which a client could make each handshake several times as expensive.
+            server.curves = [.x25519_MLKEM768, .x25519, .secp256r1]
             server.certificateVerification = .optionalVerification
             server.trustRoots = roots
             self.serverTLS = try NIOSSLContext(configuration: server)

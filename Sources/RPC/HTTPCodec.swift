@@ -1,12 +1,14 @@
 import NIOCore
 
-/// The two handlers that encode and decode HTTP on a connection, until the connection is upgraded to another protocol.
+/// The handlers that encode and decode HTTP on a connection, until the connection is upgraded to another protocol.
 struct HTTPCodec {
     let encoder: any RemovableChannelHandler
     let decoder: any RemovableChannelHandler
+    /// The handler before the decoder. Only a server has one.
+    var splitter: InputSplitter?
 
     /// Replaces the HTTP handlers of a connection with the handlers of another protocol, which `configure` must add.
-    /// The removed handlers are the two of this codec and `context.handler`.
+    /// The removed handlers are those of this codec and `context.handler`.
     ///
     /// Call this on the event loop, after the last HTTP message has been written. The new handlers may write
     /// immediately. They also receive all bytes that the other end sends after its last HTTP message.
@@ -26,10 +28,30 @@ struct HTTPCodec {
         // message and expects it to be HTTP.
         return pipeline.removeHandler(self.decoder).assumeIsolated().flatMap {
             let configured = configure(context.channel)
+            if let splitter = self.splitter { pipeline.removeHandler(splitter, promise: nil) }
             pipeline.removeHandler(context: context, promise: nil)
             pipeline.removeHandler(remainder, promise: nil)
             return configured
         }.nonisolated()
+    }
+}
+
+/// Passes received bytes to the HTTP decoder in small pieces, and can drop the rest.
+///
+/// The decoder cannot stop within a piece. One TLS record can contain 600 requests, which would block the event loop for
+/// milliseconds.
+final class InputSplitter: ChannelInboundHandler, RemovableChannelHandler {
+    typealias InboundIn = ByteBuffer
+
+    var isDropping = false
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        var bytes = Self.unwrapInboundIn(data)
+        while !self.isDropping, bytes.readableBytes > 0,
+            let piece = bytes.readSlice(length: min(bytes.readableBytes, 1_024))
+        {
+            context.fireChannelRead(NIOAny(piece))
+        }
     }
 }
 

@@ -178,6 +178,21 @@ import Utilities
         try await client.closeFuture.get()
     }
 
+    @Test("a client cannot choose an expensive key exchange")
+    func keyExchanges() async throws {
+        let server = try await RunningServer(TestServices())
+        func status(with curve: NIOTLSCurve) async throws -> Int? {
+            var tls = TLSConfiguration.makeClientConfiguration()
+            (tls.certificateVerification, tls.curves) = (.none, [curve])
+            return try await server.rejection(PeerLinks.path, NIOSSLContext(configuration: tls)).map { Int($0) }
+        }
+        for curve in [NIOTLSCurve.x25519_MLKEM768, .x25519, .secp256r1] {
+            #expect(try await status(with: curve) == 403)
+        }
+        await #expect(throws: RPCConnectError.self) { _ = try await status(with: .secp384r1) }
+        try await server.end()
+    }
+
     // MARK: Peers
 
     @Test("only other controllers of this cluster can connect as peers")

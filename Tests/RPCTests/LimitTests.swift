@@ -1,5 +1,7 @@
+import Logging
 import NIOConcurrencyHelpers
 import NIOCore
+import NIOEmbedded
 import NIOHTTP1
 import NIOWebSocket
 import TestSupport
@@ -214,6 +216,45 @@ struct LimitTests {
             }
             #expect(try await answers.components(of: "HTTP/1.1 200").count == 33)
         }
+    }
+
+    @Test("pipelined HTTP requests far beyond the limit are not parsed")
+    func excessRequests() throws {
+        final class Counter: ChannelInboundHandler {
+            typealias InboundIn = HTTPServerRequestPart
+            var requests = 0
+
+            func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+                if case .end = Self.unwrapInboundIn(data) { self.requests += 1 }
+                context.fireChannelRead(data)
+            }
+        }
+        let (channel, counter) = (EmbeddedChannel(), Counter())
+        try HTTPServer.serve(channel, limits: HTTPServerLimits(), logger: Logger(label: "test")) { _ in
+            .http { _ in Holding() }
+        }
+        let pipeline = channel.pipeline.syncOperations
+        try pipeline.addHandler(counter, position: .before(pipeline.handler(type: HTTPConnectionHandler.self)))
+        try channel.writeInbound(ByteBuffer(string: String(repeating: "GET /call HTTP/1.1\r\n\r\n", count: 600)))
+        #expect((33..<100).contains(counter.requests))
+        _ = try channel.finish()
+    }
+
+    @Test("a WebSocket message that directly follows the upgrade request is received completely")
+    func earlyMessage() throws {
+        let (channel, handler) = (EmbeddedChannel(), Holding())
+        try HTTPServer.serve(channel, limits: HTTPServerLimits(), logger: Logger(label: "test")) { _ in
+            .rpc { _ in handler }
+        }
+        try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
+        var bytes = ByteBuffer(string: "GET /api HTTP/1.1\r\nconnection: upgrade\r\nupgrade: websocket\r\n")
+        bytes.writeString("sec-websocket-version: 13\r\nsec-websocket-key: a\r\n\r\n")
+        bytes.writeWebSocketFrame(.text, ByteBuffer(string: self.request(1, "Hold", bytes: 5_000)), mask: 1)
+        try channel.writeInbound(bytes)
+        channel.embeddedEventLoop.run()
+        #expect(handler.replies.values.count == 1)
+        handler.replies.values.first?.succeed()
+        _ = try channel.finish()
     }
 
     @Test("an HTTP body may have 8 KiB", arguments: [(8 << 10, 200), (8 << 10 + 1, 413)])

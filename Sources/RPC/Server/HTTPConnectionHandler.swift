@@ -41,7 +41,9 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
     private var state = State.idle
     private var incomplete: (head: HTTPRequestHead, body: ByteBuffer)?
     private var queue = Deque<Received>()
-    private var acceptsRequests = true
+    private var acceptsRequests = true {
+        didSet { self.codec.splitter?.isDropping = !self.acceptsRequests }
+    }
     private var handler: (any RPCHandler)?
     private var context: ChannelHandlerContext?
     /// When the connection is closed, unless a request arrives or a response has been sent before.
@@ -135,7 +137,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
     // MARK: Responses
 
     private func reject(_ response: HTTPResponse) {
-        guard exchange(&self.acceptsRequests, with: false) else { return }
+        guard self.acceptsRequests else { return }
+        self.acceptsRequests = false
         self.incomplete = nil
         self.queue.append(.invalid(response))
         self.handleNext()

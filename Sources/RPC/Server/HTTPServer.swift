@@ -122,12 +122,14 @@ package final class HTTPServer: Sendable {
         limits.maxHeaderFieldSize = headBytes
         limits.maxHeaderListSize = headBytes
         let decoder = HTTPRequestDecoder(leftOverBytesStrategy: .forwardBytes, limitConfiguration: limits)
+        let splitter = InputSplitter()
         let codec = HTTPCodec(
             encoder: HTTPResponseEncoder(),
-            decoder: ByteToMessageHandler(decoder, maximumBufferSize: max(2 * headBytes, 1 << 15))
+            decoder: ByteToMessageHandler(decoder, maximumBufferSize: max(2 * headBytes, 1 << 15)),
+            splitter: splitter
         )
         let handler = HTTPConnectionHandler(server: context, limiter: limiter, codec: codec)
-        try channel.pipeline.syncOperations.addHandlers([codec.encoder, codec.decoder, handler])
+        try channel.pipeline.syncOperations.addHandlers([codec.encoder, splitter, codec.decoder, handler])
     }
 
     /// The number of HTTP connections and WebSockets, including connections in the TLS handshake.
