@@ -11,7 +11,7 @@ import Utilities
 /// Each account has its own executor for scans. An executor runs one job at a time, so the accounts take turns.
 final class ReadExecutor: TaskExecutor {
     /// The executor for short calls. It has its own thread, so these never wait for scans.
-    static let short = ReadExecutor(charging: nil, on: ReadExecutor.startThreads(1))
+    static let short = ReadExecutor(charging: nil, on: .started(threads: 1))
     /// The executor for the scans of clients without a quota.
     static let unlimited = ReadExecutor(charging: nil)
     /// The cost of starting a scan or a watch, in the bytes of `ClientBudget`.
@@ -20,7 +20,7 @@ final class ReadExecutor: TaskExecutor {
     private static let bytesPerSecond = 64_000_000.0
     /// The longest pause between two jobs while the budget is used up. Cancelled calls also need a job to end.
     private static let longestPause = Duration.milliseconds(250)
-    private static let scanThreads = ReadExecutor.startThreads(max(System.coreCount / 4, 1))
+    private static let scanThreads = NIOThreadPool.started(threads: System.coreCount / 4)
 
     private let budget: ClientBudget?
     private let threads: NIOThreadPool
@@ -30,12 +30,6 @@ final class ReadExecutor: TaskExecutor {
     init(charging budget: ClientBudget?, on threads: NIOThreadPool = ReadExecutor.scanThreads) {
         self.budget = budget
         self.threads = threads
-    }
-
-    private static func startThreads(_ count: Int) -> NIOThreadPool {
-        let pool = NIOThreadPool(numberOfThreads: count)
-        pool.start()
-        return pool
     }
 
     func enqueue(_ job: consuming ExecutorJob) {

@@ -1,7 +1,7 @@
 import DequeModule
 import Logging
 import NIOCore
-import NIOPosix
+package import NIOPosix
 import Utilities
 
 /// Receives JSON-RPC requests on a WebSocket and sends the responses. This is the server's end of the connection.
@@ -54,16 +54,10 @@ final class RPCSession: ChannelDuplexHandler {
     private static let writeBytes = 16_000
     /// Messages with more bytes than this are handled by `largeMessageThreads`, so that they do not delay other connections.
     private static let largeMessageBytes = 16 << 10
-    private static let largeMessageThreads = RPCSession.startThreads()
+    private static let largeMessageThreads = NIOThreadPool.started(threads: System.coreCount / 2)
     /// These threads parse the large messages of clients with a budget. They do not start the requests, because that needs locks
     /// for which Raft could then wait.
-    private static let lowPriorityThreads = RPCSession.startThreads()
-
-    private static func startThreads() -> NIOThreadPool {
-        let pool = NIOThreadPool(numberOfThreads: max(System.coreCount / 2, 1))
-        pool.start()
-        return pool
-    }
+    private static let lowPriorityThreads = NIOThreadPool.started(threads: System.coreCount / 2)
 
     private let server: ServerContext
     private let limiter: ConnectionLimiter
@@ -368,4 +362,13 @@ extension RPCSession: ServerConnection {
     func abort() { self.close(.goingAway, "the API server is stopping") }
 
     func closeChannel() { self.limiter.disconnect() }
+}
+
+extension NIOThreadPool {
+    /// Returns a running pool with at least one thread.
+    package static func started(threads: Int) -> NIOThreadPool {
+        let pool = NIOThreadPool(numberOfThreads: max(threads, 1))
+        pool.start()
+        return pool
+    }
 }
