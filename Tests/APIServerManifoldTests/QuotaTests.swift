@@ -166,6 +166,19 @@ import Testing
         #expect((1...sizes[0] / 4).contains(sizes[7]))
     }
 
+    @Test("accounts that have to wait continue at the same time")
+    func commonSteps() {
+        let ends = [1_000, 2_000].flatMap { excess in
+            let (limits, now) = (APILimits(), Duration.milliseconds(1_010))
+            let quota = AccountQuota(limits, sharing: nil)
+            return [
+                now + quota.requests.charge(2 * limits.accountBytesPerSecond + excess, now: now),
+                now + quota.scans.charge(2 * limits.accountScanBytesPerSecond + excess, now: now),
+            ]
+        }
+        #expect(Set(ends) == [.milliseconds(1_050)])
+    }
+
     @Test("a page of a list ends after 1 MiB")
     func page() async throws {
         let agent = try TestServices()

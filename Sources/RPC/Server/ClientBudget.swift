@@ -15,14 +15,18 @@ package final class ClientBudget: Sendable {
 
     private let bucket: NIOLockedValueBox<TokenBucket>
     private let group: BudgetGroup?
+    private let step: Duration?
     private let memoryLimit: Int
     private let memory = Atomic(0)
     private let delays = Atomic(0)
 
     /// Creates a budget that allows bursts of two seconds' worth of bytes.
-    package init(bytesPerSecond: Int, memoryBytes: Int = .max, group: BudgetGroup? = nil) {
+    ///
+    /// - Parameter step: if set, all waits end at a multiple of this time since the boot. So waiting clients continue together.
+    package init(bytesPerSecond: Int, memoryBytes: Int = .max, group: BudgetGroup? = nil, step: Duration? = nil) {
         self.bucket = .init(TokenBucket(capacity: 2 * bytesPerSecond, interval: .seconds(1) / bytesPerSecond))
         self.group = group
+        self.step = step
         self.memoryLimit = memoryBytes
     }
 
@@ -30,8 +34,10 @@ package final class ClientBudget: Sendable {
     package func charge(_ bytes: Int, now: Uptime = .sinceBoot()) -> Duration {
         let reserve = { cost in self.bucket.withLockedValue { $0.reserve(cost, now: now) } }
         let delay = self.group?.share(bytes, of: self, now: now, reserve) ?? reserve(bytes)
-        if delay > .zero { self.delays.add(1, ordering: .relaxed) }
-        return delay
+        guard delay > .zero else { return .zero }
+        self.delays.add(1, ordering: .relaxed)
+        guard let step = self.step else { return delay }
+        return step * Int(((now + delay) / step).rounded(.up)) - now
     }
 
     package func refund(_ bytes: Int) { self.bucket.withLockedValue { $0.refund(bytes) } }

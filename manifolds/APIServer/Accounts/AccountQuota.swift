@@ -27,6 +27,10 @@ final class AccountQuota: Sendable {
         var wasRejected = false
     }
 
+    /// Accounts that had to wait continue together at this interval, so that their operations and reads share log entries.
+    /// Otherwise they could cause hundreds of entries a second, and each operation of another client would wait for one.
+    private static let step = Duration.milliseconds(50)
+
     let requests: ClientBudget
     /// Scans have their own budget, so that they do not delay the account's extensions.
     let scans: ClientBudget
@@ -42,9 +46,14 @@ final class AccountQuota: Sendable {
         self.requests = ClientBudget(
             bytesPerSecond: limits.accountBytesPerSecond,
             memoryBytes: limits.accountMemoryBytes,
-            group: shared?.requests
+            group: shared?.requests,
+            step: Self.step
         )
-        self.scans = ClientBudget(bytesPerSecond: limits.accountScanBytesPerSecond, group: shared?.scans)
+        self.scans = ClientBudget(
+            bytesPerSecond: limits.accountScanBytesPerSecond,
+            group: shared?.scans,
+            step: Self.step
+        )
         self.executor = ReadExecutor(charging: self.scans)
     }
 
