@@ -14,7 +14,9 @@ import Utilities
     private typealias Call = (operations: [LeaseOperation], timeout: Duration)
 
     private func read(_ text: String, _ method: BulkFastPath.Method = .extend) -> Call? {
-        Array(text.utf8).withUnsafeBufferPointer { BulkFastPath.read(method, $0, model: Self.model, now: Self.now) }
+        Array(text.utf8).withUnsafeBufferPointer {
+            BulkFastPath.read(method, $0, model: Self.model, now: Self.now, ids: OperationIDs())
+        }
     }
 
     /// Reads a call with the general parser, which accepts all valid calls. The tests compare `BulkFastPath` with it.
@@ -128,7 +130,7 @@ import Utilities
             }
             guard
                 let read = bytes.withUnsafeBufferPointer({
-                    BulkFastPath.read(.extend, $0, model: Self.model, now: Self.now)
+                    BulkFastPath.read(.extend, $0, model: Self.model, now: Self.now, ids: OperationIDs())
                 })
             else { continue }
             accepted += 1

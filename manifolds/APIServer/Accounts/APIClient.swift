@@ -11,6 +11,7 @@ final class APIClient: Sendable {
     let quota: AccountQuota?
     /// The client's IP address.
     let address: String
+    let operationIDs = OperationIDs()
     /// Whether the next call of Juju's `AllWatcher.Next` is the first one of its watcher.
     let hasNewWatcher = NIOLockedValueBox(false)
     /// The backup that the client is reading.

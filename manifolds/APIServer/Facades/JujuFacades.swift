@@ -121,7 +121,7 @@ extension Leadership {
             throw .permissionDenied("log in as an application or a unit")
         }
         let key = LeaseKey(namespace: Self.namespace, model: call.model, name: application)
-        let operation = LeaseOperation(id: .random(), notAfter: .zero, command: command(key))
+        let operation = LeaseOperation(id: call.client.operationIDs.next(), notAfter: .zero, command: command(key))
         call.services.perform(
             LeaseCall(operations: [operation], timeout: .seconds(5), cancellation: call.cancellation) {
                 operations,
@@ -208,9 +208,8 @@ extension FacadeCall {
         _ command: (JSONValue) throws(RPCFailure) -> LeaseCommand
     ) throws(RPCFailure) {
         let items = try Fields(self.parameters, knowing: nil).list(list, atMost: LeaseCallLimits.itemsPerCall)
-        var ids = OperationIDs()
         let (operations, invalid) = InvalidItems.decode(items) { item throws(RPCFailure) in
-            LeaseOperation(id: ids.next(), notAfter: .zero, command: try command(item))
+            LeaseOperation(id: self.client.operationIDs.next(), notAfter: .zero, command: try command(item))
         }
         for (_, error) in invalid.errors {
             self.services.audit.record(

@@ -68,11 +68,10 @@ extension Facade.Method {
         return .callback { call, reply throws(RPCFailure) in
             let bulk = try BulkParameters(call.parameters)
             let globalTime = call.services.globalTime
-            var ids = OperationIDs()
             let (operations, invalid) = InvalidItems.decode(bulk.items) { value throws(RPCFailure) in
                 let item = try LeaseItem(value, knowing: known, model: call.model)
                 return LeaseOperation(
-                    id: (isQuery ? nil : try item.operationID()) ?? ids.next(),
+                    id: (isQuery ? nil : try item.operationID()) ?? call.client.operationIDs.next(),
                     notAfter: isQuery ? .zero : try item.notAfter(now: globalTime),
                     command: try command(item, call),
                     token: try item.fields.token()

@@ -21,11 +21,11 @@ struct BulkFastPath {
     private let method: Method
     private let model: String
     private let now: GlobalTime?
+    private let ids: OperationIDs
     // The namespace and the holder of the previous item. The next item usually has the same ones, and then shares these
     // strings.
     private var lastNamespace = LeaseCallLimits.defaultNamespace
     private var lastHolder = ""
-    private var ids = OperationIDs()
 
     /// Reads the parameters of a call. Returns `nil` if the general parser must read them.
     ///
@@ -37,12 +37,13 @@ struct BulkFastPath {
         _ method: Method,
         _ bytes: UnsafeBufferPointer<UInt8>,
         model: String,
-        now: GlobalTime?
+        now: GlobalTime?,
+        ids: OperationIDs
     ) -> (operations: [LeaseOperation], timeout: Duration)? {
         // In large calls, many operations refer to the name of the model. Copy the name, because otherwise all threads
         // contend for the reference count of one string.
         let model = bytes.count > Self.smallCallBytes ? String(decoding: Array(model.utf8), as: UTF8.self) : model
-        var reader = BulkFastPath(cursor: JSONReader(bytes), method: method, model: model, now: now)
+        var reader = BulkFastPath(cursor: JSONReader(bytes), method: method, model: model, now: now, ids: ids)
         return reader.readCall()
     }
 

@@ -1,15 +1,17 @@
 import Leases
 import NIOCore
+import Synchronization
 
-/// Generates the ids of operations that the client sent without an id. The first id is random. The others count up from
-/// it, because generating a random number needs a system call.
-struct OperationIDs: Sendable {
-    private var last: OperationID?
+/// Generates the ids of operations that one client sent without an id. Thread-safe.
+///
+/// The first id is random, so other clients cannot guess the ids. The others count up from it, because generating a random
+/// number needs a system call.
+final class OperationIDs: Sendable {
+    private let first = OperationID.random()
+    private let count = Atomic<UInt64>(0)
 
-    mutating func next() -> OperationID {
-        let id = self.last.map { OperationID(high: $0.high, low: $0.low &+ 1) } ?? .random()
-        self.last = id
-        return id
+    func next() -> OperationID {
+        OperationID(high: self.first.high, low: self.first.low &+ self.count.add(1, ordering: .relaxed).oldValue)
     }
 }
 

@@ -109,7 +109,8 @@ final class APISession: RPCHandler {
                 method,
                 parameters,
                 model: self.model,
-                now: self.services.globalTime
+                now: self.services.globalTime,
+                ids: client.operationIDs
             )
         else { return nil }
         return { reply in
