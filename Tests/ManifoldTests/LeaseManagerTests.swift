@@ -35,7 +35,7 @@ import Testing
         try await test.stop()
     }
 
-    @Test("under load, extensions wait for each other, but claims and urgent extensions do not")
+    @Test("under load, extensions wait for each other, but claims, urgent extensions and parts of bulk calls do not")
     func delayedExtensions() async throws {
         let test = try await ManagerUnderTest(leader: 2)
         for id in 1...32 as ClosedRange<UInt64> { test.performing(extend("db"), id: id) }
@@ -46,9 +46,10 @@ import Testing
         test.raft.apply([operation(claim("ending", for: 2_000), id: 99, notAfter: 5_000)])
         test.raft.apply(clock: 1_500)
         test.performing(extend("ending"), id: 37)
-        #expect(test.transport.count == 35)
+        test.performing(extend("db"), id: 38, isPart: true)
+        #expect(test.transport.count == 36)
         try await test.advanceClock(by: .milliseconds(50))
-        _ = try await test.transport.submittedItem(36)
+        _ = try await test.transport.submittedItem(37)
         for item in test.transport.submitted { item.submission.reply(.applied(granted, index: 1)) }
         #expect(answers.map(\.count) == [1, 1])
         try await test.stop()

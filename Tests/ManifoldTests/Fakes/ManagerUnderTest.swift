@@ -53,16 +53,18 @@ struct ManagerUnderTest {
         id number: UInt64 = 1,
         notAfter: UInt64? = nil,
         timeout: Duration = .seconds(5),
-        caller: CancellationToken? = nil
+        caller: CancellationToken? = nil,
+        isPart: Bool = false
     ) -> Outcomes {
         let outcomes = Outcomes()
-        let call = LeaseCall(
+        var call = LeaseCall(
             operations: commands.enumerated().map { offset, command in
                 operation(command, id: number + UInt64(offset), notAfter: notAfter ?? 0)
             },
             timeout: timeout,
             cancellation: caller
         ) { for outcome in $1 { outcomes.append(outcome) } }
+        call.isPart = isPart
         self.manager.perform(call)
         return outcomes
     }
