@@ -32,11 +32,13 @@ import Testing
         let context = WorkerContext.standalone(stop: signal)
         #expect(try await context.untilDraining { 7 } == 7)
         await #expect(throws: Broken.self) { try await context.untilDraining { throw Broken() } }
-        drain()
         let result = try await context.untilDraining {
+            drain()
             try await Task.sleep(for: .seconds(3_600))
             return 8
         }
         #expect(result == nil)
+        // A loop must end even if the next piece of work is available immediately.
+        #expect(try await context.untilDraining { 9 } == nil)
     }
 }

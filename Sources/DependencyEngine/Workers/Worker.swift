@@ -98,14 +98,14 @@ public struct WorkerContext: Sendable {
     }
 
     /// Runs `body`, and cancels it when the worker is asked to drain or to stop. Returns the result of `body`, or nil if it was
-    /// cancelled.
+    /// cancelled. If the worker is already draining, returns nil without calling `body`.
     ///
     /// Use this to wait for the next piece of work. The method throws the errors of `body`, except for a `CancellationError`
     /// after the request.
     public func untilDraining<Value: Sendable>(
         _ body: @escaping @Sendable () async throws -> Value
     ) async throws -> Value? {
-        try await self.run(body, until: .draining)
+        self.stop.isDraining ? nil : try await self.run(body, until: .draining)
     }
 
     private func run<Value: Sendable>(
