@@ -1,4 +1,6 @@
 /// An error that a start function or a worker throws to tell the engine what to do.
+///
+/// The closure of `Manifold.computed` counts as a start function, and that of `Manifold.job` as a worker.
 public enum Verdict: Error, Sendable, CustomStringConvertible {
     /// Something that the worker needs does not exist. The text says what is missing. The manifold stays down until you
     /// call `Engine.resume(_:)` or one of its inputs, even a deferred one, becomes ready again. This is not counted as
