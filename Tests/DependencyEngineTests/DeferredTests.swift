@@ -35,6 +35,17 @@ import Testing
         #expect(handles.lines.prefix(4) == ["empty", "full", "empty", "full"])
     }
 
+    @Test("the first deferred handle of a provider that is already ready contains its value")
+    func lateHandle() async throws {
+        let values = Journal()
+        try await withEngine([.constant(.a, "full")]) { engine, _ in
+            try await engine.ready(["a"])
+            try await engine.install([.job("reader", needs: .a.deferred) { values.append($0.current ?? "empty") }])
+            try await engine.ready(["reader"])
+        }
+        #expect(values.lines == ["full"])
+    }
+
     @Test("waiting for a deferred value returns the value")
     func waits() async throws {
         let clock = ManualClock()

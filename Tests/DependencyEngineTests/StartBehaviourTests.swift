@@ -56,6 +56,21 @@ private struct Undeclared: Input {
         #expect(journal.lines.filter { $0.hasPrefix("given") } == made.map { $0.replacing("made", with: "given") })
     }
 
+    @Test("a start function that cancels its own task does not cancel the worker")
+    func cancelledByItself() async throws {
+        let journal = Journal()
+        let manifold = Manifold("a") {
+            withUnsafeCurrentTask { $0?.cancel() }
+            return ClosureWorker { context in
+                journal.append(Task.isCancelled ? "cancelled" : "running")
+                context.ready()
+                await context.stop.wait()
+            }
+        }
+        try await withEngine([manifold.readiness(.signalled)]) { engine, _ in try await engine.ready(["a"]) }
+        #expect(journal.lines == ["running"])
+    }
+
     @Test("a start function is cancelled when the engine ends, and not called again")
     func cancelledByShutdown() async throws {
         let journal = Journal()

@@ -3,15 +3,13 @@ import Logging
 extension Engine {
     /// Carries out the actions that `EngineMachine` has returned. Does not wait until workers have started or ended.
     func perform(_ actions: [MachineAction]) {
-        // Keep the handle of a worker that has ended, because the handle contains recent log lines of the worker. If
-        // the worker has failed, a later action in `actions` reports the failure together with these lines.
-        var lastEnded: WorkerHandle?
         for action in actions {
             switch action {
             case .start(let id, let generation): self.start(id, generation)
             case .publish(let id):
-                self.slots[id].cell.set(self.slots[id].output, generation: self.machine.nodes[id].generation)
-            case .retract(let id): self.slots[id].cell.set(nil, generation: 0)
+                self.slots[id].isPublished = true
+                self.slots[id].cell?.set(self.slots[id].output, generation: self.machine.nodes[id].generation)
+            case .retract(let id): self.retract(id)
             case .deliver(let id, let input):
                 for live in self.slots[id].live where live.input == input { self.fill(live.cell, input, of: id) }
             case .drain(let id): self.slots[id].handle?.request(.draining)
@@ -21,26 +19,31 @@ extension Engine {
             case .cancelStart(let id): self.slots[id].handle?.cancel(onlyStart: true)
             case .cancel(let id): self.slots[id].handle?.cancel()
             case .abandon(let id), .ended(let id):
-                lastEnded = self.slots[id].handle
                 for live in self.slots[id].live {
                     live.cell.finish()
-                    self.ended.append(live.cell)
+                    self.ended.values.append(live.cell)
                 }
-                if let handle = self.slots[id].handle.take() { self.ended.append(handle) }
-                if let output = self.slots[id].output.take() { self.ended.append(output) }
+                if let handle = self.slots[id].handle.take() { self.ended.workers.append(handle) }
+                self.retract(id)
+                if let output = self.slots[id].output.take() { self.ended.values.append(output) }
                 self.slots[id].live = []
-            case .event(let event): self.report(event, lastEnded)
+            case .event(let event): self.report(event)
             case .finished: self.finish()
             }
         }
     }
 
+    private func retract(_ id: ManifoldID) {
+        guard exchange(&self.slots[id].isPublished, with: false) else { return }
+        self.slots[id].output?.expire()
+        self.slots[id].cell?.set(nil, generation: 0)
+    }
+
     /// Releases the workers that have ended, and their outputs. Their deinitializers are the user's code and may block, so
     /// they must not run on the engine's thread.
     func releaseEnded() {
-        guard !self.ended.isEmpty else { return }
-        let ended = self.ended
-        self.ended = []
+        guard !self.ended.workers.isEmpty || !self.ended.values.isEmpty else { return }
+        let ended = exchange(&self.ended, with: ([], []))
         Task.detached(executorPreference: WorkerThreads.shared) { withExtendedLifetime(ended) {} }
     }
 
@@ -50,7 +53,7 @@ extension Engine {
             id: id,
             manifold: manifold,
             log: WorkerLog(
-                manifold: self.slots[id].cell.name,
+                manifold: self.machine.nodes[id].name,
                 generation: generation,
                 attempt: self.machine.nodes[id].failures.inARow + 1,
                 engine: self.workerLog
@@ -61,27 +64,40 @@ extension Engine {
         handle.launch(self.inputValues(for: id))
     }
 
-    private func inputValues(for id: ManifoldID) -> InputValues {
+    private func inputValues(for id: ManifoldID) -> [InputValues.Entry] {
         let inputs = self.machine.nodes[id].inputs
-        var sources: [InputValues.Source] = []
-        var members: [InputValues.Member] = []
-        sources.reserveCapacity(inputs.count)
+        var entries: [InputValues.Entry] = []
+        entries.reserveCapacity(inputs.count)
         for (index, input) in inputs.enumerated() {
-            let provider = self.slots[input.provider]
-            if let group = self.machine.groupName(input) {
-                guard input.isInUse, let value = provider.output else { continue }
-                members.append(.init(group: group, name: provider.cell.name, value: value))
-                continue
-            }
-            let value = input.isInUse ? provider.output : nil
-            sources.append(.init(value: value, generation: input.generation, cell: provider.cell))
-            if input.isLive {
-                let cell = OutputCell(name: provider.cell.name)
+            let name = self.machine.nodes[input.provider].name
+            let content: InputValues.Entry.Content
+            if input.kind == .deferred {
+                content = .deferred(self.cell(of: input.provider))
+            } else if input.isLive {
+                let cell = OutputCell(name: name)
                 self.fill(cell, index, of: id)
                 self.slots[id].live.append((index, cell))
+                content = .live(cell)
+            } else if input.isInUse, let output = self.slots[input.provider].output {
+                let group = self.machine.groupName(input)
+                content = group.map { .member(output, group: $0) } ?? .value(output, generation: input.generation)
+            } else {
+                continue
             }
+            entries.append(InputValues.Entry(provider: name, content: content))
         }
-        return InputValues(sources: sources, members: members, live: self.slots[id].live.map(\.cell), engine: self)
+        return entries
+    }
+
+    /// Returns the cell of a manifold, and creates it if necessary.
+    private func cell(of id: ManifoldID) -> OutputCell {
+        if let cell = self.slots[id].cell { return cell }
+        let cell = OutputCell(name: self.machine.nodes[id].name)
+        if self.slots[id].isPublished {
+            cell.set(self.slots[id].output, generation: self.machine.nodes[id].generation)
+        }
+        self.slots[id].cell = cell
+        return cell
     }
 
     /// Copies the current value of a live input to `cell`, where the worker of `id` reads it. Empties the cell if the
@@ -89,13 +105,13 @@ extension Engine {
     private func fill(_ cell: OutputCell, _ input: Int, of id: ManifoldID) {
         let input = self.machine.nodes[id].inputs[input]
         let output = input.generation == 0 ? nil : self.slots[input.provider].output
-        if let previous = cell.set(output, generation: input.generation) { self.ended.append(previous) }
+        if let previous = cell.set(output, generation: input.generation) { self.ended.values.append(previous) }
     }
 
     // MARK: Events
 
     /// Converts `event` to an `EngineEvent`, and sends it to the log, the observers and the metrics.
-    private func report(_ event: MachineEvent, _ lastEnded: WorkerHandle?) {
+    private func report(_ event: MachineEvent) {
         // If a worker fails repeatedly with the same error, its recorded lines are logged only for the first time.
         let mayHaveLines =
             self.workerLog.recorderCapacity > 0 && !event.isRepeated
@@ -107,7 +123,8 @@ extension Engine {
         let engineEvent = self.machine.engineEvent(from: event)
         var lines: [FlightLine] = []
         if mayHaveLines, event.kind == .failed || engineEvent.error != nil, let id = event.manifold {
-            for case let handle? in [lastEnded, self.slots[id].handle]
+            // The recorded lines are in the handle of the worker, which either still runs or has just ended.
+            for case let handle? in [self.ended.workers.last, self.slots[id].handle]
             where handle.id == id && handle.generation == event.generation {
                 lines = handle.log.takeLines()
             }

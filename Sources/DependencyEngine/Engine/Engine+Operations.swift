@@ -63,7 +63,7 @@ extension Engine {
     public func park<Value>(_ resource: Resource<Value>) throws(EngineError) { try self.park(resource.name) }
 
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
-    /// then treats it as if it had not failed before.
+    /// then treats it as if it had not failed before. Does nothing if the manifold is running.
     public func resume(_ name: String) throws(EngineError) {
         self.process(.request(.resume, try self.identify(name)))
     }
@@ -133,7 +133,7 @@ extension Engine {
     /// Returns when all named manifolds are ready at the same time.
     ///
     /// Throws `EngineError.notReady` with the cause if one of them is not ready after `limit`. Throws the same error
-    /// immediately if one of them cannot become ready by itself, for example because it needs a manifold that is parked,
+    /// immediately if one of them cannot become ready by itself, for example because a required input is parked,
     /// has finished or is not installed. Throws `EngineError.unknownManifold` if a name is neither installed nor needed,
     /// `EngineError.ended` if the engine ends first, and `CancellationError` if
     /// the current task is cancelled.
@@ -164,6 +164,7 @@ extension Engine {
                 } else {
                     let waiter = Waiter(condition: condition, failsEarly: failsEarly, continuation: continuation)
                     self.waiters[id] = waiter
+                    if case .settled = condition {} else { self.waitsOnlyForSettled = false }
                     self.wake(waiter, id)
                 }
             }
@@ -213,6 +214,7 @@ extension Engine {
     /// change of the graph.
     func wakeWaiters() {
         for (id, waiter) in self.waiters { self.wake(waiter, id) }
+        if self.waiters.isEmpty { self.waitsOnlyForSettled = true }
     }
 
     private func wake(_ waiter: Waiter, _ id: UInt64) {

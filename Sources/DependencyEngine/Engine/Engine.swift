@@ -16,9 +16,12 @@ public actor Engine: Service {
     /// The running worker of one manifold, and its output. Each manifold has the same index in `slots` and in
     /// `EngineMachine.nodes`.
     struct Slot {
-        let cell: OutputCell
+        /// Nil until a worker needs the manifold as a deferred input.
+        var cell: OutputCell?
         var handle: WorkerHandle?
         var output: (any Output)?
+        /// Whether other workers may use `output`.
+        var isPublished = false
         /// The live inputs of the running worker. `input` is the index in `MachineNode.inputs`. The worker reads the
         /// current value of the input from `cell`.
         var live: [(input: Int, cell: OutputCell)] = []
@@ -32,10 +35,11 @@ public actor Engine: Service {
     /// The clock of the engine. Its time begins when the engine is created.
     public nonisolated let clock: EngineClock
     let workerLog: EngineLog
-    var machine: EngineMachine
-    var slots: [Slot] = []
+    // The run-time checks for overlapping accesses to these two properties would take 3 % of the engine's time.
+    @exclusivity(unchecked) var machine: EngineMachine
+    @exclusivity(unchecked) var slots: [Slot] = []
     /// Workers that have ended, and outputs that are no longer used, until `releaseEnded()` is called.
-    var ended: [any AnyObject & Sendable] = []
+    var ended: (workers: [WorkerHandle], values: [any AnyObject & Sendable]) = ([], [])
     private(set) var messageLog: MessageLog?
     nonisolated let events = EventBroadcast()
     private nonisolated let mailbox = Mailbox()
@@ -43,8 +47,12 @@ public actor Engine: Service {
     /// Whether this engine runs inside a worker of another engine. See `Manifold.nested`.
     private let isNested: Bool
     var waiters: [UInt64: Waiter] = [:]
+    /// If this is true, all `waiters` wait for `Condition.settled`, so most messages cannot wake them.
+    var waitsOnlyForSettled = true
     var lastWaiter: UInt64 = 0
     private var hasRun = false
+    /// Receives the values that `prefetch` reads. Otherwise the compiler would remove these reads.
+    var prefetchedSum = 0
     /// The priority of the task that called `run`.
     private(set) var callerPriority = TaskPriority.medium
     private var finishWaiter: CheckedContinuation<Void, Never>?
@@ -189,7 +197,11 @@ extension Engine {
         var messages: [EngineMessage] = []
         for _ in 0..<16 {
             self.mailbox.takeAll(into: &messages)
-            for message in messages { self.handle(message) }
+            for start in stride(from: 0, to: messages.count, by: Self.prefetchedMessages) {
+                let next = messages[start...].prefix(Self.prefetchedMessages)
+                if next.count == Self.prefetchedMessages { self.prefetch(for: next) }
+                for message in next { self.handle(message) }
+            }
             self.setTimer()
             messages.removeAll(keepingCapacity: true)
             self.releaseEnded()
@@ -214,7 +226,7 @@ extension Engine {
             if self.machine.isCurrent(id, generation), self.slots[id].output == nil {
                 self.slots[id].output = output
             } else {
-                self.ended.append(output)
+                self.ended.values.append(output)
             }
         default: break
         }
@@ -224,7 +236,7 @@ extension Engine {
         if self.messageLog != nil { self.record(.message(message), at: now, actions) }
         self.perform(actions)
         self.machine.reuse(actions)
-        if !self.waiters.isEmpty { self.wakeWaiters() }
+        if self.machine.movingCount == 0 || !self.waitsOnlyForSettled { self.wakeWaiters() }
     }
 
     /// Removes and adds manifolds. All variants of `install` and `update` call this method.
@@ -243,12 +255,11 @@ extension Engine {
     private func addSlots() {
         if self.machine.nodes.count > 2 * self.slots.count { self.slots.reserveCapacity(self.machine.nodes.count) }
         for id in self.machine.takeAddedIDs() {
-            let slot = Slot(cell: OutputCell(name: self.machine.nodes[id].name))
             if id == self.slots.count {
-                self.slots.append(slot)
+                self.slots.append(Slot())
             } else {
-                self.slots[id].cell.finish()
-                self.slots[id] = slot
+                self.slots[id].cell?.finish()
+                self.slots[id] = Slot()
             }
         }
     }
@@ -289,7 +300,7 @@ extension Engine {
         // check to the outer one. In a test with a manual clock, the process must continue.
         let hasAbandoned = self.machine.nodes.contains { $0.abandonedCount > 0 }
         if hasAbandoned && !self.isNested && self.clock.isReal { self.endProcessIfBlocked(self.fatalErrors.first) }
-        for slot in self.slots { slot.cell.finish() }
+        for slot in self.slots { slot.cell?.finish() }
         self.finishWaiter?.resume()
         self.finishWaiter = nil
     }

@@ -11,7 +11,7 @@ public struct Deferred<Value: Sendable>: Sendable {
     public var current: Value? { self.source.content.value?.value(as: Value.self) }
 
     /// The provider's value as a `Stamped`, which shows whether the value is outdated. Nil while the handle is empty.
-    public var stamped: Stamped<Value>? { Stamped(self.source.content, source: self.source) }
+    public var stamped: Stamped<Value>? { Stamped(self.source.content, of: self.source.name) }
 
     /// Returns the provider's value. If the provider is not ready, waits until it is, but no longer than `timeout`.
     ///
@@ -60,9 +60,6 @@ public struct Deferred<Value: Sendable>: Sendable {
 public struct Live<Value: Sendable>: Sendable {
     /// Contains the value that the engine last delivered to the worker.
     let delivered: OutputCell
-    /// Contains the provider's current value. If this value differs from the one in `delivered`, the delivered value is
-    /// outdated.
-    let source: OutputCell
 
     /// The latest value that the worker has received from the engine. Nil if the worker has not received a value yet,
     /// or if the provider has failed, stopped or restarted since then.
@@ -79,7 +76,7 @@ public struct Live<Value: Sendable>: Sendable {
     }
 
     private func read(_ content: OutputCell.Content) -> Stamped<Value>? {
-        guard let stamped = Stamped<Value>(content, source: self.source), stamped.isCurrent else { return nil }
+        guard let stamped = Stamped<Value>(content, of: self.delivered.name), stamped.isCurrent else { return nil }
         return stamped
     }
 
@@ -91,14 +88,10 @@ public struct Live<Value: Sendable>: Sendable {
         _ value: Value? = nil,
         provider: String = "standalone"
     ) -> (live: Live<Value>, set: @Sendable (Value?) -> Void) {
-        let (source, delivered) = (OutputCell(name: provider), OutputCell(name: provider))
-        let set = { @Sendable (value: Value?) in
-            let output = value.map { TypedOutput($0) }
-            _ = source.setNext(output)
-            _ = delivered.setNext(output)
-        }
+        let delivered = OutputCell(name: provider)
+        let set = { @Sendable (value: Value?) in _ = delivered.setNext(value.map { TypedOutput($0) }) }
         if let value { set(value) }
-        return (Live(delivered: delivered, source: source), set)
+        return (Live(delivered: delivered), set)
     }
 }
 
@@ -107,17 +100,16 @@ public struct Live<Value: Sendable>: Sendable {
 /// The value is outdated as soon as the provider fails, restarts or is asked to stop. Then `isCurrent` is false, and
 /// reading `value` throws an error. A `Stamped` can be used from any task.
 public struct Stamped<Value: Sendable>: Sendable {
-    let source: OutputCell
     let output: TypedOutput<Value>
     /// The generation of the worker that provided the value. It is 1 after the provider's first start, and increases
     /// with each further start.
     public let generation: Int
 
     /// The provider's name.
-    public var provider: String { self.source.name }
+    public let provider: String
 
     /// Whether the value can still be used.
-    public var isCurrent: Bool { self.source.content.value === self.output }
+    public var isCurrent: Bool { self.output.isCurrent }
 
     /// The value. Throws `StaleInput` if it is outdated.
     ///
@@ -130,16 +122,20 @@ public struct Stamped<Value: Sendable>: Sendable {
         }
     }
 
-    private init(source: OutputCell, output: TypedOutput<Value>, generation: Int) {
-        self.source = source
+    private init(output: TypedOutput<Value>, provider: String, generation: Int) {
         self.output = output
+        self.provider = provider
         self.generation = generation
     }
 
-    /// Reads the value from the content of a cell. Returns nil if the cell is empty or its value has another type.
-    init?(_ content: OutputCell.Content, source: OutputCell) {
-        guard let output = content.value as? TypedOutput<Value> else { return nil }
-        self.init(source: source, output: output, generation: content.generation)
+    /// Returns nil if there is no output, or if its value has another type.
+    init?(_ output: (any Output)?, of provider: String, generation: Int) {
+        guard let output = output as? TypedOutput<Value> else { return nil }
+        self.init(output: output, provider: provider, generation: generation)
+    }
+
+    init?(_ content: OutputCell.Content, of provider: String) {
+        self.init(content.value, of: provider, generation: content.generation)
     }
 
     /// Creates a `Stamped` without an engine, for a test of a worker.
@@ -150,10 +146,8 @@ public struct Stamped<Value: Sendable>: Sendable {
         provider: String = "standalone",
         generation: Int = 1
     ) -> (stamped: Stamped<Value>, expire: @Sendable () -> Void) {
-        let cell = OutputCell(name: provider)
         let output = TypedOutput(value)
-        cell.set(output, generation: generation)
-        return (Stamped(source: cell, output: output, generation: generation), { cell.set(nil, generation: 0) })
+        return (Stamped(output: output, provider: provider, generation: generation), { output.expire() })
     }
 }
 

@@ -1,3 +1,5 @@
+import Synchronization
+
 /// Something that a manifold needs. Pass inputs as `needs:` when you declare a manifold.
 ///
 /// Usually this is a `Resource`, one of its variants such as `.optional`, or `.all(of:)`. To pass resources of
@@ -76,43 +78,43 @@ public enum InputError: Error, Sendable, Hashable, CustomStringConvertible {
 /// The values of all inputs of a manifold, for one call of its start function. You need this type only to implement
 /// `Input`.
 public struct InputValues: Sendable {
-    struct Source: Sendable {
-        /// The value that the provider had when the start function was called. Nil if the provider was not ready.
-        /// Always nil for deferred and live inputs, because their handles read the value from an `OutputCell`.
-        let value: (any Output)?
-        /// The generation of the worker that provided `value`.
-        let generation: Int
-        /// Contains the provider's current value at any time. Handles such as `Deferred` read it while the worker runs.
-        let cell: OutputCell
+    /// What the manifold receives from one provider.
+    struct Entry: Sendable {
+        enum Content: Sendable {
+            /// The value of a required or optional input, and the generation of the worker that provided it.
+            case value(any Output, generation: Int)
+            case member(any Output, group: String)
+            /// The cell in which the engine stores the values of a live input while the worker runs.
+            case live(OutputCell)
+            /// The provider's own cell.
+            case deferred(OutputCell)
+        }
+
+        let provider: String
+        let content: Content
     }
 
-    /// The value of one member of a `ResourceGroup`.
-    struct Member: Sendable {
-        let group: String
-        let name: String
-        let value: any Output
-    }
+    /// A manifold has few inputs, so a linear search is faster than a dictionary. An optional input has no entry if its provider
+    /// was not ready.
+    let entries: [Entry]
+    /// Storing the engine itself would be slower, because all threads would change its reference count.
+    let worker: WorkerHandle
 
-    var sources: [Source] = []
-    var members: [Member] = []
-    /// One `OutputCell` for each live input. The engine stores new values in these cells while the worker runs.
-    var live: [OutputCell] = []
-    let engine: Engine
+    var engine: Engine { self.worker.engine }
 
-    // A manifold has few inputs, so a linear search is faster than a dictionary.
-    func source(of name: String) -> Source? {
-        self.sources.first { $0.cell.name == name }
+    func output(of name: String) -> (output: any Output, generation: Int)? {
+        for entry in self.entries where entry.provider == name {
+            if case .value(let output, let generation) = entry.content { return (output, generation) }
+        }
+        return nil
     }
 
     func value<Value: Sendable>(of name: String, as type: Value.Type) -> Value? {
-        self.stamped(of: name, as: type)?.output.value
+        self.output(of: name)?.output.value(as: type)
     }
 
     func stamped<Value: Sendable>(of name: String, as type: Value.Type) -> Stamped<Value>? {
-        for source in self.sources where source.cell.name == name && source.value != nil {
-            return Stamped(.init(value: source.value, generation: source.generation), source: source.cell)
-        }
-        return nil
+        self.output(of: name).flatMap { Stamped($0.output, of: name, generation: $0.generation) }
     }
 }
 
@@ -122,7 +124,10 @@ public struct InputValues: Sendable {
 /// The value is stored in an object, and not as `any Sendable`, for two reasons. Casting an object to
 /// `TypedOutput<Value>` is much faster than casting an `any Sendable` to `Value`. It also succeeds only if the types
 /// are equal, whereas an `any Sendable` that contains a `Value` can be cast to `Value?` too.
-package protocol Output: AnyObject, Sendable {}
+package protocol Output: AnyObject, Sendable {
+    /// Records that other workers must no longer use the value.
+    func expire()
+}
 
 extension Output {
     /// Returns the value, or nil if it has another type. `Engine.install` has checked the types, so the inputs of an
@@ -135,8 +140,13 @@ extension Output {
 /// An `Output` whose value has the type `Value`.
 final class TypedOutput<Value: Sendable>: Output {
     let value: Value
+    private let isExpired = Atomic(false)
 
     init(_ value: Value) {
         self.value = value
     }
+
+    var isCurrent: Bool { !self.isExpired.load(ordering: .acquiring) }
+
+    func expire() { self.isExpired.store(true, ordering: .releasing) }
 }

@@ -70,8 +70,10 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
 
     /// Returns a handle to the provider's current and future values.
     public func received(from values: InputValues) throws(InputError) -> Deferred<Value> {
-        guard let source = values.source(of: self.resource.name) else { throw .notAvailable(self.resource.name) }
-        return Deferred(source: source.cell, clock: values.engine.clock)
+        for entry in values.entries where entry.provider == self.resource.name {
+            if case .deferred(let cell) = entry.content { return Deferred(source: cell, clock: values.engine.clock) }
+        }
+        throw .notAvailable(self.resource.name)
     }
 }
 
@@ -88,10 +90,10 @@ public struct LiveInput<Value: Sendable>: Input, Hashable {
 
     /// Returns an object whose value the engine updates while the worker runs.
     public func received(from values: InputValues) throws(InputError) -> Live<Value> {
-        guard let source = values.source(of: self.resource.name),
-            let live = values.live.first(where: { $0.name == self.resource.name })
-        else { throw .notAvailable(self.resource.name) }
-        return Live(delivered: live, source: source.cell)
+        for entry in values.entries where entry.provider == self.resource.name {
+            if case .live(let cell) = entry.content { return Live(delivered: cell) }
+        }
+        throw .notAvailable(self.resource.name)
     }
 }
 
@@ -183,10 +185,9 @@ public struct GroupInput<Value: Sendable>: Input, Hashable {
 
     /// Returns the members' values, ordered by the members' names.
     public func received(from values: InputValues) throws(InputError) -> [Value] {
-        values.members
-            .filter { $0.group == self.group.name }
-            .sorted { $0.name < $1.name }
-            .compactMap { $0.value.value(as: Value.self) }
+        values.entries.sorted { $0.provider < $1.provider }.compactMap { entry in
+            if case .member(let output, self.group.name) = entry.content { output.value(as: Value.self) } else { nil }
+        }
     }
 }
 

@@ -7,9 +7,9 @@ extension EngineMachine {
             guard let problem = manifold.policy.problem ?? manifold.deadlineProblem else { continue }
             throw .badPolicy(name: manifold.name, site: manifold.site, problem: problem)
         }
-        let isOrdered = try self.checkTypes(manifolds, indices, without: leaving)
+        if try self.checkTypes(manifolds, indices, without: leaving) { return }
         try self.checkGroups(manifolds, without: leaving)
-        if !isOrdered { try self.checkCycles(manifolds, without: leaving) }
+        try self.checkCycles(manifolds, without: leaving)
     }
 
     /// Returns the declaration that the manifold `id` keeps after the change. Nil if the manifold is not installed, or
@@ -58,8 +58,8 @@ extension EngineMachine {
 
     /// Checks that each input has the type that its provider declares.
     ///
-    /// - Returns: True if there can be no cycle, because each manifold comes after the providers of its inputs. If
-    ///   false, the caller must search for cycles.
+    /// - Returns: True if no manifold uses a group, and each one comes after the providers of its inputs. If false, the
+    ///   caller must check the groups and search for cycles.
     private func checkTypes(
         _ manifolds: [SharedManifold],
         _ indices: [String: Int],

@@ -132,7 +132,8 @@ package struct EngineMachine: Sendable {
         self.history.noteRun(now: self.now)
         self.reportEngineState()
         for id in self.nodes.indices { self.startIfPossible(id) }
-        for id in self.nodes.indices { self.checkForMissingNames(of: id) }
+        let mayLackNames = !self.groups.isEmpty || self.nodes.indices.contains { self.nodes[$0].manifold == nil }
+        if mayLackNames { for id in self.nodes.indices { self.checkForMissingNames(of: id) } }
     }
 
     /// Changes a node, and updates `instanceCount` and `movingCount`. Every change that affects `hasInstance` or

@@ -51,6 +51,8 @@ struct WorkerTasks: Sendable {
         /// becomes false when the worker begins, so that the worker can clean up even if its start function was
         /// cancelled.
         var isCancelled = false
+        /// Whether the worker runs in another task than its start function, because that one was cancelled.
+        var hasSecondTask = false
         /// The task that checks repeatedly whether the worker is ready.
         var probeTask: Task<Void, Never>?
         /// Asks the worker for details about itself. Nil if no worker is running, or if it is not a `ReportingWorker`.
@@ -62,7 +64,7 @@ struct WorkerTasks: Sendable {
         /// The values of the inputs. `WorkerHandle` removes them from here and passes them to the start function.
         /// If `task` captured them instead, the outputs of other workers would stay in memory for as long as this
         /// worker runs.
-        var values: InputValues?
+        var inputs: [InputValues.Entry] = []
         fileprivate var lastWaiter: UInt32 = 0
         /// One of the tasks that wait for a phase. `moreWaiters` contains the others. Usually there is only one such
         /// task, so `moreWaiters` is empty and needs no memory.

@@ -27,29 +27,36 @@ final class WorkerHandle: TaskExecutor {
     }
 
     /// Calls the start function and runs the worker in a new task.
-    func launch(_ values: InputValues) {
-        self.tasks.state.withLock { $0.values = values }
+    func launch(_ inputs: [InputValues.Entry]) {
+        self.tasks.state.withLock { $0.inputs = inputs }
         WorkerThreads.shared.start(self)
     }
 
-    /// Creates the task that calls the start function. `WorkerThreads` calls this on one of its threads, so that the
-    /// engine's thread does not have to create the tasks.
+    /// Creates the task that calls the start function and then runs the worker. `WorkerThreads` calls this on one of its
+    /// threads, so that the engine's thread does not have to create the tasks.
     func createTask() {
-        let logger = self.log.makeLogger()
         // The task inherits the logger as `Logger.current`.
-        let task = withLogger(logger) { _ in
-            Task(executorPreference: self) { await self.start(logger) }
-        }
-        self.setTask(task, during: .startFunction)
+        withLogger(self.log.makeLogger()) { _ in self.createTask(for: nil) }
     }
 
-    /// Stores the task that the engine can cancel. Cancels it if the engine has already tried to do so.
-    private func setTask(_ task: Task<Void, Never>, during stage: WorkerTasks.Stage) {
+    /// Creates a task that runs a worker. If `started` is nil, the task first calls the start function.
+    private func createTask(for started: Manifold.StartedWorker?) {
+        let task = Task(executorPreference: self) {
+            do {
+                guard let started = try await self.start(or: started) else { return }
+                try await started.worker.run(self.context(started))
+                self.end(nil)
+            } catch {
+                self.end(error)
+            }
+        }
         let isCancelled = self.tasks.state.withLock { state -> Bool in
-            guard state.stage == stage else { return false }
+            // The first task may already have created the second one, and must not replace it.
+            guard state.stage != .ended, state.hasSecondTask == (started != nil) else { return false }
             state.task = task
             return state.isCancelled
         }
+        // The engine has tried to cancel the task before it was stored.
         if isCancelled { task.cancel() }
     }
 
@@ -77,45 +84,44 @@ final class WorkerHandle: TaskExecutor {
         if let task { Task.detached(executorPreference: self) { task.cancel() } }
     }
 
-    private func start(_ logger: Logger) async {
-        do {
-            // Do not store the values of the inputs here, because they must be released before the worker runs.
-            self.run(try await self.manifold.start(self.takeValues()), logger)
-        } catch {
-            self.end(error)
-        }
+    // The following methods are not inlined, so that the frame of the worker's task stays small. See `WorkerTasks.wait`.
+
+    /// Returns the worker that the current task must run, if any. Calls the start function unless `started` is set.
+    @inline(never)
+    private func start(or started: Manifold.StartedWorker?) async throws -> Manifold.StartedWorker? {
+        if let started { return started }
+        // Do not store the values of the inputs here, because they must be released before the worker runs.
+        return self.begin(try await self.manifold.start(self.takeValues()))
     }
 
+    @inline(never)
     private func takeValues() -> InputValues {
-        self.tasks.state.withLock { $0.values.take() } ?? InputValues(engine: self.engine)
+        InputValues(entries: self.tasks.state.withLock { exchange(&$0.inputs, with: []) }, worker: self)
     }
 
-    /// Runs the worker in a new task. So it can clean up even if its start function was cancelled, and the memory of the
-    /// start function's task is released.
-    private func run(_ started: Manifold.StartedWorker, _ logger: Logger) {
-        self.tasks.state.withLock { state in
+    /// Reports that the start function has returned, and returns the worker that the caller must run.
+    ///
+    /// If the start function was cancelled, this method returns nil and runs the worker in a second task, so that the worker can
+    /// clean up.
+    @inline(never)
+    private func begin(_ started: Manifold.StartedWorker) -> Manifold.StartedWorker? {
+        let needsSecondTask = self.tasks.state.withLock { state in
             state.stage = .worker
-            state.task = nil
+            state.hasSecondTask = state.isCancelled || Task.isCancelled
+            if state.hasSecondTask { state.task = nil }
             state.isCancelled = false
             state.report = started.report
+            return state.hasSecondTask
         }
         self.send(.started(output: self.readiness == .started ? started.output() : nil))
         if case .probed(let pause, _) = self.readiness { self.startProbe(started, every: pause) }
-        let task = Task(executorPreference: self) {
-            do {
-                try await started.worker.run(self.context(started, logger))
-                self.end(nil)
-            } catch {
-                self.end(error)
-            }
-        }
-        self.setTask(task, during: .worker)
+        if needsSecondTask { self.createTask(for: started) }
+        return needsSecondTask ? nil : started
     }
 
-    // This method and `end` are not inlined, so that the frame of the worker's task stays small. See `WorkerTasks.wait`.
     @inline(never)
-    private func context(_ started: Manifold.StartedWorker, _ logger: Logger) -> WorkerContext {
-        WorkerContext(log: self.log, logger: logger, stop: StopSignal(state: self.tasks)) { message in
+    private func context(_ started: Manifold.StartedWorker) -> WorkerContext {
+        WorkerContext(log: self.log, logger: .current, stop: StopSignal(state: self.tasks)) { message in
             guard case .ready(let output) = message else { return self.sendUnlessEnded(message) }
             if self.readiness.isSignalled { self.sendUnlessEnded(.ready(output: output ?? started.output())) }
         }
@@ -188,7 +194,6 @@ extension WorkerHandle {
     }
 
     private func cancelProbe() {
-        guard case .probed = self.readiness else { return }
         self.cancelLater(self.tasks.state.withLock { $0.probeTask.take() })
     }
 
