@@ -20,7 +20,7 @@ FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 # Debian's own Python, which has the package python3-selenium.
 BROWSER_PYTHON := /usr/bin/python3 -B
 
-.PHONY: bench-members screenshots bench-dashboard deb image test-debian test-upgrade plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api bench-peers fuzz format
+.PHONY: bench-blocked bench-members screenshots bench-dashboard deb image test-debian test-upgrade plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api bench-peers fuzz format
 
 setup:
 	@Scripts/setup $(filter test faults bench-api bench-peers bench-dashboard screenshots deb image test-debian,$(MAKECMDGOALS))
@@ -31,7 +31,7 @@ clean-run:
 ifeq ($(HOLDFAST_SETUP),print)
 
 # Only print what the setup would do.
-build run test simulate faults bench bench-juju bench-api bench-members bench-peers bench-dashboard screenshots fuzz docs examples plugin-sdk deb image test-debian test-upgrade: setup
+build run test simulate faults bench bench-juju bench-api bench-blocked bench-members bench-peers bench-dashboard screenshots fuzz docs examples plugin-sdk deb image test-debian test-upgrade: setup
 
 else
 
@@ -119,6 +119,11 @@ bench-peers: setup
 bench-members: build
 	swift build --build-tests
 	HOLDFAST_PROGRAMS=$(CURDIR)/.build/release HOLDFAST_SINGLE_LEASES=4000 swift test --skip-build --filter 'MaintenanceTests/(replaceAndMove|growAndShrink)'
+
+# Measures reports and shutdowns of an engine while all threads are blocked or busy, RUNS times for each case.
+bench-blocked: setup
+	swift build --product EngineProcess
+	Scripts/blocked-engine $(RUNS) $(ONLY)
 
 # Measures claims with ten open pages of the dashboard, and with none.
 bench-dashboard: build

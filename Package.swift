@@ -310,7 +310,7 @@ let package = Package(
         executable("fuzz", ["Fuzzing"], path: "Tests/Fuzzing/Program"),
         tests("FuzzingTests", ["Fuzzing"]),
         // A program that DependencyEngineTests starts.
-        executable("EngineProcess", ["DependencyEngine"], path: "Tests/EngineProcess"),
+        executable("EngineProcess", ["DependencyEngine", logging], path: "Tests/EngineProcess"),
         tests(
             "DependencyEngineTests",
             [

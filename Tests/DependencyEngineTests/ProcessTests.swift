@@ -46,7 +46,7 @@ import Testing
 
     @Test(
         "a process ends after SIGTERM even if its workers block or use all threads, or ignore their cancellation",
-        arguments: ["blocking", "spinning", "sleeping", "blocked-pool"]
+        arguments: ["blocking", "spinning", "sleeping", "blocked-pool", "spinning-pool"]
     )
     func stubbornWorkers(name: String) async throws {
         let (status, output) = try await self.run(name, isTerminated: true)

@@ -1,5 +1,6 @@
 import DependencyEngine
 import Foundation
+import Logging
 
 /// Runs an engine whose process is difficult to end, or that ends with an error. `ProcessTests` starts this program with
 /// the name of a case, and checks how the process ends.
@@ -16,7 +17,13 @@ import Foundation
         let manifolds = self.manifolds(for: CommandLine.arguments.last ?? "")
         // The log line "everything ready" tells the test that it can send a signal.
         let everything = Manifold("everything", needs: .all(of: manifolds.map { Resource<Void>($0.name) })) { _ in
-            ClosureWorker { await $0.stop.wait() }
+            ClosureWorker { context in
+                // `Scripts/blocked-engine` reads this line. The pause lets the other workers begin to block.
+                try await context.clock.sleep(for: .milliseconds(100))
+                let duration = await ContinuousClock().measure { _ = await engine.report() }
+                context.logger.info("a report took \(duration / .milliseconds(1)) ms")
+                await context.stop.wait()
+            }
         }
         try await engine.install(manifolds + [everything])
         // `main` itself could use the main thread, which is free even if all of Swift's threads for tasks are blocked.
@@ -32,13 +39,15 @@ import Foundation
     private static func manifolds(for name: String) -> [Manifold] {
         switch name {
         case "blocking": self.workers { _ in self.block() }
-        case "spinning": self.workers { _ in while true {} }
+        case "spinning": self.workers { _ in self.spin() }
         case "sleeping": self.workers { _ in while true { try? await Task.sleep(for: .seconds(1)) } }
-        case "blocked-pool", "blocked-caller":
+        case "blocked-pool", "spinning-pool", "blocked-caller":
             [
                 Manifold("blocker", needs: .engine) { engine in
                     ClosureWorker { context in
-                        let blocked = (0..<self.count).map { _ in Task.detached { self.block() } }
+                        let blocked = (0..<self.count).map { _ in
+                            Task.detached { name == "spinning-pool" ? self.spin() : self.block() }
+                        }
                         context.ready()
                         if name == "blocked-caller" { engine.shutdown() }
                         for task in blocked { await task.value }
@@ -61,6 +70,8 @@ import Foundation
     ) -> [Manifold] {
         (1...self.count).map { number in Manifold("worker-\(number)") { ClosureWorker(body) } }
     }
+
+    private static func spin() { while true {} }
 
     /// Blocks the current thread for longer than the test waits.
     private static func block() { Thread.sleep(forTimeInterval: 600) }
