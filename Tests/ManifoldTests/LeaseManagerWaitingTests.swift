@@ -115,8 +115,7 @@ import Utilities
                 operation(.revoke(key("db"), holder: "a", force: false), id: 3),
                 operation(claim("db", by: "b"), id: 4),
             ])
-        let reads = test.raft.reads
-        try await eventually { test.raft.reads > reads }
+        try await eventually { test.raft.isCaughtUp }
         #expect(test.manager.waiters.count == 1)
         try await test.advanceClock(by: .seconds(60))
         try await eventually { ends.all == [false] }

@@ -13,7 +13,6 @@ final class FakeRaft: RaftService {
         var statusReaders: [CountedStream<RaftStatus>] = []
         var eventReaders: [CountedStream<LeaseEvents>] = []
         var ticks = 0
-        var reads = 0
         var lastRead: Any.Type = Never.self
         var waiters: [(index: UInt64, body: @Sendable (Bool) -> Void)] = []
         var isStopped = false
@@ -82,7 +81,6 @@ final class FakeRaft: RaftService {
     var ticks: Int { self.state.withLockedValue { $0.ticks } }
     /// The type of the value that the last call of `read` returned.
     var lastRead: Any.Type { self.state.withLockedValue { $0.lastRead } }
-    var reads: Int { self.state.withLockedValue { $0.reads } }
     var readersOfBothStreams: Int { self.state.withLockedValue { min($0.statusReaders.count, $0.eventReaders.count) } }
     /// Whether everything that was sent to the streams of `statusChanges()` and `events()` has been processed.
     var isCaughtUp: Bool {
@@ -108,7 +106,6 @@ final class FakeRaft: RaftService {
 
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value {
         try self.state.withLockedValue { state in
-            state.reads += 1
             state.lastRead = Value.self
             return try body(state.machine)
         }
