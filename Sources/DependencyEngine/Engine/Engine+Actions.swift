@@ -89,7 +89,7 @@ extension Engine {
         return entries
     }
 
-    /// Returns the cell of a manifold, and creates it if necessary.
+    /// Returns the cell from which deferred handles read the manifold's output. Creates the cell at the first call.
     private func cell(of id: ManifoldID) -> OutputCell {
         if let cell = self.slots[id].cell { return cell }
         let cell = OutputCell(name: self.machine.nodes[id].name)

@@ -7,8 +7,8 @@ extension Engine {
     /// With thousands of manifolds, the engine would otherwise spend a third of its time waiting for memory. The reads within each
     /// loop do not depend on each other, so the processor can wait for several of them at once.
     ///
-    /// The values are those that took longest in a profile of `make bench ONLY=engine`. Only the first four neighbours of a manifold
-    /// are read, so that a manifold with thousands of them causes little additional work.
+    /// This reads the properties that were slowest in a profile of `make bench ONLY=engine`. It reads at most four providers or
+    /// dependents of each manifold, so that a manifold with thousands of them causes little additional work.
     func prefetch(for messages: ArraySlice<EngineMessage>) {
         var senders: [ManifoldID] = []
         senders.reserveCapacity(messages.count)
@@ -37,7 +37,7 @@ extension Engine {
             read(self.machine.history[id].firstStart == nil)
             read(self.slots[id].isPublished)
         }
-        // Now read the objects that these values refer to.
+        // The nodes and slots are now in the cache. Read the arrays, declarations and handles that they point to.
         for id in ids {
             read(self.machine.nodes[id].inputs.isEmpty)
             read(self.machine.nodes[id].dependents.isEmpty)

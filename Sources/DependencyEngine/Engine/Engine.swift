@@ -35,7 +35,7 @@ public actor Engine: Service {
     /// The clock of the engine. Its time begins when the engine is created.
     public nonisolated let clock: EngineClock
     let workerLog: EngineLog
-    // The run-time checks for overlapping accesses to these two properties would take 3 % of the engine's time.
+    // Swift does not check `machine` and `slots` for overlapping accesses at run time. The checks took 3 % of the engine's time.
     @exclusivity(unchecked) var machine: EngineMachine
     @exclusivity(unchecked) var slots: [Slot] = []
     /// Workers that have ended, and outputs that are no longer used, until `releaseEnded()` is called.

@@ -51,7 +51,7 @@ struct WorkerTasks: Sendable {
         /// becomes false when the worker begins, so that the worker can clean up even if its start function was
         /// cancelled.
         var isCancelled = false
-        /// Whether the worker runs in another task than its start function, because that one was cancelled.
+        /// Whether the worker got a new task, because the task of its start function was cancelled.
         var hasSecondTask = false
         /// The task that checks repeatedly whether the worker is ready.
         var probeTask: Task<Void, Never>?

@@ -22,7 +22,8 @@ package final class ClientBudget: Sendable {
 
     /// Creates a budget that allows bursts of two seconds' worth of bytes.
     ///
-    /// - Parameter step: if set, all waits end at a multiple of this time since the boot. So waiting clients continue together.
+    /// - Parameter step: if set, `charge` lengthens each wait so that it ends when the system's uptime is a multiple of `step`.
+    ///   Clients that wait then continue at the same moment.
     package init(bytesPerSecond: Int, memoryBytes: Int = .max, group: BudgetGroup? = nil, step: Duration? = nil) {
         self.bucket = .init(TokenBucket(capacity: 2 * bytesPerSecond, interval: .seconds(1) / bytesPerSecond))
         self.group = group
