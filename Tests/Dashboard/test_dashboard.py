@@ -199,4 +199,6 @@ class DashboardTests(unittest.TestCase):
         self.page.execute_cdp_cmd("Emulation.setLocaleOverride", {"locale": "de-DE"})
         self.addCleanup(self.page.execute_cdp_cmd, "Emulation.setLocaleOverride", {})
         self.log_in()
+        # A controller's first report can be older than the first check of its certificate.
+        self.page.expect("–", "[data-label='Certificate until']", is_shown=False)
         self.assertRegex(self.page.find("[data-label='Certificate until']").text, r"^\d\d\.\d\d\.\d{4}$")
