@@ -141,7 +141,8 @@ struct HoldingTests {
         let leases = FakeLeases()
         leases.put("db", "b")
         let release: @Sendable (RPCRequest) -> Bool = { request in
-            if request.method == "Wait" { leases.put("db", nil) }
+            // The holder also calls `Wait`, to notice a forced revoke.
+            if request.method == "Wait", leases.holder(of: "db") == "b" { leases.put("db", nil) }
             return false
         }
         try await self.with(leases, refusing: release) { client, controller in
