@@ -2,14 +2,6 @@ import Dispatch
 import HeapModule
 import Utilities
 
-#if canImport(Darwin)
-    import Darwin
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
-
 /// The thread on which all engines of the process run, with their timers.
 ///
 /// Workers never run on this thread. So an engine can answer, stop workers and keep its deadlines even while workers
@@ -109,11 +101,10 @@ final class EngineThread: SerialExecutor {
     private func run() -> Never {
         self.state.withLock { $0.thread = .current }
         var work: [Work] = []
-        var attempts = 0
+        var idle = IdlePolicy()
         while true {
-            // Look for work several times before the thread sleeps, because waking it takes longer.
-            let sleep = self.takeWork(into: &work, maySleep: attempts >= WorkerThreads.attempts)
-            attempts = work.isEmpty ? attempts + 1 : 0
+            let sleep = self.takeWork(into: &work, maySleep: idle.shouldSleep)
+            let hasWork = !work.isEmpty
             for item in work {
                 switch item {
                 case .job(let job): job.runSynchronously(on: self.asUnownedSerialExecutor())
@@ -122,10 +113,11 @@ final class EngineThread: SerialExecutor {
             }
             work.removeAll(keepingCapacity: work.capacity <= 1_024)
             if let sleep {
-                if self.wakeUp.wait(timeout: .now() + sleep.inSeconds) == .timedOut { self.endSleep() }
-                attempts = 0
-            } else if attempts > 0 {
-                sched_yield()
+                idle.sleep { if self.wakeUp.wait(timeout: .now() + sleep.inSeconds) == .timedOut { self.endSleep() } }
+            } else if hasWork {
+                idle.foundWork()
+            } else {
+                idle.yield()
             }
         }
     }

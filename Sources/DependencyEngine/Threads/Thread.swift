@@ -67,3 +67,29 @@ private func runThread(_ argument: ThreadArgument) -> UnsafeMutableRawPointer? {
     if let argument { Unmanaged<ThreadStart>.fromOpaque(argument).takeRetainedValue().body() }
     return nil
 }
+
+/// Decides whether a thread without work should look for work again instead of sleeping.
+///
+/// Under load, waking a thread takes longer than a few attempts. But if work arrives only now and then, these attempts waste
+/// processor time.
+struct IdlePolicy {
+    private var attempts = 0
+    /// How often the thread has found work since its last long sleep.
+    private var recentWork = 0
+
+    var shouldSleep: Bool { self.recentWork < 16 || self.attempts >= 20 }
+
+    mutating func foundWork() { (self.attempts, self.recentWork) = (0, self.recentWork + 1) }
+
+    /// Lets other threads run before the next attempt.
+    mutating func yield() {
+        self.attempts += 1
+        sched_yield()
+    }
+
+    /// Calls `wait`, which must block the thread until there may be work.
+    mutating func sleep(_ wait: () -> Void) {
+        if ContinuousClock().measure(wait) > .milliseconds(1) { self.recentWork = 0 }
+        self.attempts = 0
+    }
+}

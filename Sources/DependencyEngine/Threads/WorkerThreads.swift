@@ -1,14 +1,6 @@
 import DequeModule
 import Dispatch
 
-#if canImport(Darwin)
-    import Darwin
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
-
 /// The threads that run the start functions and workers of all engines, and that write the engines' log lines.
 ///
 /// There is one thread for each processor core. If jobs wait while all threads are blocked or busy for 10 ms, another
@@ -21,8 +13,6 @@ final class WorkerThreads: TaskExecutor {
     private static let limit = 2_048
     /// How long jobs may wait for a thread before another one is added.
     private static let longestWait = Duration.milliseconds(10)
-    /// How often a thread looks for a job before it sleeps. Waking a thread takes longer than a few attempts.
-    static let attempts = 20
     /// If a worker uses a thread for this number of seconds without a pause, the engine logs a warning.
     private static let warningAfterSeconds = 5
 
@@ -112,7 +102,9 @@ final class WorkerThreads: TaskExecutor {
 
     private func run(_ activity: Activity) {
         let hasStarted = startThread(name: "workers") {
-            while let job = self.nextJob(activity) {
+            var idle = IdlePolicy()
+            while let job = self.nextJob(activity, &idle) {
+                idle.foundWork()
                 if let part = job.part {
                     part.runSynchronously(on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor())
                 } else {
@@ -131,8 +123,7 @@ final class WorkerThreads: TaskExecutor {
     }
 
     /// Waits for the next job of a thread. Returns nil if the thread is no longer needed.
-    private func nextJob(_ activity: Activity) -> Job? {
-        var attempts = 0
+    private func nextJob(_ activity: Activity, _ idle: inout IdlePolicy) -> Job? {
         while true {
             var previous: WorkerHandle?
             var (mustCountSeconds, mustWake) = (false, false)
@@ -147,8 +138,7 @@ final class WorkerThreads: TaskExecutor {
                     state.isCountingSeconds = true
                     return (job, true)
                 }
-                attempts += 1
-                if attempts < Self.attempts { return (nil, true) }
+                guard idle.shouldSleep else { return (nil, true) }
                 // If others are blocked, keep one thread more than there are cores. Otherwise, each job would wait until
                 // `addThreadIfBlocked` adds a thread.
                 let isNeeded = state.threads.count <= coreCount || state.sleepingCount == 0
@@ -160,12 +150,11 @@ final class WorkerThreads: TaskExecutor {
             if mustCountSeconds { self.countSecond() }
             if mustWake { self.wakeUp.signal() }
             if job != nil || !isNeeded { return job }
-            if attempts < Self.attempts {
-                sched_yield()
-            } else {
-                self.wakeUp.wait()
+            if idle.shouldSleep {
+                idle.sleep { self.wakeUp.wait() }
                 self.state.withLock { $0.isWaking = false }
-                attempts = 0
+            } else {
+                idle.yield()
             }
         }
     }
