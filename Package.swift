@@ -163,7 +163,7 @@ let package = Package(
         ),
         library(
             "PeerLink",
-            ["Checksum", "ClusterIdentity", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioSSL]
+            ["Checksum", "ClusterIdentity", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioPosix, nioSSL]
         ),
         library("Systemd", [logging, systemd]),
         library(
@@ -183,7 +183,7 @@ let package = Package(
         manifold("DataDirectory", ["LogStore"]),
         manifold("Identity", ["ClusterIdentity"]),
         manifold("OperationHub", ["LeaseQueue", "Leases", nioConcurrency]),
-        manifold("PeerLinks", ["ClusterIdentity", "PeerLink", nioPosix]),
+        manifold("PeerLinks", ["ClusterIdentity", "PeerLink"]),
         manifold(
             "Raft",
             ["ClusterIdentity", "Consensus", "Leases", "LogStore", "PeerLink", nioConcurrency, nioCore, nioPosix]

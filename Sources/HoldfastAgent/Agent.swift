@@ -129,7 +129,7 @@ package struct Agent: Service {
             .metrics(registry: metrics, version: programVersion),
             .healthMonitor(droppedLogLines: droppedLogLines),
             .overview { await engine.engine.report() },
-            .serviceNotifier(apiLoops: [group, APIServerOptions.peerLoop], reloadError: reloadError),
+            .serviceNotifier(apiLoops: [group], reloadError: reloadError),
         ]
     }
 

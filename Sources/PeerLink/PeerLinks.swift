@@ -2,6 +2,7 @@ package import ClusterIdentity
 package import Logging
 import NIOConcurrencyHelpers
 package import NIOCore
+import NIOPosix
 import NIOSSL
 import RPC
 import Utilities
@@ -29,6 +30,11 @@ package final class PeerLinks: Sendable {
     package static let path = "/peer"
     /// The protocol name in the HTTP upgrade request.
     package static let protocolName = "peer"
+
+    /// The event loop for Raft and the connections between controllers. With one thread for both, no message has to wake a second
+    /// thread. Do not use it for other work, which could delay Raft's messages until the followers elect another leader.
+    package static let sharedEventLoop: any EventLoop = sharedGroup.next()
+    private static let sharedGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
     /// This controller's id.
     package let local: UInt64

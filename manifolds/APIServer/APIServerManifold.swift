@@ -3,7 +3,6 @@ package import DependencyEngine
 package import HoldfastResources
 import Logging
 package import NIOCore
-import NIOPosix
 package import Utilities
 
 /// The settings of the API server.
@@ -31,9 +30,6 @@ package struct APIServerOptions: Sendable {
     package var accountsFile: String?
     /// How long calls may take to finish when the server stops. After this time, their connections are closed.
     package var grace = Duration.seconds(2)
-
-    /// The event loop of the port for other controllers. Clients do not use it, so they cannot delay Raft's messages.
-    package static let peerLoop: any EventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
     package init(host: String, port: Int, group: any EventLoopGroup, engine: any EngineAccess, version: String) {
         self.host = host

@@ -5,6 +5,7 @@ import Leases
 import Logging
 import NIOConcurrencyHelpers
 import NIOCore
+import PeerLink
 import RPC
 import Utilities
 
@@ -63,7 +64,7 @@ package struct APIServerWorker: Worker {
             if let address = options.peerListen {
                 try await bind(
                     address,
-                    on: APIServerOptions.peerLoop,
+                    on: PeerLinks.sharedEventLoop,
                     connections: options.limits.peerConnections,
                     router.routePeer
                 )

@@ -2,20 +2,14 @@ import ClusterIdentity
 package import DependencyEngine
 import HoldfastResources
 import Logging
-import NIOPosix
 import PeerLink
-
-/// A single event loop with its own thread. It runs Raft and the connections that this controller opens to other
-/// controllers. Do not use it for other work. Such work could delay Raft's messages, and the followers would then elect
-/// another leader.
-private let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
 extension Manifold {
     /// Provides the connections to the other controllers.
     package static func peerLinks() -> Manifold {
         Manifold(.peerLinks, needs: .identity, .apiServer.deferred) { identity, apiServer in
             PeerLinksWorker(
-                links: PeerLinks(identity, eventLoop: eventLoops.next(), logger: .current),
+                links: PeerLinks(identity, eventLoop: PeerLinks.sharedEventLoop, logger: .current),
                 certificates: identity.certificates,
                 apiServer: apiServer
             )
