@@ -41,6 +41,8 @@ package struct Submission: Sendable {
 
     package func reply(_ outcome: OperationOutcome) { self.address.reply(outcome) }
 
+    package var isRead: Bool { if case .none = self.operation { true } else { false } }
+
     /// The class of the operation. It determines which submissions are rejected first during an overload.
     package var operationClass: OperationClass { self.operation?.operationClass ?? .read }
 

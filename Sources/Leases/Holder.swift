@@ -30,7 +30,7 @@ package struct Holder: Hashable, Sendable {
 
     package var parts: (name: String, instance: String?, value: String?) {
         self.text.withBytes { bytes in
-            guard let end = bytes.firstIndex(where: Self.isSeparator) else { return (self.text, nil, nil) }
+            guard let end = bytes.firstIndex(where: { Self.isSeparator($0) }) else { return (self.text, nil, nil) }
             func part(after start: Int, until end: Int) -> String? {
                 start < end ? String(decoding: bytes[(start + 1)..<end], as: UTF8.self) : nil
             }

@@ -106,9 +106,10 @@ package enum NamespaceKind: String, Sendable, CaseIterable {
     case lease
     case other
 
+    private static let named: [Self] = [.lease, .session, .applicationLeadership, .singularController]
+
     package init(of namespace: String) {
-        let named: [Self] = [.lease, .session, .applicationLeadership, .singularController]
-        self = named.first { namespace.hasSameBytes(as: $0.rawValue) } ?? .other
+        self = Self.named.first { namespace.hasSameBytes(as: $0.rawValue) } ?? .other
     }
 
     fileprivate var index: Int {

@@ -3,6 +3,7 @@
 
 extension String {
     /// Calls `body` with the UTF-8 bytes. Copies them only if they are not stored contiguously.
+    @inline(__always)
     func withBytes<Value>(_ body: (UnsafeRawBufferPointer) -> Value) -> Value {
         if let value = self.utf8.withContiguousStorageIfAvailable({ body(UnsafeRawBufferPointer($0)) }) {
             return value
@@ -113,13 +114,13 @@ struct KeyedHash: Sendable {
 
     /// Returns the hash of an operation's id.
     ///
-    /// The operations of one call can have consecutive ids. Up to eight such ids get hashes that differ only in the
-    /// lowest three bits, so their entries are near each other in a hash table. After the lookup of the first id, the
+    /// The operations of one call can have consecutive ids. Up to four such ids get hashes that differ only in the
+    /// lowest two bits, so their entries are near each other in a hash table. After the lookup of the first id, the
     /// entries of the others are usually already in the processor's cache.
     @inline(__always)
     func callAsFunction(_ id: OperationID) -> UInt64 {
-        let group = self.mix(self.mix(self.first ^ id.high, self.second) ^ id.low >> 3, self.second)
-        return group & ~7 | id.low & 7
+        let group = self.mix(self.mix(self.first ^ id.high, self.second) ^ id.low >> 2, self.second)
+        return group & ~3 | id.low & 3
     }
 
     func callAsFunction(_ key: LeaseKey) -> UInt64 { key.name.withBytes { self.hash($0, in: self.prefix(key)) } }

@@ -24,6 +24,14 @@ package struct HashIndex: Sendable {
         self.parts[self.part(of: hash)].find(hash, where: isMatch)
     }
 
+    /// Reads the slot at which a lookup of this hash begins. Use this only to load it into the processor's cache.
+    @inlinable @inline(__always)
+    package func firstSlot(for hash: UInt64) -> UInt64 {
+        self.parts[self.part(of: hash)].slots.withUnsafeBufferPointer {
+            $0.isEmpty ? 0 : $0[Int(truncatingIfNeeded: hash) & ($0.count - 1)]
+        }
+    }
+
     /// Adds a number. The number must not be in the index yet.
     package mutating func insert(_ number: Int, hash: UInt64) {
         self.parts[self.part(of: hash)].insert(Part.slot(hash, number))
@@ -41,7 +49,7 @@ package struct HashIndex: Sendable {
 
     /// Returns the position in `parts` of the part that contains this hash. It depends on the upper half of the hash,
     /// because the lower half selects the slot within the part.
-    @usableFromInline
+    @inlinable
     func part(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash >> 40) & (self.parts.count - 1) }
 }
 

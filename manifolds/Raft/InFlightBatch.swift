@@ -8,14 +8,17 @@ struct InFlightBatch {
     /// Identifies the batch. `Node` returns it together with the result of the proposal.
     let tag: UInt64
     let proposedAt: Uptime
-    private let operations: [ReplyAddress]
-    private let reads: [ReplyAddress]
+    private var operations: [ReplyAddress] = []
+    private var reads: [ReplyAddress] = []
 
     init(_ submissions: [Submission], tag: UInt64, now: Uptime) {
         self.tag = tag
         self.proposedAt = now
-        self.operations = submissions.filter { $0.operation != nil }.map(\.address)
-        self.reads = submissions.filter { $0.operation == nil }.map(\.address)
+        self.operations.reserveCapacity(submissions.count)
+        for index in submissions.indices {
+            let address = submissions[index].address
+            if submissions[index].isRead { self.reads.append(address) } else { self.operations.append(address) }
+        }
     }
 
     /// Sends the results of the applied log entry to the callers.

@@ -170,27 +170,32 @@ struct EncodedOperations {
             case .pin: .pin(key, entity: holderOrEntity ?? "")
             case .unpin: .unpin(key, entity: holderOrEntity)
             case .account: .account(key, record: holderOrEntity)
-            case .resolve: .resolve(key, self.id(at: item.ids), notAfter: GlobalTime(milliseconds: item.milliseconds))
+            case .resolve:
+                .resolve(key, item.id(0, in: self.bytes), notAfter: GlobalTime(milliseconds: item.milliseconds))
             }
         return LeaseOperation(
             id: item.id,
             notAfter: item.notAfter,
             command: command,
             token: item.token == 0 ? nil : FencingToken(item.token),
-            covers: self.covers(of: item)
+            covers: item.covers(in: self.bytes)
         )
     }
+}
 
+extension EncodedOperations.Item {
     /// Returns the ids of the other extensions that an extension replaces. Returns an empty array if there are none.
-    func covers(of item: Item) -> [OperationID] {
-        guard item.hasCovers else { return [] }
-        return (0..<Int(self.bytes[item.ids - 1])).map { self.id(at: item.ids + 16 * $0) }
+    func covers(in bytes: UnsafeRawBufferPointer) -> [OperationID] {
+        guard self.hasCovers else { return [] }
+        return (0..<Int(bytes[self.ids - 1])).map { self.id($0, in: bytes) }
     }
 
-    func id(at offset: Int) -> OperationID {
-        OperationID(
-            high: UInt64(littleEndian: self.bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)),
-            low: UInt64(littleEndian: self.bytes.loadUnaligned(fromByteOffset: offset + 8, as: UInt64.self))
+    /// Returns one of the further ids; see `ids`.
+    func id(_ number: Int, in bytes: UnsafeRawBufferPointer) -> OperationID {
+        let offset = self.ids + 16 * number
+        return OperationID(
+            high: UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)),
+            low: UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: offset + 8, as: UInt64.self))
         )
     }
 }

@@ -14,7 +14,7 @@ struct ChunkedArray<Element: Sendable>: Sendable {
     }
 
     subscript(index: Int) -> Element {
-        get { self.chunks[index >> Self.chunkBits][index & (Self.chunkSize - 1)] }
+        @inline(__always) get { self.chunks[index >> Self.chunkBits][index & (Self.chunkSize - 1)] }
         _modify { yield &self.chunks[index >> Self.chunkBits][index & (Self.chunkSize - 1)] }
     }
 

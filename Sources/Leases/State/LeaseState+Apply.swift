@@ -18,23 +18,27 @@ extension LeaseState {
         _ batch: EncodedBatch,
         answering: Bool
     ) -> (results: [OperationResult], events: [LeaseEvent]) {
-        let operations = batch.operations
-        let groups = operations.groups.map { OperationGroup($0, batch) }
+        let (all, bytes, keyedHash) = (batch.operations.items, batch.operations.bytes, KeyedHash.process)
+        let groups = batch.operations.groups.map { OperationGroup($0, batch) }
         var results: [OperationResult] = []
-        if answering { results.reserveCapacity(operations.items.count) }
+        if answering { results.reserveCapacity(all.count) }
         var events = self.advance(to: batch.clock, limit: batch.expiryLimit)
-        for start in stride(from: 0, to: operations.items.count, by: Self.lookupBatchSize) {
-            let items = operations.items[start..<min(start + Self.lookupBatchSize, operations.items.count)]
-            var lookups = items.map { item in
-                let name = item.name.bytes(in: operations.bytes)
-                let hash = KeyedHash.process.hash(name, in: groups[item.group].hashPrefix)
-                return LeaseLookup(name, group: item.group, hash: hash)
+        var lookups: [LeaseLookup] = []
+        for start in stride(from: 0, to: all.count, by: Self.lookupBatchSize) {
+            let items = all[start..<min(start + Self.lookupBatchSize, all.count)]
+            lookups.removeAll(keepingCapacity: true)
+            for item in items {
+                let name = item.name.bytes(in: bytes)
+                lookups.append(
+                    LeaseLookup(name, group: item.group, hash: keyedHash.hash(name, in: groups[item.group].hashPrefix))
+                )
             }
+            self.results.prefetch(items.lazy.map(\.id))
             self.table.findSlots(of: &lookups, in: groups)
             for (item, lookup) in zip(items, lookups) {
                 let group = groups[item.group]
                 let slot = self.slot(lookup, group).flatMap { self.endIfSessionHasEnded($0, &events) }
-                var operation = CurrentOperation(item, lookup, slot, group, operations)
+                var operation = CurrentOperation(item, lookup, slot, group, bytes)
                 let decision = self.apply(&operation, group, &events)
                 if answering { results.append(self.result(of: operation, decision)) }
             }
@@ -87,7 +91,7 @@ extension LeaseState {
 
 /// A pair of namespace and model in a log entry. The other properties are computed once and then used for all
 /// operations with this pair.
-struct OperationGroup {
+final class OperationGroup {
     /// The namespace and model, as a key with an empty name.
     let key: LeaseKey
     let hashPrefix: KeyedHash.Prefix
@@ -159,16 +163,16 @@ struct CurrentOperation {
         _ lookup: LeaseLookup,
         _ slot: Int?,
         _ group: OperationGroup,
-        _ operations: EncodedOperations
+        _ bytes: UnsafeRawBufferPointer
     ) {
         self.item = item
         self.name = lookup.name
         self.holderOrEntity =
-            item.holderOrEntity?.bytes(in: operations.bytes) ?? UnsafeRawBufferPointer(start: nil, count: 0)
+            item.holderOrEntity?.bytes(in: bytes) ?? UnsafeRawBufferPointer(start: nil, count: 0)
         self.keyHash = lookup.hash
         self.idHash = KeyedHash.process(item.id)
-        self.covers = operations.covers(of: item)
-        self.resolvedID = item.kind == .resolve ? operations.id(at: item.ids) : nil
+        self.covers = item.covers(in: bytes)
+        self.resolvedID = item.kind == .resolve ? item.id(0, in: bytes) : nil
         self.slot = slot
         var hash = group.fingerprint(of: item.kind)
         hash.combine(bytes: self.name)

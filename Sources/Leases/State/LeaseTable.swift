@@ -133,9 +133,18 @@ struct LeaseTable: Sendable {
         for index in lookups.indices {
             if let slot = lookups[index].slot { lookups[index].lease = self.leases[slot] }
         }
+        // Most lookups have the same namespace and model as the previous one, so compare these only once.
+        var sameGroups: (wanted: Int, stored: UInt32)?
         for index in lookups.indices where lookups[index].slot != nil {
-            let lookup = lookups[index]
-            if !self.isLease(lookup.lease, lookup.name, in: groups[lookup.group].key) { lookups[index].slot = nil }
+            let (lookup, lease) = (lookups[index], lookups[index].lease)
+            let isKnownGroup = sameGroups?.wanted == lookup.group && sameGroups?.stored == lease.group
+            if self.names.withTexts(at: lease.names, { stored, _ in stored.hasSameBytes(as: lookup.name) }),
+                isKnownGroup || self.groups.keys[Int(lease.group)].hasSameGroup(as: groups[lookup.group].key)
+            {
+                sameGroups = (lookup.group, lease.group)
+            } else {
+                lookups[index].slot = nil
+            }
         }
     }
 
