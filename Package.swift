@@ -24,7 +24,6 @@ func agentSystemLibrary(_ name: String) -> Target.Dependency {
 
 let argumentParser = agentProduct("ArgumentParser", "swift-argument-parser")
 let deque = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
-let grdb = agentProduct("GRDB", "GRDB.swift")
 let heap = Target.Dependency.product(name: "HeapModule", package: "swift-collections")
 let histogram = agentProduct("Histogram", "hdrhistogram-swift")
 let lifecycle = Target.Dependency.product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
@@ -44,6 +43,7 @@ let nioSSL = agentProduct("NIOSSL", "swift-nio-ssl")
 let nioWebSocket = agentProduct("NIOWebSocket", "swift-nio")
 let openSSL = agentSystemLibrary("COpenSSL")
 let raft = agentSystemLibrary("CRaft")
+let sqlite = agentSystemLibrary("CSQLite")
 let systemd = agentSystemLibrary("CSystemd")
 let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift-service-lifecycle")
 
@@ -120,13 +120,13 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
-        .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],
     targets: [
         // System libraries
         .systemLibrary(name: "COpenSSL", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CRaft", pkgConfig: "raft", providers: [.apt(["libraft-dev"])]),
+        .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
         .systemLibrary(name: "CSystemd", pkgConfig: "libsystemd", providers: [.apt(["libsystemd-dev"])]),
 
         .target(name: "CFileIdentity"),
@@ -155,7 +155,7 @@ let package = Package(
 
         // Libraries with effects
         library("Prometheus", ["Utilities", metrics]),
-        library("LogStore", ["CFileIdentity", "Checksum", "Consensus", grdb]),
+        library("LogStore", ["CFileIdentity", "Checksum", "Consensus", sqlite]),
         library("ClusterIdentity", ["Utilities", nioSSL, openSSL]),
         library(
             "RPC",

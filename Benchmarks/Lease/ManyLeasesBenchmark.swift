@@ -49,10 +49,11 @@ struct ManyLeasesBenchmark {
         return times
     }
 
-    /// Extends all leases repeatedly, until each controller has written a snapshot. For each controller, returns the
+    /// Extends all leases repeatedly, for at least half a minute and until each controller has written a snapshot. For each controller, returns the
     /// longest time for which a snapshot blocked Raft's event loop, in milliseconds.
     private static func snapshotPauses(of cluster: LocalCluster) async throws -> [Double] {
-        for _ in 0..<20 {
+        let begun = ContinuousClock.now
+        while .now < begun + .seconds(300) {
             try await Self.callForAll(cluster, concurrent: 2) { try await $0.extend($1, timeout: .seconds(20)) }
             var pauses: [Double] = []
             for id in 1...3 {
@@ -60,9 +61,9 @@ struct ManyLeasesBenchmark {
                 guard metrics.sum(of: "holdfast_snapshots_total") ?? 0 >= 1 else { break }
                 pauses.append((metrics.sum(of: "holdfast_snapshot_pause_max_seconds") ?? 0) * 1_000)
             }
-            if pauses.count == 3 { return pauses }
+            if pauses.count == 3, .now >= begun + .seconds(30) { return pauses }
         }
-        throw BenchmarkError("a controller has written no snapshot after 20 extensions of all leases")
+        throw BenchmarkError("a controller has written no snapshot after five minutes of extensions")
     }
 
     /// Calls `operation` for all leases, with a thousand leases in each call. `concurrent` calls run at the same time.

@@ -66,6 +66,8 @@ package protocol LogStore: AnyObject, Sendable {
     /// Returns the stored state. If a crash has interrupted the last write, that write is ignored. Throws if the data
     /// is damaged in any other way that can be detected.
     func load() throws -> DurableState
+    /// Returns the stored snapshot. Throws if it is damaged.
+    func loadSnapshot() throws -> Snapshot?
     /// Replaces the term and the vote. `votedFor` is nil if the controller has not voted in `term`.
     func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws
     /// Carries out the writes in order. After a crash, either all of them are on the disk or none.

@@ -32,7 +32,7 @@ extension Node {
 
     /// Whether the log is much larger than the state, or the state has become much smaller than its last snapshot.
     private var snapshotWouldFreeMemory: Bool {
-        let (size, smallest) = (self.log.snapshot?.data.count ?? 0, self.options.snapshotBytes / 12)
+        let (size, smallest) = (self.log.snapshotBytes, self.options.snapshotBytes / 12)
         return self.log.payloadBytes > max(size, smallest)
             || size > smallest && self.machine.size < self.sizeInSnapshot / 2
     }
@@ -42,7 +42,7 @@ extension Node {
     /// After a large snapshot, the node must apply more entries before it takes the next one. Otherwise a large state
     /// would be written again after a few small entries.
     private func isSnapshotDue(since last: LogIndex) -> Bool {
-        let size = self.log.snapshot?.data.count ?? 0
+        let size = self.log.snapshotBytes
         let delay = self.hasTakenSnapshot ? 0 : self.options.snapshotDelayPercent
         func delayed(_ threshold: Int) -> Int { threshold + threshold / 100 * delay }
         if self.bytesSinceSnapshot >= delayed(max(self.options.snapshotBytes, size)) { return true }
@@ -95,6 +95,10 @@ extension Node {
         }
         return count
     }
+
+    /// Frees the memory of the newest snapshot. From now on, messages with this snapshot have no data. The driver must then read it
+    /// from its store, after all earlier writes.
+    package mutating func releaseSnapshotData() { self.log.releaseSnapshotData() }
 
     mutating func send(_ install: InstallSnapshot, to peer: ServerID, now: Milliseconds) {
         guard let snapshot = self.log.snapshot, snapshot.index == install.snapshot.index else {

@@ -3,8 +3,10 @@ internal import DequeModule
 /// A copy of the log in the memory of a `Node`. It already contains the changes that are still being written to the
 /// disk. The node reads entries only from this copy, so that it never waits for the disk.
 package struct NodeLog: Sendable {
-    /// The newest snapshot.
+    /// The newest snapshot. Its data is empty after `releaseSnapshotData`.
     package private(set) var snapshot: Snapshot?
+    /// The size of the newest snapshot's data.
+    private(set) var snapshotBytes: Int
     /// The index of the first entry, or `lastIndex + 1` if the log has no entries.
     package private(set) var firstIndex: LogIndex
     private var entries: Deque<Entry>
@@ -17,6 +19,7 @@ package struct NodeLog: Sendable {
 
     package init(_ state: DurableState) {
         self.snapshot = state.snapshot
+        self.snapshotBytes = state.snapshot?.data.count ?? 0
         self.firstIndex = state.firstIndex
         self.entries = Deque(state.entries)
     }
@@ -41,9 +44,12 @@ package struct NodeLog: Sendable {
         self.entries.append(contentsOf: new)
     }
 
+    mutating func releaseSnapshotData() { self.snapshot?.data = [] }
+
     /// Stores a snapshot that the leader has sent, and removes all entries.
     package mutating func install(_ snapshot: Snapshot) {
         self.snapshot = snapshot
+        self.snapshotBytes = snapshot.data.count
         self.entries.removeAll()
         self.firstIndex = snapshot.index + 1
     }
@@ -51,6 +57,7 @@ package struct NodeLog: Sendable {
     /// Stores a snapshot that this node has taken, and removes the entries before `index`.
     package mutating func compact(_ snapshot: Snapshot, keepingFrom index: LogIndex) {
         self.snapshot = snapshot
+        self.snapshotBytes = snapshot.data.count
         guard index > self.firstIndex else { return }
         self.entries.removeFirst(Int(min(index, self.lastIndex + 1) - self.firstIndex))
         self.firstIndex = index

@@ -1,7 +1,5 @@
 import Checksum
 import Consensus
-import FoundationEssentials
-import GRDB
 
 /// The tables of a Raft log in a SQLite database.
 ///
@@ -10,53 +8,47 @@ import GRDB
 struct LogDatabase {
     /// The bytes "HFLG", which SQLite stores in the file as its `application_id`. They distinguish our files from
     /// SQLite files of other programs.
-    private static let applicationID = 0x4846_4C47
-    /// The version of the tables, stored as `user_version`. To change the schema, raise this number and add a migration
-    /// that also sets `user_version`.
+    private static let applicationID: UInt64 = 0x4846_4C47
+    /// The version of the tables, stored as `user_version`. To change the schema, raise this number and update older
+    /// files when they are opened.
     private static let schemaVersion = 1
 
-    /// Creates the tables in an empty file, or updates the tables of an older version.
-    static var migrator: DatabaseMigrator {
-        var migrator = DatabaseMigrator()
-        migrator.registerMigration("1") { database in
-            try database.execute(
-                sql: """
-                    CREATE TABLE owner (
-                        only INTEGER PRIMARY KEY CHECK (only = 1),
-                        cluster TEXT NOT NULL,
-                        server INTEGER NOT NULL
-                    ) STRICT;
-                    CREATE TABLE vote (
-                        only INTEGER PRIMARY KEY CHECK (only = 1),
-                        term INTEGER NOT NULL,
-                        candidate INTEGER,
-                        checksum INTEGER NOT NULL
-                    ) STRICT;
-                    CREATE TABLE entry (
-                        position INTEGER PRIMARY KEY,
-                        term INTEGER NOT NULL,
-                        kind INTEGER NOT NULL,
-                        payload BLOB NOT NULL,
-                        checksum INTEGER NOT NULL
-                    ) STRICT;
-                    CREATE TABLE snapshot (
-                        only INTEGER PRIMARY KEY CHECK (only = 1),
-                        position INTEGER NOT NULL,
-                        term INTEGER NOT NULL,
-                        configuration BLOB NOT NULL,
-                        configuration_position INTEGER NOT NULL,
-                        data BLOB NOT NULL,
-                        checksum INTEGER NOT NULL
-                    ) STRICT;
-                    PRAGMA application_id = \(Self.applicationID);
-                    PRAGMA user_version = 1;
-                    """
-            )
-        }
-        return migrator
-    }
+    /// Creates the tables in an empty file. Earlier releases need the table `grdb_migrations` to open it.
+    private static let schema = """
+        CREATE TABLE owner (
+            only INTEGER PRIMARY KEY CHECK (only = 1),
+            cluster TEXT NOT NULL,
+            server INTEGER NOT NULL
+        ) STRICT;
+        CREATE TABLE vote (
+            only INTEGER PRIMARY KEY CHECK (only = 1),
+            term INTEGER NOT NULL,
+            candidate INTEGER,
+            checksum INTEGER NOT NULL
+        ) STRICT;
+        CREATE TABLE entry (
+            position INTEGER PRIMARY KEY,
+            term INTEGER NOT NULL,
+            kind INTEGER NOT NULL,
+            payload BLOB NOT NULL,
+            checksum INTEGER NOT NULL
+        ) STRICT;
+        CREATE TABLE snapshot (
+            only INTEGER PRIMARY KEY CHECK (only = 1),
+            position INTEGER NOT NULL,
+            term INTEGER NOT NULL,
+            configuration BLOB NOT NULL,
+            configuration_position INTEGER NOT NULL,
+            data BLOB NOT NULL,
+            checksum INTEGER NOT NULL
+        ) STRICT;
+        CREATE TABLE grdb_migrations (identifier TEXT NOT NULL PRIMARY KEY);
+        INSERT INTO grdb_migrations VALUES ('1');
+        PRAGMA application_id = \(Self.applicationID);
+        PRAGMA user_version = \(Self.schemaVersion);
+        """
 
-    let database: Database
+    let database: SQLiteConnection
     let path: String
 
     private func corrupt(_ what: String) -> LogStoreError { .corrupt(self.path, what) }
@@ -66,10 +58,10 @@ struct LogDatabase {
     /// Throws an error if the file is not the log of this controller, if this program does not support its version, or
     /// if the structure of the file is damaged. `load` checks the rows.
     func verify(clusterID: String, serverID: ServerID) throws {
-        guard try Int.fetchOne(self.database, sql: "PRAGMA application_id") == Self.applicationID else {
+        guard try self.database.fetchNumber("PRAGMA application_id") == Self.applicationID else {
             throw LogStoreError.notALog(self.path)
         }
-        let version = try Int.fetchOne(self.database, sql: "PRAGMA user_version") ?? 0
+        let version = try self.database.fetchNumber("PRAGMA user_version") ?? 0
         guard version <= Self.schemaVersion else {
             throw LogStoreError(
                 .newerSchema,
@@ -79,12 +71,14 @@ struct LogDatabase {
         }
         // `quick_check` detects damage to the structure of the file, such as missing pages. The checksums of the rows
         // cannot detect that.
-        let problem = try String.fetchOne(self.database, sql: "PRAGMA quick_check(1)")
+        let problem = try self.database.fetch("PRAGMA quick_check(1)") { try $0.text(at: 0) }
         guard problem == "ok" else { throw self.corrupt(problem ?? "it cannot be checked") }
-        guard let owner = try Row.fetchOne(self.database, sql: "SELECT cluster, server FROM owner") else {
+        let owner = try self.database.fetch("SELECT cluster, server FROM owner") {
+            try ($0.text(at: 0), $0.number(at: 1))
+        }
+        guard let (cluster, server) = owner else {
             throw self.corrupt("its owner is missing")
         }
-        let cluster = try owner.value(String.self, at: 0)
         guard cluster == clusterID else {
             throw LogStoreError(
                 .otherCluster,
@@ -92,7 +86,6 @@ struct LogDatabase {
                     + "of this cluster"
             )
         }
-        let server = try owner.number(at: 1)
         guard server == serverID.rawValue else {
             throw LogStoreError(
                 .otherServer,
@@ -105,12 +98,13 @@ struct LogDatabase {
     /// Reads the term, the vote, the snapshot and all entries. Throws if the file is damaged, for example if a checksum
     /// is wrong or an entry is missing.
     func load() throws -> DurableState {
-        guard let vote = try Row.fetchOne(self.database, sql: "SELECT term, candidate, checksum FROM vote") else {
+        let vote = try self.database.fetch("SELECT term, candidate, checksum FROM vote") {
+            try ($0.number(at: 0), $0.optionalNumber(at: 1), $0.number(at: 2))
+        }
+        guard let (term, candidate, checksum) = vote else {
             throw self.corrupt("its term is missing")
         }
-        let term = try vote.number(at: 0)
-        let candidate = try vote.optionalNumber(at: 1)
-        guard try vote.number(at: 2) == Self.checksum(ofVote: candidate, in: term) else {
+        guard checksum == Self.checksum(ofVote: candidate, in: term) else {
             throw self.corrupt("the checksum of its term and vote does not match")
         }
         let snapshot = try self.loadSnapshot()
@@ -126,9 +120,12 @@ struct LogDatabase {
         )
     }
 
-    private func loadSnapshot() throws -> Snapshot? {
+    func loadSnapshot() throws -> Snapshot? {
         let sql = "SELECT position, term, configuration_position, configuration, data, checksum FROM snapshot"
-        guard let row = try Row.fetchOne(self.database, sql: sql) else { return nil }
+        return try self.database.fetch(sql, self.snapshot)
+    }
+
+    private func snapshot(in row: SQLiteConnection.Row) throws -> Snapshot {
         let configuration = try row.bytes(at: 3)
         var snapshot = Snapshot(
             index: try row.number(at: 0),
@@ -148,8 +145,7 @@ struct LogDatabase {
         var first: LogIndex?
         var entries: [Entry] = []
         let sql = "SELECT position, term, kind, payload, checksum FROM entry ORDER BY position"
-        let rows = try Row.fetchCursor(self.database, sql: sql)
-        while let row = try rows.next() {
+        try self.database.run(sql) { row in
             let index = try row.number(at: 0)
             let expected = first.map { $0 + LogIndex(entries.count) } ?? index
             guard index == expected else { throw self.corrupt("entry \(expected) is missing") }
@@ -171,9 +167,10 @@ struct LogDatabase {
     // The functions below do not begin or commit a transaction. The caller must do this.
 
     func bootstrap(clusterID: String, serverID: ServerID, start: DurableState) throws {
-        try self.database.execute(
-            sql: "INSERT INTO owner (only, cluster, server) VALUES (1, ?, ?)",
-            arguments: [clusterID, Int64(bitPattern: serverID.rawValue)]
+        try self.database.execute(Self.schema)
+        try self.database.run(
+            "INSERT INTO owner (only, cluster, server) VALUES (1, ?, ?)",
+            [.text(clusterID), .number(serverID.rawValue)]
         )
         try self.save(term: start.term, vote: start.votedFor)
         if let snapshot = start.snapshot { try self.replaceSnapshot(with: snapshot, keepingFrom: nil) }
@@ -181,30 +178,26 @@ struct LogDatabase {
     }
 
     /// Increases the number of uses, and returns it. Throws if it is less than `expected`. See `LogOrigin.uses`.
-    func countUse(after expected: Int64) throws -> Int64 {
+    func countUse(after expected: UInt64) throws -> UInt64 {
         // This table needs no new version of the schema, because older programs can ignore it.
         try self.database.execute(
-            sql:
-                "CREATE TABLE IF NOT EXISTS use (only INTEGER PRIMARY KEY CHECK (only = 1), count INTEGER NOT NULL) STRICT"
+            "CREATE TABLE IF NOT EXISTS use (only INTEGER PRIMARY KEY CHECK (only = 1), count INTEGER NOT NULL) STRICT"
         )
-        let uses = try Int64.fetchOne(self.database, sql: "SELECT count FROM use") ?? 0
-        guard uses >= expected, uses < .max else {
+        let uses = try self.database.fetchNumber("SELECT count FROM use") ?? 0
+        guard uses >= expected, uses < Int64.max else {
             throw LogStoreError(
                 .copied,
                 "the log \(self.path) was overwritten with an older copy: \(damagedControllerRemedy)"
             )
         }
-        try self.run("INSERT OR REPLACE INTO use (only, count) VALUES (1, ?)", [uses + 1])
+        try self.database.run("INSERT OR REPLACE INTO use (only, count) VALUES (1, ?)", [.number(uses + 1)])
         return uses + 1
     }
 
     func save(term: Term, vote: ServerID?) throws {
-        try self.run(
+        try self.database.run(
             "INSERT OR REPLACE INTO vote (only, term, candidate, checksum) VALUES (1, ?, ?, ?)",
-            [
-                Int64(bitPattern: term), vote.map { Int64(bitPattern: $0.rawValue) },
-                Int64(Self.checksum(ofVote: vote?.rawValue, in: term)),
-            ]
+            [.number(term), .number(vote?.rawValue), .number(Self.checksum(ofVote: vote?.rawValue, in: term))]
         )
     }
 
@@ -225,19 +218,24 @@ struct LogDatabase {
 
     private func append(_ entries: [Entry], at start: LogIndex) throws {
         let snapshot = try self.snapshotIndex()
-        let next = try self.fetchNumber("SELECT max(position) FROM entry").map { $0 + 1 } ?? snapshot + 1
+        let next = try self.database.fetchNumber("SELECT max(position) FROM entry").map { $0 + 1 } ?? snapshot + 1
         guard start <= next, start > snapshot else {
             throw LogStoreError(.invalidWrite, "entries at \(start) do not fit a log whose next index is \(next)")
         }
-        if start < next { try self.run("DELETE FROM entry WHERE position >= ?", [Int64(bitPattern: start)]) }
-        let statement = try self.database.cachedStatement(
-            sql: "INSERT INTO entry (position, term, kind, payload, checksum) VALUES (?, ?, ?, ?, ?)"
-        )
+        if start < next { try self.database.run("DELETE FROM entry WHERE position >= ?", [.number(start)]) }
+        try self.insert(entries, at: start)
+    }
+
+    /// Adds entries without checking that they continue the log.
+    func insert(_ entries: [Entry], at start: LogIndex) throws {
         for (index, entry) in zip(start..., entries) {
-            try statement.execute(arguments: [
-                Int64(bitPattern: index), Int64(bitPattern: entry.term), Int64(entry.kind.rawValue),
-                Data(entry.payload), Int64(Self.checksum(of: entry, at: index)),
-            ])
+            try self.database.run(
+                "INSERT INTO entry (position, term, kind, payload, checksum) VALUES (?, ?, ?, ?, ?)",
+                [
+                    .number(index), .number(entry.term), .number(UInt64(entry.kind.rawValue)), .bytes(entry.payload),
+                    .number(Self.checksum(of: entry, at: index)),
+                ]
+            )
         }
     }
 
@@ -253,34 +251,28 @@ struct LogDatabase {
             )
         }
         if let first {
-            try self.run("DELETE FROM entry WHERE position < ?", [Int64(bitPattern: first)])
+            try self.database.run("DELETE FROM entry WHERE position < ?", [.number(first)])
         } else {
-            try self.run("DELETE FROM entry", [])
+            try self.database.run("DELETE FROM entry")
         }
         let configuration = snapshot.configuration.encoded()
-        try self.run(
+        try self.database.run(
             """
             INSERT OR REPLACE INTO snapshot
                 (only, position, term, configuration_position, configuration, data, checksum)
-            VALUES (1, ?, ?, ?, ?, ?, ?)
+                VALUES (1, ?, ?, ?, ?, ?, ?)
             """,
             [
-                Int64(bitPattern: snapshot.index), Int64(bitPattern: snapshot.term),
-                Int64(bitPattern: snapshot.configurationIndex), Data(configuration), Data(snapshot.data),
-                Int64(Self.checksum(of: snapshot, configuration)),
+                .number(snapshot.index), .number(snapshot.term), .number(snapshot.configurationIndex),
+                .bytes(configuration),
+                .bytes(snapshot.data), .number(Self.checksum(of: snapshot, configuration)),
             ]
         )
     }
 
     /// The index of the snapshot, or 0 if there is no snapshot.
-    private func snapshotIndex() throws -> LogIndex { try self.fetchNumber("SELECT position FROM snapshot") ?? 0 }
-
-    private func fetchNumber(_ sql: String) throws -> UInt64? {
-        try Int64.fetchOne(try self.database.cachedStatement(sql: sql)).map { UInt64(bitPattern: $0) }
-    }
-
-    private func run(_ sql: String, _ arguments: StatementArguments) throws {
-        try self.database.cachedStatement(sql: sql).execute(arguments: arguments)
+    private func snapshotIndex() throws -> LogIndex {
+        try self.database.fetchNumber("SELECT position FROM snapshot") ?? 0
     }
 
     // MARK: Checksums
@@ -307,25 +299,4 @@ struct LogDatabase {
         for bytes in data { checksum.update(bytes) }
         return UInt64(checksum.value)
     }
-}
-
-/// These methods throw if a value has the wrong type, which can happen in a damaged file. GRDB's own methods would end
-/// the process.
-extension Row {
-    func value<Value: DatabaseValueConvertible>(_ type: Value.Type, at column: Int) throws -> Value {
-        guard let value = Value.fromDatabaseValue(self[column]) else {
-            throw DatabaseError(resultCode: .SQLITE_MISMATCH, message: "column \(column) has a value of the wrong type")
-        }
-        return value
-    }
-
-    /// Reads an unsigned number. SQLite has only signed numbers, so the file contains the signed number with the same
-    /// bits.
-    func number(at column: Int) throws -> UInt64 { UInt64(bitPattern: try self.value(Int64.self, at: column)) }
-
-    func optionalNumber(at column: Int) throws -> UInt64? {
-        (self[column] as DatabaseValue).isNull ? nil : try self.number(at: column)
-    }
-
-    func bytes(at column: Int) throws -> [UInt8] { [UInt8](try self.value(Data.self, at: column)) }
 }

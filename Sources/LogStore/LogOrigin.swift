@@ -23,7 +23,7 @@ package struct LogOrigin: Codable {
     private let own: FileIdentity
     /// How often the log was opened and closed. The log contains this number too. If its number is lower, someone has
     /// overwritten the log with an older copy.
-    let uses: Int64
+    let uses: UInt64
 
     /// Returns the stored origin, or nil if no controller has used the log yet.
     static func load(of log: String) throws(LogStoreError) -> LogOrigin? {
@@ -37,13 +37,13 @@ package struct LogOrigin: Codable {
     }
 
     /// Replaces the stored origin with one for the file that is at `log` now.
-    static func save(of log: String, uses: Int64) throws(LogStoreError) {
+    static func save(of log: String, uses: UInt64) throws(LogStoreError) {
         let path = Self.path(of: log)
         try Self.write(of: log, uses: uses, to: path + ".new")
         try LogFile.publish(path + ".new", as: path)
     }
 
-    private static func write(of log: String, uses: Int64, to path: String) throws(LogStoreError) {
+    private static func write(of log: String, uses: UInt64, to path: String) throws(LogStoreError) {
         do {
             if !LogFile.exists(path) { try Data().write(to: URL(filePath: path)) }
             let origin = try LogOrigin(log: FileIdentity(log), own: FileIdentity(path), uses: uses)

@@ -1,5 +1,5 @@
+import CSQLite
 import Consensus
-import GRDB
 
 /// Why a log store failed, and what an operator can do.
 ///
@@ -89,30 +89,30 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
     /// Converts any error to a `LogStoreError`. Most of these errors come from SQLite.
     static func translating(_ error: any Error, path: String) -> LogStoreError {
         if let error = error as? LogStoreError { return error }
-        guard let error = error as? DatabaseError else {
+        guard let error = error as? SQLiteError else {
             return .corrupt(path, "a stored value cannot be read", cause: error)
         }
-        switch error.resultCode {
-        case .SQLITE_FULL:
+        switch error.code {
+        case SQLITE_FULL:
             return LogStoreError(
                 .diskFull,
                 "the disk with the log \(path) is full: free some space, and the agent continues by itself",
                 cause: error
             )
-        case .SQLITE_BUSY, .SQLITE_LOCKED:
+        case SQLITE_BUSY, SQLITE_LOCKED:
             return LogStoreError(
                 .inUse,
                 "another process uses the log \(path): stop the other agent first",
                 cause: error
             )
-        case .SQLITE_PERM, .SQLITE_READONLY, .SQLITE_CANTOPEN, .SQLITE_AUTH: return .permission(path, cause: error)
-        case .SQLITE_NOTADB: return .notALog(path, cause: error)
-        case .SQLITE_CORRUPT: return .corrupt(path, "SQLite reports that it is malformed", cause: error)
-        case .SQLITE_ERROR, .SQLITE_MISMATCH, .SQLITE_CONSTRAINT, .SQLITE_SCHEMA, .SQLITE_FORMAT:
+        case SQLITE_PERM, SQLITE_READONLY, SQLITE_CANTOPEN, SQLITE_AUTH: return .permission(path, cause: error)
+        case SQLITE_NOTADB: return .notALog(path, cause: error)
+        case SQLITE_CORRUPT: return .corrupt(path, "SQLite reports that it is malformed", cause: error)
+        case SQLITE_ERROR, SQLITE_MISMATCH, SQLITE_CONSTRAINT, SQLITE_SCHEMA, SQLITE_FORMAT:
             // Our SQL statements are valid for the tables that `LogDatabase` creates. So if SQLite rejects one, the
             // file has different tables.
             return .corrupt(path, "its tables are not as they were created", cause: error)
-        case .SQLITE_MISUSE: return LogStoreError(.closed, "the log \(path) is closed", cause: error)
+        case SQLITE_MISUSE: return LogStoreError(.closed, "the log \(path) is closed", cause: error)
         default:
             return LogStoreError(
                 .ioFailed,

@@ -1,5 +1,5 @@
+import CSQLite
 package import Consensus
-import GRDB
 import Synchronization
 
 /// A Raft log in a SQLite file.
@@ -8,12 +8,30 @@ import Synchronization
 /// thread. Calls from several threads are safe and wait for each other.
 package final class SQLiteLogStore: LogStore {
     package let path: String
-    private let queue: DatabaseQueue
+    private let connection: Mutex<SQLiteConnection>
     private let isInUse = Atomic(false)
+    /// The index after the last entry, or 0 if the latest write was not a successful append.
+    private let nextIndex = Atomic<LogIndex>(0)
 
-    private init(path: String, queue: DatabaseQueue) {
+    private init(path: String, isNew: Bool) throws {
+        let connection = try SQLiteConnection(path: path)
+        // Do not allow other processes to read or write the log. SQLite then also needs no file for shared memory.
+        try connection.execute("PRAGMA locking_mode = EXCLUSIVE")
+        // Under load, entries have 100 kB and more. With pages of 16 kB instead of SQLite's default of 4 kB,
+        // writing them needs only a quarter of the system calls.
+        if isNew { try connection.execute("PRAGMA page_size = 16384; PRAGMA journal_mode = WAL") }
+        try connection.execute("PRAGMA synchronous = FULL")
+        // By default, Debian's SQLite overwrites deleted entries and snapshots with zeros, so each is written twice.
+        try connection.execute("PRAGMA secure_delete = FAST")
+        // SQLite first writes changes to a separate file, the WAL. Later it copies them to the database, which is called a checkpoint.
+        // After that, SQLite overwrites the WAL, which takes half as long as appending to it. Make a checkpoint after 4 MB of changes,
+        // so that this happens soon after a start. Keep up to 64 MB of the WAL for reuse.
+        let pageSize = try connection.fetchNumber("PRAGMA page_size") ?? 4_096
+        try connection.execute(
+            "PRAGMA wal_autocheckpoint = \((4 << 20) / pageSize); PRAGMA journal_size_limit = 67108864"
+        )
         self.path = path
-        self.queue = queue
+        self.connection = Mutex(connection)
     }
 
     /// Creates the log of one controller of a new cluster; see `DurableState.bootstrap`. Without a configuration, the log is
@@ -38,9 +56,7 @@ package final class SQLiteLogStore: LogStore {
         let unfinished = path + ".new"
         do {
             try LogFile.remove(unfinished)
-            let queue = try DatabaseQueue(path: unfinished, configuration: Self.settings(isNew: true))
-            let store = SQLiteLogStore(path: unfinished, queue: queue)
-            try LogDatabase.migrator.migrate(queue)
+            let store = try SQLiteLogStore(path: unfinished, isNew: true)
             try store.inTransaction { database throws in
                 let start = configuration.map { DurableState.bootstrap($0, machineState: machineState) } ?? .empty
                 try database.bootstrap(clusterID: clusterID, serverID: serverID, start: start)
@@ -62,44 +78,15 @@ package final class SQLiteLogStore: LogStore {
         try LogFile.requireDirectory(of: path)
         try LogFile.requireReadableAndWritable(path)
         do {
-            let queue = try DatabaseQueue(path: path, configuration: Self.settings(isNew: false))
-            let store = SQLiteLogStore(path: path, queue: queue)
-            do {
-                try store.perform { database throws in
-                    try database.verify(clusterID: clusterID, serverID: serverID)
-                }
-                try LogDatabase.migrator.migrate(queue)
-                try queue.writeWithoutTransaction { try $0.execute(sql: "PRAGMA journal_mode = WAL") }
-            } catch {
-                try? store.close()
-                throw error
+            let store = try SQLiteLogStore(path: path, isNew: false)
+            try store.perform { database throws in
+                try database.verify(clusterID: clusterID, serverID: serverID)
+                try database.database.execute("PRAGMA journal_mode = WAL")
             }
             return store
         } catch {
             throw .translating(error, path: path)
         }
-    }
-
-    private static func settings(isNew: Bool) -> Configuration {
-        var settings = Configuration()
-        settings.label = "raft-log"
-        settings.foreignKeysEnabled = false
-        settings.busyMode = .immediateError
-        settings.prepareDatabase { database in
-            // Do not allow other processes to read or write the log. SQLite then also needs no file for shared memory.
-            try database.execute(sql: "PRAGMA locking_mode = EXCLUSIVE")
-            // Under load, entries have 100 kB and more. With pages of 16 kB instead of SQLite's default of 4 kB,
-            // writing them needs only a quarter of the system calls.
-            if isNew { try database.execute(sql: "PRAGMA page_size = 16384; PRAGMA journal_mode = WAL") }
-            try database.execute(sql: "PRAGMA synchronous = FULL")
-            // SQLite first writes changes to a separate file, the WAL. Later it copies them to the database, which is
-            // called a checkpoint. Wait for 16 MB of changes before each checkpoint, so that checkpoints are rare. Keep
-            // up to 64 MB of the WAL file for reuse.
-            let pageSize = try Int.fetchOne(database, sql: "PRAGMA page_size") ?? 4_096
-            try database.execute(sql: "PRAGMA wal_autocheckpoint = \((16 << 20) / pageSize)")
-            try database.execute(sql: "PRAGMA journal_size_limit = 67108864")
-        }
-        return settings
     }
 
     /// Records that a controller begins to use this file; see `LogOrigin`. Throws if the file was overwritten with an older copy.
@@ -110,7 +97,7 @@ package final class SQLiteLogStore: LogStore {
 
     private func countUse() throws(LogStoreError) {
         let expected = try LogOrigin.load(of: self.path)?.uses ?? 0
-        var uses: Int64 = 0
+        var uses: UInt64 = 0
         try self.inTransaction { database throws in uses = try database.countUse(after: expected) }
         // On a full disk, the previous origin stays valid.
         do { try LogOrigin.save(of: self.path, uses: uses) } catch { if expected == 0 { throw error } }
@@ -120,11 +107,7 @@ package final class SQLiteLogStore: LogStore {
     package func close() throws(LogStoreError) {
         // After this, a copy that was made while the controller was running is recognized as older.
         if self.isInUse.exchange(false, ordering: .relaxed) { try? self.countUse() }
-        do {
-            try self.queue.close()
-        } catch {
-            throw .translating(error, path: self.path)
-        }
+        try self.perform { try $0.database.close() }
     }
 
     /// Reads the stored state. Throws if it is damaged, for example if a checksum is wrong or an entry is missing.
@@ -132,35 +115,46 @@ package final class SQLiteLogStore: LogStore {
         try self.perform { database throws in try database.load() }
     }
 
+    package func loadSnapshot() throws(LogStoreError) -> Snapshot? {
+        try self.perform { database throws in try database.loadSnapshot() }
+    }
+
     package func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws(LogStoreError) {
         try self.inTransaction { database throws in try database.save(term: term, vote: votedFor) }
     }
 
     package func write(_ writes: [LogWrite]) throws(LogStoreError) {
-        try self.inTransaction { database throws in
-            for write in writes { try database.write(write) }
+        try self.change { database throws in
+            let next = self.nextIndex.exchange(0, ordering: .relaxed)
+            if writes.count == 1, case .append(next, let entries) = writes[0], entries.count == 1, next > 0 {
+                // This is the usual write. It needs no checks, and a single statement needs no explicit transaction.
+                try database.insert(entries, at: next)
+            } else {
+                try database.database.inTransaction { for write in writes { try database.write(write) } }
+            }
+            guard case .append(let index, let entries) = writes.last else { return }
+            self.nextIndex.store(index + LogIndex(entries.count), ordering: .relaxed)
         }
     }
 
     private func inTransaction(_ body: (LogDatabase) throws -> Void) throws(LogStoreError) {
+        try self.change { database throws in try database.database.inTransaction { try body(database) } }
+    }
+
+    /// Calls `body`, and calls it once more if the disk is full.
+    private func change(_ body: (LogDatabase) throws -> Void) throws(LogStoreError) {
         try self.perform { database throws in
-            func run() throws {
-                try database.database.inTransaction(.immediate) {
-                    try body(database)
-                    return .commit
-                }
-            }
-            do { try run() } catch DatabaseError.SQLITE_FULL {
+            do { try body(database) } catch let error as SQLiteError where error.code == SQLITE_FULL {
                 // Each change needs new space at the end of the WAL, until a checkpoint lets SQLite reuse that file.
-                try database.database.checkpoint(.restart)
-                try run()
+                try database.database.execute("PRAGMA wal_checkpoint(RESTART)")
+                try body(database)
             }
         }
     }
 
-    private func perform<Value>(_ body: (LogDatabase) throws -> Value) throws(LogStoreError) -> Value {
+    private func perform<Value: Sendable>(_ body: (LogDatabase) throws -> Value) throws(LogStoreError) -> Value {
         do {
-            return try self.queue.writeWithoutTransaction { try body(LogDatabase(database: $0, path: self.path)) }
+            return try self.connection.withLock { try body(LogDatabase(database: $0, path: self.path)) }
         } catch {
             throw .translating(error, path: self.path)
         }

@@ -23,6 +23,8 @@ package final class SlowedLogStore: LogStore {
 
     package func load() throws -> DurableState { try self.store.load() }
 
+    package func loadSnapshot() throws -> Snapshot? { try self.store.loadSnapshot() }
+
     package func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws {
         try self.store.saveTermAndVote(term, votedFor)
     }

@@ -134,4 +134,17 @@ import Testing
         #expect(code { _ = try store.load() } == .closed)
         #expect(code { try store.saveTermAndVote(2, nil) } == .closed)
     }
+
+    @Test("single appends are checked again after a snapshot was installed")
+    func appendAfterInstall() throws {
+        let log = try TemporaryLog()
+        let store = try log.created()
+        try store.write([.append(at: 2, entries: [command("a")])])
+        try store.write([.append(at: 3, entries: [command("")])])
+        #expect(try store.load().entries.suffix(2) == [command("a"), command("")])
+        try store.write([.install(snapshot(at: 9))])
+        #expect(code { try store.write([.append(at: 4, entries: [command("c")])]) } == .invalidWrite)
+        #expect(try store.loadSnapshot() == snapshot(at: 9))
+        try store.close()
+    }
 }

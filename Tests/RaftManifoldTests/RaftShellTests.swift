@@ -148,6 +148,8 @@ private final class HangingStore: LogStore {
 
     func load() throws -> DurableState { throw Failure() }
 
+    func loadSnapshot() throws -> Snapshot? { throw Failure() }
+
     func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws {
         self.saving.yield()
         // Check for `release` and `fail` in turn, because `ConditionLock` can wait for only one value.

@@ -216,6 +216,8 @@ final class FailingStore: LogStore {
 
     func load() throws -> DurableState { try self.store.load() }
 
+    func loadSnapshot() throws -> Snapshot? { try self.store.loadSnapshot() }
+
     func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws {
         if self.fails.withLockedValue({ $0 }) { throw DiskOnFire() }
         try self.store.saveTermAndVote(term, votedFor)

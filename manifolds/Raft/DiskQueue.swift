@@ -8,18 +8,38 @@ import Utilities
 ///
 /// Log entries that are queued while the disk is busy are usually written together, in one transaction.
 final class DiskQueue {
-    /// The result of one write to the disk.
-    enum Completion {
+    /// The result of one job.
+    enum Completion: Sendable {
         case saved
         case written(WriteTicket)
+        /// A message for this peer, with the snapshot from the disk.
+        case loaded(InstallSnapshot, for: ServerID)
         case failed(String)
     }
 
     private enum Job: Sendable {
         case save(Term, ServerID?)
         case write([LogWrite], upTo: WriteTicket)
+        case load(InstallSnapshot, for: ServerID)
 
-        /// Adds a write of log entries to this job. Returns false if this job writes a term and vote instead.
+        func perform(on store: any LogStore) throws -> Completion {
+            switch self {
+            case .save(let term, let vote):
+                try store.saveTermAndVote(term, vote)
+                return .saved
+            case .write(let writes, let ticket):
+                try store.write(writes)
+                return .written(ticket)
+            case .load(var install, let peer):
+                guard let stored = try store.loadSnapshot(), stored.index == install.snapshot.index else {
+                    throw RaftError(description: "the snapshot at \(install.snapshot.index) is not stored")
+                }
+                install.snapshot = stored
+                return .loaded(install, for: peer)
+            }
+        }
+
+        /// Adds a write of log entries to this job. Returns false if this job is of another kind.
         ///
         /// Replaces this job by an empty one before it changes `writes`. The array then has only one owner, so `append`
         /// does not copy it. Copies would be slow, because thousands of writes can be queued while the disk does not
@@ -58,6 +78,9 @@ final class DiskQueue {
         if !isJoined { self.enqueue(.write([write], upTo: ticket)) }
     }
 
+    /// Reads the snapshot for a message, after all queued writes.
+    func loadSnapshot(of install: InstallSnapshot, for peer: ServerID) { self.enqueue(.load(install, for: peer)) }
+
     /// Calls `body` on any thread when the write in progress has ended. Does not wait for queued writes.
     func afterCurrentWrite(_ body: @escaping @Sendable () -> Void) { self.pool.submit { _ in body() } }
 
@@ -82,22 +105,17 @@ final class DiskQueue {
         let store = self.store
         self.pool.runIfActive(eventLoop: self.eventLoop) {
             let begun = Uptime.sinceBoot()
-            switch job {
-            case .save(let term, let vote): try store.saveTermAndVote(term, vote)
-            case .write(let writes, _): try store.write(writes)
-            }
-            return .sinceBoot() - begun
+            return (try job.perform(on: store), .sinceBoot() - begun)
         }.assumeIsolated().whenComplete { result in
             self.isBusy = false
-            self.ended(job, result)
+            self.ended(result)
         }
     }
 
-    private func ended(_ job: Job, _ result: Result<Duration, any Error>) {
-        switch (result, job) {
-        case (.success(let time), .save): self.completed?(.saved, time)
-        case (.success(let time), .write(_, let ticket)): self.completed?(.written(ticket), time)
-        case (.failure(let error), _):
+    private func ended(_ result: Result<(Completion, Duration), any Error>) {
+        switch result {
+        case .success(let (completion, time)): self.completed?(completion, time)
+        case .failure(let error):
             // After a failed write, the contents of the disk are unknown. Drop the queued writes, because they depend
             // on the failed one.
             self.hasFailed = true

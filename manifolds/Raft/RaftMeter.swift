@@ -67,7 +67,7 @@ final class RaftMeter: Sendable {
             switch completion {
             case .saved: state.statistics.voteTimes.record(time.inSeconds)
             case .written: state.statistics.appendTimes.record(time.inSeconds)
-            case .failed: break
+            case .loaded, .failed: break
             }
         }
     }

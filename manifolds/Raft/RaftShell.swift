@@ -94,6 +94,7 @@ final class RaftShell {
             self.diskCompleted(completion)
         }
         self.accept(self.node.start(now: self.now))
+        self.node.releaseSnapshotData()
         self.parts.operations.attach(self.parts.consumer)
     }
 
@@ -158,6 +159,7 @@ final class RaftShell {
             self.isSaving = false
             self.perform()
         case .written(let ticket): self.handle(.written(ticket))
+        case .loaded(let install, let peer): if !self.isClosed { self.parts.send(.installSnapshot(install), peer) }
         case .failed(let reason):
             // If this was a write of the term and vote, later actions have waited for it. They must not be performed
             // without it, so remove them.
@@ -208,7 +210,12 @@ final class RaftShell {
         case .saveTermAndVote(let term, let vote):
             self.isSaving = true
             self.parts.disk.save(term, vote)
-        case .write(let write, let ticket): self.parts.disk.write(write, ticket)
+        case .write(let write, let ticket):
+            self.parts.disk.write(write, ticket)
+            if case .append = write { break }
+            self.node.releaseSnapshotData()
+        case .send(.installSnapshot(let install), let peer) where install.snapshot.data.isEmpty:
+            self.parts.disk.loadSnapshot(of: install, for: peer)
         case .send(let message, let peer): self.parts.send(message, peer)
         case .applied(let index, let tag, let output): self.applied(index, tag, output)
         case .proposalFailed(let tag, let failure): self.failed(tag, failure)

@@ -5,6 +5,7 @@ package import HoldfastResources
 import Leases
 import LogStore
 import Logging
+import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 package import PeerLink
@@ -25,7 +26,8 @@ package struct RaftWorker: ReportingWorker {
     private let options: RaftOptions
     private let threads: RaftThreads
     private let store: any LogStore
-    private let durable: DurableState
+    /// The contents of the log when it was opened. `start` removes them, so that they do not stay in memory.
+    private let durable: NIOLockedValueBox<DurableState>
     private let mailbox: RaftMailbox
     private let replica: LeaseReplica
     private let status: StatusFeed
@@ -76,7 +78,7 @@ package struct RaftWorker: ReportingWorker {
         self.options = options
         self.threads = threads
         self.store = options.appendDelay > .zero ? SlowedLogStore(store, shortest: options.appendDelay) : store
-        self.durable = durable
+        self.durable = NIOLockedValueBox(durable)
         self.mailbox = RaftMailbox(eventLoop: threads.eventLoop)
         self.replica = LeaseReplica()
         self.events = EventBroadcaster()
@@ -198,7 +200,7 @@ package struct RaftWorker: ReportingWorker {
             let local = Server(id: ServerID(self.identity.id), address: self.identity.address)
             let node = try Node(
                 server: local,
-                start: self.durable,
+                start: self.durable.withLockedValue { exchange(&$0, with: .empty) },
                 machine: LeaseMachine(replica: self.replica),
                 options: self.options.node(local.id),
                 now: now
