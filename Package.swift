@@ -239,10 +239,14 @@ let package = Package(
                 "HoldfastAgent",
                 "Utilities", argumentParser, lifecycle, logging,
             ],
+            exclude: ["hidden-symbols.map"],
             // Plugins share the agent's engine, and know the build they fit by its id.
             linking: [
                 .unsafeFlags(
-                    ["-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1"],
+                    [
+                        "-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1", "-Xlinker",
+                        "--version-script=\(Context.packageDirectory)/Sources/holdfastd/hidden-symbols.map",
+                    ],
                     .when(platforms: [.linux])
                 )
             ]
