@@ -88,7 +88,10 @@ package protocol RaftService: Sendable {
     ///
     /// If this controller installs a snapshot of the leader, it skips some log entries. Their changes are missing in
     /// the stream. In their place, it contains an element whose `gap` is true.
-    func events() -> AsyncStream<LeaseEvents>
+    ///
+    /// - Parameter handleDirectly: called on Raft's event loop with each element for which the reader already waits, so it must be
+    ///   fast. If it returns true, the element is not added to the stream, and the reader is not woken.
+    func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents>
     /// Proposes a log entry so that global time advances. Does nothing on a follower. Also does nothing while another
     /// log entry is being replicated, because that entry advances global time too.
     func tickClock()

@@ -1,6 +1,7 @@
 import Foundation
 import HoldfastResources
 import Leases
+import NIOConcurrencyHelpers
 import Testing
 
 @testable import RaftManifold
@@ -106,5 +107,26 @@ import Testing
                 group.cancelAll()
             }
         }
+    }
+
+    @Test("events are handled directly only if the reader has handled all earlier ones")
+    func direct() async {
+        let handled = NIOLockedValueBox<[UInt64]>([])
+        let buffer = EventBuffer { entry in
+            handled.withLockedValue { $0.append(entry.index) }
+            return entry.index > 0
+        }
+        buffer.append(Self.entry(1))
+        #expect(await buffer.next()?.index == 1)
+        #expect(handled.withLockedValue { $0.isEmpty })
+        let reader = Task { while let entry = await buffer.next(), entry.index > 0 {} }
+        // Entries go to the stream until the reader waits.
+        while handled.withLockedValue({ $0.isEmpty }) {
+            buffer.append(Self.entry(2))
+            await Task.yield()
+        }
+        buffer.append(Self.entry(0))
+        await reader.value
+        #expect(handled.withLockedValue { $0 } == [2, 0])
     }
 }

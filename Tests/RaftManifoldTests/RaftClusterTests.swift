@@ -136,7 +136,7 @@ import Utilities
             ).index
         }
         let running = try await follower.start()
-        let events = running.raft.events()
+        let events = running.raft.events(handleDirectly: { _ in false })
         try await follower.raft.applied(index, deadline: .sinceBoot() + .seconds(30))
         let count = follower.raft.read { $0.count }
         #expect(count == 61)
@@ -151,7 +151,7 @@ import Utilities
         _ = try await cluster.claim("warm")
         let leader = try await cluster.leader()
         for controller in cluster.controllers { controller.server.acceptPeers(nil) }
-        let events = leader.raft.events()
+        let events = leader.raft.events(handleDirectly: { _ in false })
         for name in ["a", "b", "c"] { _ = try await cluster.claim(name) }
         var names: [String] = []
         for await entry in events.dropFirst() {

@@ -116,7 +116,7 @@ import Utilities
         // Reads still return the last applied state.
         #expect(raft.read { $0.globalTime } == raft.globalTime)
         raft.tickClock()
-        for await _ in raft.events() {}
+        for await _ in raft.events(handleDirectly: { _ in false }) {}
         for await _ in raft.statusChanges() {}
         try await cluster.close()
     }

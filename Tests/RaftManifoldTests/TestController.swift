@@ -140,7 +140,9 @@ private struct StoppedRaftService: RaftService {
     var globalTime: GlobalTime { .zero }
     func ping() async {}
     func whenApplied(_ index: UInt64, deadline: Uptime, _ body: @escaping @Sendable (Bool) -> Void) { body(false) }
-    func events() -> AsyncStream<LeaseEvents> { AsyncStream { nil } }
+    func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents> {
+        AsyncStream { nil }
+    }
     func tickClock() {}
 }
 

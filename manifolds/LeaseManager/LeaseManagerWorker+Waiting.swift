@@ -49,7 +49,13 @@ extension LeaseManagerWorker {
     /// now free, and sends the changes to clients that watch for them.
     func followEvents(of raft: any RaftService) async {
         // Subscribe before the first lookup, so that no event is missed.
-        let events = raft.events()
+        let events = raft.events { entry in
+            // If no client has to be told, storing a few changes takes less time than waking this task. A client that begins to
+            // wait after this check finds the changes in the replica.
+            guard entry.events.count <= 256, self.waiters.count == 0, self.watchers.count == 0 else { return false }
+            self.watchers.receive(entry)
+            return true
+        }
         self.wakeWaiters(of: self.waiters.keys, from: raft)
         for await entry in events {
             self.watchers.receive(entry)

@@ -175,6 +175,7 @@ final class LeaseWatchers: Sendable {
         let answers = self.state.withLockedValue { state -> [(Completion, WatchAnswer)] in
             let isFirst = state.history.start == nil
             let (changes, gap) = state.history.append(entry)
+            guard state.count > 0 else { return [] }
             let models = gap || isFirst ? Set(state.watches.keys) : Set(changes.map(\.key.model))
             return models.flatMap { Self.takeAnswers(for: $0, from: &state) }
         }

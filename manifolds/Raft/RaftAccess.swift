@@ -34,7 +34,9 @@ final class RaftAccess: RaftService {
     var statistics: RaftStatistics { self.meter.statistics(self.status, self.replica, now: .sinceBoot()) }
     var globalTime: GlobalTime { self.replica.globalTime }
     func statusChanges() -> AsyncStream<RaftStatus> { self.statusFeed.changes() }
-    func events() -> AsyncStream<LeaseEvents> { self.eventBroadcaster.events() }
+    func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents> {
+        self.eventBroadcaster.events(handleDirectly: handleDirectly)
+    }
     func tickClock() { self.mailbox.post { $0.tickClock() } }
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value { try self.replica.read(body) }
 

@@ -96,8 +96,9 @@ final class EventBroadcaster: Sendable {
     ///
     /// The first element contains no events, only the index of the last applied log entry. The events of all later
     /// entries follow.
-    func events() -> AsyncStream<LeaseEvents> {
-        let buffer = EventBuffer()
+    func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool = { _ in false }) -> AsyncStream<LeaseEvents>
+    {
+        let buffer = EventBuffer(handleDirectly: handleDirectly)
         let isOpen = self.state.withLockedValue { state -> Bool in
             guard state.readers != nil else { return false }
             state.readers?.removeAll { $0.buffer == nil }
@@ -144,9 +145,18 @@ final class EventBuffer: Sendable {
     private let limit: Int
     private let state = NIOLockedValueBox(State())
 
-    init(limit: Int = 1_024) { self.limit = limit }
+    /// See `RaftService.events(handleDirectly:)`.
+    private let handleDirectly: @Sendable (LeaseEvents) -> Bool
 
+    init(limit: Int = 1_024, handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool = { _ in false }) {
+        self.limit = limit
+        self.handleDirectly = handleDirectly
+    }
+
+    /// Call this from one thread at a time.
     func append(_ events: LeaseEvents) {
+        // A reader that waits has handled all earlier events, so their order is kept.
+        if self.state.withLockedValue({ $0.reader != nil }), self.handleDirectly(events) { return }
         let reader = self.state.withLockedValue { state -> CheckedContinuation<LeaseEvents?, Never>? in
             guard !state.isFinished else { return nil }
             if let reader = state.reader {

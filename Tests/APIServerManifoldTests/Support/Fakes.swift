@@ -20,7 +20,9 @@ struct FakeRaftService: RaftService {
     }
     func ping() async {}
     func whenApplied(_ index: UInt64, deadline: Uptime, _ body: @escaping @Sendable (Bool) -> Void) { body(true) }
-    func events() -> AsyncStream<LeaseEvents> { AsyncStream { $0.finish() } }
+    func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents> {
+        AsyncStream { $0.finish() }
+    }
     func tickClock() {}
 
     static func leading(id: UInt64 = 1, globalTime: GlobalTime = .zero) -> FakeRaftService {

@@ -148,7 +148,9 @@
         var statistics: RaftStatistics { RaftStatistics(status: self.status) }
         func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value { try self.api.read(body) }
         func statusChanges() -> AsyncStream<RaftStatus> { AsyncStream { $0.finish() } }
-        func events() -> AsyncStream<LeaseEvents> { AsyncStream { $0.finish() } }
+        func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents> {
+            AsyncStream { $0.finish() }
+        }
         func whenApplied(_ index: UInt64, deadline: Duration, _ completion: @escaping @Sendable (Bool) -> Void) {
             completion(true)
         }

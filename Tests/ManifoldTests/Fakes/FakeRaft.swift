@@ -127,7 +127,7 @@ final class FakeRaft: RaftService {
         if let answer { body(answer) }
     }
 
-    func events() -> AsyncStream<LeaseEvents> {
+    func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents> {
         let reader = CountedStream<LeaseEvents>()
         self.state.withLockedValue { state in
             reader.yield(LeaseEvents(index: state.status.appliedIndex, events: [], gap: true))
