@@ -158,7 +158,7 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
         // Convert the outcome to JSON and back, as the API server and the client do. So plugins get the same results as
         // clients.
         var json = ByteBuffer()
-        json.writeOutcome(outcome, of: operation)
+        json.writeJSON { $0.writeOutcome(outcome, of: operation) }
         return try LeaseResult(JSONValue.parse(json), of: lease, id).validated()
     }
 

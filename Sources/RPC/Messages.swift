@@ -80,7 +80,7 @@ package enum RPCResult: Sendable {
     case text(ByteBuffer)
     /// A closure that appends the result to a buffer as JSON text. The server calls it on the connection's event loop.
     /// So the thread that answers the call does not have to encode the result.
-    case writing(@Sendable (inout ByteBuffer) -> Void)
+    case writing(@Sendable (inout JSONWriter) -> Void)
 
     /// The result as JSON text.
     package var text: ByteBuffer {
@@ -88,7 +88,7 @@ package enum RPCResult: Sendable {
         switch self {
         case .value(let value): text.writeJSON(value)
         case .text(let encoded): return encoded
-        case .writing(let write): write(&text)
+        case .writing(let write): text.writeJSON(with: write)
         }
         return text
     }
@@ -210,6 +210,7 @@ private struct MessageParser {
         var reader = try JSONReader(bytes, limits: limits)
         if try reader.enterObject() {
             repeat {
+                if self.readPlainMember(from: &reader) { continue }
                 let (key, offset) = try reader.key()
                 if let readParameters, self.reads(key, from: &reader, with: readParameters) { continue }
                 try self.readMember(key, at: offset, from: &reader)
@@ -223,6 +224,32 @@ private struct MessageParser {
         if !self.failure.message.isEmpty || !self.failure.code.isEmpty { self.message.result = .failure(self.failure) }
     }
 
+    /// Reads one of the members with which most requests begin, without creating a `JSONValue`. Returns false and reads nothing
+    /// if the member is another one, is repeated, or has an unusual value.
+    private mutating func readPlainMember(from original: inout JSONReader) -> Bool {
+        var reader = original
+        guard let key = reader.plainKey() else { return false }
+        let field: Field? =
+            key.equals("request-id")
+            ? .id
+            : key.equals("type") ? .facade : key.equals("version") ? .version : key.equals("request") ? .method : nil
+        guard let field, self.fields & field.bit == 0 else { return false }
+        if field == .id || field == .version {
+            guard let number = reader.wholeNumber(), number <= Int32.max else { return false }
+            if field == .id {
+                self.message.request.id = UInt64(number)
+            } else {
+                self.message.request.version = Int(number)
+            }
+        } else {
+            guard let text = reader.plainString().map({ String(decoding: $0, as: UTF8.self) }) else { return false }
+            if field == .facade { self.message.request.facade = text } else { self.message.request.method = text }
+        }
+        self.fields |= field.bit
+        original = reader
+        return true
+    }
+
     private static let neededForParameters = Field.id.bit | Field.facade.bit | Field.version.bit | Field.method.bit
 
     private mutating func reads(
@@ -230,7 +257,7 @@ private struct MessageParser {
         from reader: inout JSONReader,
         with readParameters: RPCMessage.ParameterReader
     ) -> Bool {
-        guard Field(key) == .params, self.fields & Field.params.bit == 0,
+        guard key == "params" || key == "Params", self.fields & Field.params.bit == 0,
             self.fields & Self.neededForParameters == Self.neededForParameters, self.wrongKind == nil
         else { return false }
         let request = self.message.request
@@ -281,7 +308,7 @@ private struct MessageParser {
 
 // MARK: Writing
 
-extension ByteBuffer {
+extension JSONWriter {
     mutating func writeMessage(_ request: RPCRequest) {
         self.writeStaticString("{\"request-id\":")
         self.writeDecimal(request.id)
@@ -313,7 +340,7 @@ extension ByteBuffer {
             self.writeStaticString(isKebab ? ",\"response\":" : ",\"Response\":")
             switch answer {
             case .value(let value): self.writeJSON(value.isNull ? [:] : value)
-            case .text(let text): self.writeImmutableBuffer(text)
+            case .text(let text): text.withUnsafeReadableBytes { self.writeBytes($0) }
             case .writing(let write): write(&self)
             }
         case .failure(let failure):

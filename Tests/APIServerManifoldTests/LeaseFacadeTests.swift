@@ -91,7 +91,7 @@ import Testing
     private static func written(_ outcome: OperationOutcome, of command: LeaseCommand) throws -> JSONObject {
         var text = ByteBuffer()
         let id = try #require(OperationID(hexadecimal: Self.id))
-        text.writeOutcome(outcome, of: LeaseOperation(id: id, notAfter: .zero, command: command))
+        text.writeJSON { $0.writeOutcome(outcome, of: LeaseOperation(id: id, notAfter: .zero, command: command)) }
         var result = try #require(try JSONValue.parse(text).object)
         #expect(result["operation-id"] == .string(Self.id))
         result["operation-id"] = nil

@@ -40,8 +40,10 @@ struct ConnectionTests {
             areCandidates: areCandidates
         )
         var buffer = ByteBuffer()
-        writer.write(call, id: 7, to: &buffer) { owner in
-            .init(group: group, lease: Int(owner), contender: 2, duration: .seconds(5))
+        buffer.writeJSON { text in
+            writer.write(call, id: 7, to: &text) { owner in
+                .init(group: group, lease: Int(owner), contender: 2, duration: .seconds(5))
+            }
         }
         return try JSONValue.parse(buffer)
     }

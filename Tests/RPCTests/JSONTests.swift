@@ -168,4 +168,30 @@ struct JSONTests {
         object["a"] = nil
         #expect(object.keys == ["b", "d"])
     }
+
+    @Test("the end of plain text is found for every byte at every position")
+    func plainText() {
+        for byte in UInt8.min...UInt8.max {
+            let isPlain = (0x20..<0x7f).contains(byte) && byte != UInt8(ascii: "\"") && byte != UInt8(ascii: "\\")
+            for position in 0..<19 {
+                var text = [UInt8](repeating: UInt8(ascii: "!"), count: 19)
+                text[position] = byte
+                #expect(text.withUnsafeBufferPointer { $0.endOfPlainText(from: 0) } == (isPlain ? 19 : position))
+            }
+        }
+    }
+
+    @Test(
+        "long texts are appended completely and in order",
+        arguments: [1_019, 1_020, 1_021, 1_022, 1_023, 1_024, 1_025, 5_000]
+    )
+    func longText(count: Int) {
+        let text = String(repeating: "x", count: count)
+        var buffer = ByteBuffer(string: "before")
+        buffer.writeJSON { writer in
+            writer.writeJSON([.string(text), 1, .string(text)])
+            #expect(writer.writerIndex == 6 + 2 * count + 9)
+        }
+        #expect(String(buffer: buffer) == #"before["\#(text)",1,"\#(text)"]"#)
+    }
 }

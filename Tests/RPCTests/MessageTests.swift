@@ -38,14 +38,16 @@ struct MessageTests {
         #expect(message.spelling == .camel)
         #expect(message.request == RPCRequest(id: 3, facade: "F", version: 1, method: "M"))
         var answer = ByteBuffer()
-        answer.writeMessage(answering: 3, with: .failure(RPCFailure(code: "c", message: "m")), spelling: .camel)
+        answer.writeJSON {
+            $0.writeMessage(answering: 3, with: .failure(RPCFailure(code: "c", message: "m")), spelling: .camel)
+        }
         #expect(String(buffer: answer) == #"{"RequestId":3,"Error":"m","ErrorCode":"c","Response":{}}"#)
     }
 
     @Test("a response has a result, or an error with code, details and an empty result")
     func answers() throws {
         var buffer = ByteBuffer()
-        buffer.writeMessage(answering: 1, with: .success(.value(["a": 1])), spelling: .kebab)
+        buffer.writeJSON { $0.writeMessage(answering: 1, with: .success(.value(["a": 1])), spelling: .kebab) }
         #expect(String(buffer: buffer) == #"{"request-id":1,"response":{"a":1}}"#)
         var message = try RPCMessage.parse(buffer, limits: .init())
         #expect(!message.isRequest && message.request.id == 1)
@@ -53,7 +55,7 @@ struct MessageTests {
 
         let failure = RPCFailure(code: "not leader", message: "no", info: ["server-id": "2"])
         buffer.clear()
-        buffer.writeMessage(answering: 18_446, with: .failure(failure), spelling: .kebab)
+        buffer.writeJSON { $0.writeMessage(answering: 18_446, with: .failure(failure), spelling: .kebab) }
         #expect(
             String(buffer: buffer)
                 == #"{"request-id":18446,"error":"no","error-code":"not leader","error-info":{"server-id":"2"},"response":{}}"#
@@ -66,7 +68,7 @@ struct MessageTests {
     @Test("a response without a result has an empty object")
     func emptyAnswer() {
         var buffer = ByteBuffer()
-        buffer.writeMessage(answering: 1, with: .success(.value(.null)), spelling: .kebab)
+        buffer.writeJSON { $0.writeMessage(answering: 1, with: .success(.value(.null)), spelling: .kebab) }
         #expect(String(buffer: buffer) == #"{"request-id":1,"response":{}}"#)
     }
 
@@ -109,7 +111,7 @@ struct MessageTests {
     func writtenAnswer() throws {
         var buffer = ByteBuffer()
         let answer = RPCResult.writing { $0.writeString(#"{"a":1}"#) }
-        buffer.writeMessage(answering: 1, with: .success(answer), spelling: .camel)
+        buffer.writeJSON { $0.writeMessage(answering: 1, with: .success(answer), spelling: .camel) }
         #expect(String(buffer: buffer) == #"{"RequestId":1,"Response":{"a":1}}"#)
         #expect(try answer.value == ["a": 1])
     }

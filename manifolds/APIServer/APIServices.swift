@@ -8,7 +8,7 @@ import Utilities
 
 /// The parts of the agent that the API methods use. The workers behind the `Deferred` handles may stop and start while
 /// client connections stay open.
-struct APIServices: Sendable {
+final class APIServices: Sendable {
     let currentIdentity: CurrentIdentity
     let leases: Deferred<any LeaseService>
     let raft: Deferred<any RaftService>
@@ -24,12 +24,40 @@ struct APIServices: Sendable {
     let accounts: AccountDirectory
     let audit: AuditLog
     /// Whether clients can read the metrics without a log-in.
-    var hasPublicMetrics = false
-    var overview: Deferred<any ClusterOverview>?
+    let hasPublicMetrics: Bool
+    let overview: Deferred<any ClusterOverview>?
     let gate = ServiceGate()
     let meter = APIMeter(.all)
     /// The number of unfinished calls that have more than one part.
     let callsInParts = NIOLockedValueBox(0)
+
+    init(
+        currentIdentity: CurrentIdentity,
+        leases: Deferred<any LeaseService>,
+        raft: Deferred<any RaftService>,
+        operations: Deferred<any OperationHub>,
+        metrics: Deferred<any MetricsPage>,
+        engine: any EngineAccess,
+        faultInjection: Bool,
+        version: String,
+        accounts: AccountDirectory,
+        audit: AuditLog,
+        hasPublicMetrics: Bool = false,
+        overview: Deferred<any ClusterOverview>? = nil
+    ) {
+        self.currentIdentity = currentIdentity
+        self.leases = leases
+        self.raft = raft
+        self.operations = operations
+        self.metrics = metrics
+        self.engine = engine
+        self.faultInjection = faultInjection
+        self.version = version
+        self.accounts = accounts
+        self.audit = audit
+        self.hasPublicMetrics = hasPublicMetrics
+        self.overview = overview
+    }
 
     /// This controller's newest identity.
     var identity: ControllerIdentity { self.currentIdentity.value }

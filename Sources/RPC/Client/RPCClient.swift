@@ -144,7 +144,7 @@ package final class RPCClient: Sendable {
     ) {
         var message = ByteBuffer()
         message.reserveCapacity(256)
-        message.writeMessage(request)
+        message.writeJSON { $0.writeMessage(request) }
         let deadline = NIODeadline.now() + TimeAmount(timeout)
         let call = RPCClientHandler.Call(id: request.id, message: message, deadline: deadline, completion: completion)
         if !self.commands.append(.call(call)) { completion(.failure(RPCCallError.connectionClosed)) }

@@ -48,16 +48,10 @@ package struct JSONReader {
     package mutating func plainString() -> UnsafeBufferPointer<UInt8>? {
         guard self.skip(UInt8(ascii: "\"")) else { return nil }
         let first = self.index
-        while self.index < self.bytes.count {
-            switch self.bytes[self.index] {
-            case UInt8(ascii: "\""):
-                self.index += 1
-                return UnsafeBufferPointer(rebasing: self.bytes[first..<self.index - 1])
-            case UInt8(ascii: "\\"), 0..<0x20, 0x7f...: return nil
-            default: self.index += 1
-            }
-        }
-        return nil
+        self.index = self.bytes.endOfPlainText(from: first)
+        guard self.isNext(UInt8(ascii: "\"")) else { return nil }
+        self.index += 1
+        return UnsafeBufferPointer(rebasing: self.bytes[first..<self.index - 1])
     }
 
     /// Reads a key of printable ASCII characters without escapes, and the colon after it. Returns the bytes of the key,
@@ -354,15 +348,41 @@ package struct JSONReader {
 
 extension UnsafeBufferPointer<UInt8> {
     /// Whether the buffer contains exactly the UTF-8 bytes of `text`.
-    package func equals(_ text: StaticString) -> Bool {
-        guard self.count == text.utf8CodeUnitCount else { return false }
-        for index in 0..<self.count where self[index] != text.utf8Start[index] { return false }
-        return true
+    @inlinable package func equals(_ text: StaticString) -> Bool {
+        self.equals(UnsafeBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
     }
 
     /// Whether the buffer contains exactly the UTF-8 bytes of `text`.
-    package func equals(_ text: String) -> Bool {
+    package func equals(string text: String) -> Bool {
         var text = text
-        return text.withUTF8 { $0.count == self.count && $0.elementsEqual(self) }
+        return text.withUTF8 { self.equals($0) }
+    }
+
+    @inlinable func equals(_ other: Self) -> Bool {
+        guard self.count == other.count else { return false }
+        for index in 0..<self.count where self[index] != other[index] { return false }
+        return true
+    }
+
+    /// Returns the index of the first quotation mark, backslash or byte that is not printable ASCII, or `count` if there is none.
+    ///
+    /// Checks eight bytes at a time; see "Determine if a word has a byte less than n" in Anderson's Bit Twiddling Hacks.
+    func endOfPlainText(from start: Int) -> Int {
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        var index = start
+        while self.count - index >= 8 {
+            let word = UInt64(
+                littleEndian: UnsafeRawBufferPointer(self).loadUnaligned(fromByteOffset: index, as: UInt64.self)
+            )
+            let (quotes, backslashes) = (word ^ ones &* 0x22, word ^ ones &* 0x5c)
+            // The highest bit of the first such byte is set in the result, and that of no earlier byte.
+            let found = (word &- ones &* 0x20) | (quotes &- ones) | (backslashes &- ones) | (word &+ ones) | word
+            if found & (ones << 7) != 0 { return index + (found & (ones << 7)).trailingZeroBitCount / 8 }
+            index += 8
+        }
+        while index < self.count, (0x20..<0x7f).contains(self[index]), self[index] != 0x22, self[index] != 0x5c {
+            index += 1
+        }
+        return index
     }
 }

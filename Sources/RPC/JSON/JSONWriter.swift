@@ -1,6 +1,43 @@
 package import NIOCore
 
-extension ByteBuffer {
+/// Appends JSON text to a `ByteBuffer`. Get one from `ByteBuffer.writeJSON(with:)`.
+///
+/// The writer collects small pieces of text and appends them together, because each change of a `ByteBuffer` takes longer
+/// than copying a few bytes.
+@usableFromInline package struct JSONWriter: ~Copyable {
+    fileprivate var buffer: ByteBuffer
+    /// The first `pendingCount` bytes have been written, but are not in `buffer` yet.
+    @usableFromInline let pending: UnsafeMutableRawBufferPointer
+    @usableFromInline var pendingCount = 0
+
+    /// The position in the buffer at which the next byte is written.
+    package var writerIndex: Int { self.buffer.writerIndex + self.pendingCount }
+
+    // MARK: Text that is JSON already
+
+    @inlinable package mutating func writeBytes(_ bytes: UnsafeRawBufferPointer) {
+        guard bytes.count <= self.pending.count - self.pendingCount else { return self.flush(appending: bytes) }
+        guard let source = bytes.baseAddress, let start = self.pending.baseAddress else { return }
+        (start + self.pendingCount).copyMemory(from: source, byteCount: bytes.count)
+        self.pendingCount += bytes.count
+    }
+
+    @inlinable package mutating func writeStaticString(_ text: StaticString) {
+        self.writeBytes(UnsafeRawBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
+    }
+
+    package mutating func writeString(_ text: consuming String) {
+        text.withUTF8 { self.writeBytes(UnsafeRawBufferPointer($0)) }
+    }
+
+    @usableFromInline mutating func flush(appending bytes: UnsafeRawBufferPointer) {
+        self.buffer.writeBytes(UnsafeRawBufferPointer(rebasing: self.pending[..<self.pendingCount]))
+        self.pendingCount = 0
+        if !bytes.isEmpty { self.buffer.writeBytes(bytes) }
+    }
+
+    // MARK: Values
+
     /// Appends `value` as JSON without white space. Infinite numbers and NaN are written as `null`.
     package mutating func writeJSON(_ value: JSONValue) {
         switch value {
@@ -11,46 +48,50 @@ extension ByteBuffer {
         case .double(let number): self.writeJSON(number)
         case .string(let text): self.writeJSON(text)
         case .array(let elements):
-            self.writeInteger(UInt8(ascii: "["))
+            self.writeStaticString("[")
             var isFirst = true
             for element in elements {
-                if !isFirst { self.writeInteger(UInt8(ascii: ",")) }
+                if !isFirst { self.writeStaticString(",") }
                 isFirst = false
                 self.writeJSON(element)
             }
-            self.writeInteger(UInt8(ascii: "]"))
+            self.writeStaticString("]")
         case .object(let object): self.writeJSON(object)
         }
     }
 
     package mutating func writeJSON(_ object: JSONObject) {
-        self.writeInteger(UInt8(ascii: "{"))
+        self.writeStaticString("{")
         var isFirst = true
         for member in object.members {
-            if !isFirst { self.writeInteger(UInt8(ascii: ",")) }
+            if !isFirst { self.writeStaticString(",") }
             isFirst = false
             self.writeJSON(member.key)
-            self.writeInteger(UInt8(ascii: ":"))
+            self.writeStaticString(":")
             self.writeJSON(member.value)
         }
-        self.writeInteger(UInt8(ascii: "}"))
+        self.writeStaticString("}")
     }
 
     /// Appends `text` as a JSON string. Only quotation marks, backslashes and control characters below U+0020 are
     /// escaped.
     package mutating func writeJSON(_ text: String) {
-        self.writeInteger(UInt8(ascii: "\""))
+        self.writeStaticString("\"")
         var text = text
         text.withUTF8 { bytes in
             var start = 0
-            for index in 0..<bytes.count where Self.mustEscape(bytes[index]) {
-                self.writeBytes(UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(bytes)[start..<index]))
-                self.writeEscape(of: bytes[index])
-                start = index + 1
+            var index = bytes.endOfPlainText(from: 0)
+            while index < bytes.count {
+                if Self.mustEscape(bytes[index]) {
+                    self.writeBytes(UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(bytes)[start..<index]))
+                    self.writeEscape(of: bytes[index])
+                    start = index + 1
+                }
+                index += 1
             }
             self.writeBytes(UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(bytes)[start...]))
         }
-        self.writeInteger(UInt8(ascii: "\""))
+        self.writeStaticString("\"")
     }
 
     private static func mustEscape(_ byte: UInt8) -> Bool {
@@ -58,15 +99,15 @@ extension ByteBuffer {
     }
 
     private mutating func writeEscape(of byte: UInt8) {
-        self.writeInteger(UInt8(ascii: "\\"))
+        self.writeStaticString("\\")
         switch byte {
-        case 0x08: self.writeInteger(UInt8(ascii: "b"))
-        case 0x09: self.writeInteger(UInt8(ascii: "t"))
-        case 0x0a: self.writeInteger(UInt8(ascii: "n"))
-        case 0x0c: self.writeInteger(UInt8(ascii: "f"))
-        case 0x0d: self.writeInteger(UInt8(ascii: "r"))
+        case 0x08: self.writeStaticString("b")
+        case 0x09: self.writeStaticString("t")
+        case 0x0a: self.writeStaticString("n")
+        case 0x0c: self.writeStaticString("f")
+        case 0x0d: self.writeStaticString("r")
         case 0..<0x20: self.writeString((byte < 0x10 ? "u000" : "u00") + String(byte, radix: 16))
-        default: self.writeInteger(byte)
+        default: self.writeString(String(Unicode.Scalar(byte)))
         }
     }
 
@@ -79,13 +120,13 @@ extension ByteBuffer {
     }
 
     /// Appends the decimal digits of `number` without creating a string.
-    package mutating func writeDecimal(_ number: some FixedWidthInteger & SignedInteger) {
-        if number < 0 { self.writeInteger(UInt8(ascii: "-")) }
+    @inlinable package mutating func writeDecimal(_ number: some FixedWidthInteger & SignedInteger) {
+        if number < 0 { self.writeStaticString("-") }
         self.writeDecimal(UInt64(number.magnitude))
     }
 
     /// Appends the decimal digits of `number` without creating a string.
-    package mutating func writeDecimal(_ number: UInt64) {
+    @usableFromInline package mutating func writeDecimal(_ number: UInt64) {
         // The digits are computed from last to first. The largest number has 20 digits.
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 20) { digits in
             var rest = number
@@ -95,7 +136,22 @@ extension ByteBuffer {
                 digits.initializeElement(at: first, to: UInt8(ascii: "0") + UInt8(truncatingIfNeeded: rest % 10))
                 rest /= 10
             } while rest > 0
-            _ = self.writeBytes(UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(digits)[first...]))
+            self.writeBytes(UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(digits)[first...]))
         }
     }
+}
+
+extension ByteBuffer {
+    /// Appends the text that `body` writes.
+    package mutating func writeJSON(with body: (inout JSONWriter) -> Void) {
+        withUnsafeTemporaryAllocation(byteCount: 1_024, alignment: 1) { pending in
+            var writer = JSONWriter(buffer: exchange(&self, with: ByteBuffer()), pending: pending)
+            body(&writer)
+            writer.flush(appending: UnsafeRawBufferPointer(start: nil, count: 0))
+            self = writer.buffer
+        }
+    }
+
+    /// Appends `value` as JSON without white space.
+    package mutating func writeJSON(_ value: JSONValue) { self.writeJSON { $0.writeJSON(value) } }
 }

@@ -75,26 +75,19 @@ struct RPCDispatcher: Sendable {
     /// Returns the reply to a request of this size.
     func reply(to id: UInt64, _ spelling: RPCSpelling, kind: RPCCallKind = .ordinary, bytes: Int) -> RPCReply {
         RPCReply { [connection, responses] result in
-            var encodedBytes = 0
-            let write: @Sendable (inout ByteBuffer) -> Void
-            if case .success(.writing) = result {
-                write = { $0.writeMessage(answering: id, with: result, spelling: spelling) }
-            } else {
-                // Encode the value now, on the thread that answers the request. Encoding a long list later would block the
-                // event loop.
-                var message = ByteBuffer()
-                message.reserveCapacity(256)
-                message.writeMessage(answering: id, with: result, spelling: spelling)
-                encodedBytes = message.readableBytes
-                write = { [message] in $0.writeImmutableBuffer(message) }
+            var result = result
+            // Encode a value now, on the thread that answers the request. Encoding a long list later would block the event loop.
+            if case .success(.value(let value)) = result {
+                result = .success(.text(RPCResult.value(value.isNull ? [:] : value).text))
             }
             responses.append(
                 RPCSession.Response(
                     connection: connection,
+                    id: id,
+                    spelling: spelling,
                     requestBytes: bytes,
-                    encodedBytes: encodedBytes,
                     kind: kind,
-                    write: write
+                    result: result
                 )
             )
         }

@@ -1,7 +1,7 @@
-import NIOConcurrencyHelpers
 package import NIOCore
 import NIOHTTP1
 package import NIOSSL
+import Synchronization
 
 /// Answers the requests that arrive on one connection. Each connection has its own handler. So a handler can store data
 /// about the client, such as its account.
@@ -117,7 +117,7 @@ package struct RPCReply: Sendable {
 
     /// Sends the method's result. `write` must append one JSON object to the buffer. It is called on the connection's
     /// event loop.
-    package func succeed(writing write: @escaping @Sendable (inout ByteBuffer) -> Void) {
+    package func succeed(writing write: @escaping @Sendable (inout JSONWriter) -> Void) {
         self.once.send(.success(.writing(write)))
     }
 
@@ -126,20 +126,19 @@ package struct RPCReply: Sendable {
     package func complete(_ result: Result<RPCResult, RPCFailure>) { self.once.send(result) }
 
     private final class Once: Sendable {
-        private let target: NIOLockedValueBox<(@Sendable (Result<RPCResult, RPCFailure>) -> Void)?>
+        private let isSent = Atomic(false)
+        /// Only the thread that sets `isSent` uses this.
+        private nonisolated(unsafe) var target: (@Sendable (Result<RPCResult, RPCFailure>) -> Void)?
 
         init(_ target: @escaping @Sendable (Result<RPCResult, RPCFailure>) -> Void) {
-            self.target = NIOLockedValueBox(target)
+            self.target = target
         }
 
-        deinit { self.send(.failure(RPCFailure(code: "", message: "the request was dropped without a response"))) }
+        deinit { self.target?(.failure(RPCFailure(code: "", message: "the request was dropped without a response"))) }
 
         func send(_ result: Result<RPCResult, RPCFailure>) {
-            let target = self.target.withLockedValue { target in
-                defer { target = nil }
-                return target
-            }
-            target?(result)
+            guard !self.isSent.exchange(true, ordering: .acquiringAndReleasing) else { return }
+            self.target.take()?(result)
         }
     }
 }

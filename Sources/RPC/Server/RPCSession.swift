@@ -19,13 +19,22 @@ final class RPCSession: ChannelDuplexHandler {
     struct Response: Sendable {
         /// The id of the connection.
         var connection: UInt64
+        /// The id of the request.
+        var id: UInt64
+        var spelling: RPCSpelling
         /// The size of the request in bytes.
         var requestBytes: Int
-        /// The size of the response if it is encoded already, and 0 otherwise.
-        var encodedBytes: Int
         var kind: RPCCallKind
-        /// Appends the response message. Called on the event loop.
-        var write: @Sendable (inout ByteBuffer) -> Void
+        var result: Result<RPCResult, RPCFailure>
+
+        /// The size of the text that the response contains already.
+        var encodedBytes: Int {
+            switch self.result {
+            case .success(.text(let text)): text.readableBytes
+            case .success: 0
+            case .failure(let failure): failure.message.utf8.count
+            }
+        }
     }
 
     private enum State {
@@ -266,9 +275,13 @@ final class RPCSession: ChannelDuplexHandler {
 
     private func sendResponses() {
         guard let context = self.context, !self.responses.isEmpty else { return }
-        var buffer = context.channel.allocator.buffer(capacity: min(self.responses.count * 256, Self.writeBytes))
+        var buffer = context.channel.allocator.buffer(capacity: min(self.responses.count * 384, Self.writeBytes))
         while self.isWritable, let response = self.responses.popFirst() {
-            buffer.writeWebSocketFrame(.text, mask: nil, response.write)
+            buffer.writeWebSocketFrame(.text, mask: nil) { payload in
+                payload.writeJSON {
+                    $0.writeMessage(answering: response.id, with: response.result, spelling: response.spelling)
+                }
+            }
             self.responseBytes -= response.encodedBytes
             if response.kind == .ordinary {
                 self.ordinary.add(-1, bytes: response.requestBytes)

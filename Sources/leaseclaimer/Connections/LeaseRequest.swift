@@ -43,14 +43,14 @@ struct LeaseRequestWriter: Sendable {
     ///
     /// - Parameter item: called for each operation of the call, to get its details. `owner` is explained at
     ///   `Call.owner`.
-    func write(_ call: Call, id: UInt32, to buffer: inout ByteBuffer, item: (_ owner: Int32) -> Item) {
+    func write(_ call: Call, id: UInt32, to buffer: inout JSONWriter, item: (_ owner: Int32) -> Item) {
         buffer.writeStaticString("{\"request-id\":")
         buffer.writeDecimal(UInt64(id))
         buffer.writeStaticString(",\"type\":\"Lease\",\"version\":1,\"request\":\"")
         buffer.writeStaticString(Self.method(call.operation))
         buffer.writeStaticString("\",\"params\":{\"leases\":[")
         for index in 0..<call.count {
-            if index > 0 { buffer.writeInteger(UInt8(ascii: ",")) }
+            if index > 0 { buffer.writeStaticString(",") }
             self.write(item(call.owner(index)), call.operation, to: &buffer)
         }
         buffer.writeStaticString("],\"timeout-ms\":")
@@ -71,36 +71,36 @@ struct LeaseRequestWriter: Sendable {
         }
     }
 
-    private func write(_ item: Item, _ operation: LoadOperation, to buffer: inout ByteBuffer) {
+    private func write(_ item: Item, _ operation: LoadOperation, to buffer: inout JSONWriter) {
         buffer.writeStaticString("{\"lease\":\"")
         self.writeName(item, to: &buffer)
         if operation == .critical {
             buffer.writeStaticString("\",\"namespace\":\"singular-controller")
         } else if !self.namespace.isEmpty {
             buffer.writeStaticString("\",\"namespace\":\"")
-            buffer.writeBytes(self.namespace)
+            self.namespace.withUnsafeBytes { buffer.writeBytes($0) }
         }
         if operation != .wait || self.areCandidates {
             buffer.writeStaticString("\",\"holder\":\"")
             self.writeName(item, to: &buffer)
-            buffer.writeInteger(UInt8(ascii: "/"))
+            buffer.writeStaticString("/")
             buffer.writeDecimal(item.contender)
-            buffer.writeInteger(UInt8(ascii: "@"))
-            buffer.writeBytes(self.runID)
+            buffer.writeStaticString("@")
+            self.runID.withUnsafeBytes { buffer.writeBytes($0) }
         }
-        buffer.writeInteger(UInt8(ascii: "\""))
+        buffer.writeStaticString("\"")
         if operation == .claim || operation == .extend || operation == .critical {
             buffer.writeStaticString(",\"duration-ms\":")
             buffer.writeDecimal(max(item.duration.wholeMilliseconds, 1))
         }
         if operation == .claim, self.areCandidates { buffer.writeStaticString(",\"priority\":0") }
-        buffer.writeInteger(UInt8(ascii: "}"))
+        buffer.writeStaticString("}")
     }
 
-    private func writeName(_ item: Item, to buffer: inout ByteBuffer) {
-        buffer.writeBytes(self.prefix)
-        buffer.writeInteger(UInt8(ascii: "-"))
-        if let group = item.group { buffer.writeInteger(group) }
+    private func writeName(_ item: Item, to buffer: inout JSONWriter) {
+        self.prefix.withUnsafeBytes { buffer.writeBytes($0) }
+        buffer.writeStaticString("-")
+        if let group = item.group { withUnsafeBytes(of: group) { buffer.writeBytes($0) } }
         buffer.writeDecimal(item.lease)
     }
 
@@ -108,7 +108,7 @@ struct LeaseRequestWriter: Sendable {
     /// removed, because controllers reject them.
     private static func escaped(_ text: String) -> [UInt8] {
         var buffer = ByteBuffer()
-        buffer.writeJSON(String(text.unicodeScalars.filter { $0.value >= 0x20 }))
+        buffer.writeJSON(.string(String(text.unicodeScalars.filter { $0.value >= 0x20 })))
         return Array(buffer.readableBytesView.dropFirst().dropLast())
     }
 }

@@ -218,7 +218,7 @@ final class LoadLoop {
     func send(
         _ call: Call,
         on connection: LoadConnection,
-        write: (_ id: UInt32, _ message: inout ByteBuffer) -> Void
+        write: (_ id: UInt32, _ message: inout JSONWriter) -> Void
     ) -> UInt32? {
         guard connection.isOpen || call.operation == .login else { return nil }
         let isFirstTimeout = call.deadline < connection.calls.nextTimeout
@@ -226,13 +226,14 @@ final class LoadLoop {
         if isFirstTimeout { self.scheduleTimeouts(of: connection) }
         self.counts[call.operation].totals.started += call.count
         if call.operation.isMeasured { self.outstanding += call.count }
-        self.write(.text, on: connection) { write(id, &$0) }
+        self.write(.text, on: connection) { payload in payload.writeJSON { write(id, &$0) } }
         return id
     }
 
     /// Adds a WebSocket frame to the data that the next `flush` sends.
     func write(_ kind: WebSocketFrameKind, on connection: LoadConnection, payload: (inout ByteBuffer) -> Void) {
         let mask = UInt32(truncatingIfNeeded: self.random.next())
+        if !connection.needsFlush { connection.outgoing.reserveCapacity(4_096) }
         connection.outgoing.writeWebSocketFrame(kind, mask: mask, payload)
         guard !connection.needsFlush else { return }
         connection.needsFlush = true

@@ -2,6 +2,7 @@ import HoldfastResources
 import Leases
 import NIOConcurrencyHelpers
 import NIOCore
+import RPC
 
 @testable import APIServerManifold
 
@@ -154,7 +155,7 @@ extension OperationID {
     /// The id as 32 lower-case hexadecimal digits, as in the JSON responses of the API.
     var hexadecimal: String {
         var text = ByteBuffer()
-        text.writeHexadecimal(self)
+        text.writeJSON { $0.writeHexadecimal(self) }
         return String(buffer: text)
     }
 }

@@ -59,7 +59,9 @@
             let responses = EventLoopQueue<RPCSession.Response>(eventLoop: loop) { responses in
                 for response in responses {
                     var text = ByteBuffer()
-                    response.write(&text)
+                    text.writeJSON {
+                        $0.writeMessage(answering: response.id, with: response.result, spelling: response.spelling)
+                    }
                     precondition((try? JSONValue.parse(text)) != nil, "a response is not valid JSON")
                     answered.signal()
                 }

@@ -101,28 +101,27 @@ extension APIServices {
         _ reply: RPCReply
     ) throws(RPCFailure) {
         try client.authorize(operations, raft: self.raft.current)
-        let perform = client.quota == nil ? self.perform(_:) : self.performInParts
-        perform(
-            LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) { operations, outcomes in
-                let globalTime = self.globalTime
-                // Do not encode the response or log here, because the current thread is often Raft's event loop, which must
-                // not be blocked. The closure runs later, on the event loop of the connection.
-                let result = RPCResult.writing { text in
-                    text.writeResults(
-                        zip(operations, outcomes),
-                        invalid,
-                        globalTime: globalTime,
-                        lastID: self.currentIdentity.lastID
-                    ) { text, item in
-                        text.writeOutcome(item.1, of: item.0)
-                    }
-                }
-                guard operations.contains(where: AuditLog.includes) else { return reply.complete(.success(result)) }
-                Task(executorPreference: ReadExecutor.short) {
-                    self.audit.record(operations, outcomes, client)
-                    reply.complete(.success(result))
+        let call = LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) {
+            operations,
+            outcomes in
+            // Do not encode the response or log here, because the current thread is often Raft's event loop, which must
+            // not be blocked. The closure runs later, on the event loop of the connection.
+            let result = RPCResult.writing { text in
+                text.writeResults(
+                    operations.indices,
+                    invalid,
+                    globalTime: self.globalTime,
+                    lastID: self.currentIdentity.lastID
+                ) {
+                    $0.writeOutcome(outcomes[$1], of: operations[$1])
                 }
             }
-        )
+            guard operations.contains(where: AuditLog.includes) else { return reply.complete(.success(result)) }
+            Task(executorPreference: ReadExecutor.short) {
+                self.audit.record(operations, outcomes, client)
+                reply.complete(.success(result))
+            }
+        }
+        if client.quota == nil { self.perform(call) } else { self.performInParts(call) }
     }
 }

@@ -59,7 +59,7 @@ enum LeaseReads {
                     if record != nil { text.writeMember(",\"pinned\":", true) }
                 }
                 text.writeMember(",\"matches\":", record?.grant.map(query.matches) ?? false)
-                text.writeInteger(UInt8(ascii: "}"))
+                text.writeStaticString("}")
             }
         }
     }
@@ -100,7 +100,7 @@ enum LeaseReads {
                 if let grant = record.grant { text.writeGrant(grant) }
                 if record.isRevoking { text.writeMember(",\"revoking\":", true) }
                 text.writeMember(",\"pinned\":", record.isPinned)
-                text.writeInteger(UInt8(ascii: "}"))
+                text.writeStaticString("}")
             }
             text.writeMember("],\"more\":", records.count > count)
             text.writeEnd(globalTime, cursor: cursor)
@@ -144,7 +144,7 @@ enum LeaseReads {
                 if let start = tenure.start { text.writeMember(",\"start-ms\":", start) }
                 if let end = tenure.end { text.writeMember(",\"end-ms\":", end) }
                 if let reason = tenure.reason { text.writeMember(",\"reason\":", reason.rawValue) }
-                text.writeInteger(UInt8(ascii: "}"))
+                text.writeStaticString("}")
             }
             text.writeStaticString("]}")
         }
@@ -187,7 +187,7 @@ enum LeaseReads {
                 text.writeHolder(change.holder)
                 text.writeMember(",\"token\":", change.token.rawValue)
                 text.writeMember(",\"cursor\":", change.cursor.text)
-                text.writeInteger(UInt8(ascii: "}"))
+                text.writeStaticString("}")
             }
             text.writeMember("],\"cursor\":", answer.cursor.text)
             text.writeMember(",\"gap\":", answer.gap)
@@ -212,7 +212,7 @@ enum LeaseReads {
                     $0.writeResults(zip(waits, isFree), invalid, globalTime: globalTime) { text, item in
                         text.writeMember("{\"lease\":", item.0.key.name)
                         text.writeMember(",\"outcome\":", item.1 ? "free" : "held")
-                        text.writeInteger(UInt8(ascii: "}"))
+                        text.writeStaticString("}")
                     }
                 }
             case .failure(let failure): reply.fail(failure)

@@ -1,7 +1,6 @@
 package import HoldfastResources
 package import Leases
-package import NIOCore
-import RPC
+package import RPC
 
 // Writes the responses of the `Lease` facade. They are written directly as text, without creating a `JSONValue`,
 // because there can be 100,000 results a second.
@@ -30,7 +29,7 @@ struct InvalidItems: Sendable {
     }
 }
 
-extension ByteBuffer {
+extension JSONWriter {
     /// Appends the response of a call, which contains a result for each item in the order of the request.
     ///
     /// - Parameters:
@@ -45,28 +44,28 @@ extension ByteBuffer {
         globalTime: GlobalTime? = nil,
         cursor: WatchCursor? = nil,
         lastID: UInt64? = nil,
-        _ write: (inout ByteBuffer, Item) -> Void
+        _ write: (inout JSONWriter, Item) -> Void
     ) {
         self.writeStaticString("{\"results\":[")
         var index = 0
         var errors = invalid.errors[...]
-        func writeErrors(to text: inout ByteBuffer) {
+        func writeErrors(to text: inout JSONWriter) {
             while let next = errors.first, next.index == index {
-                if index > 0 { text.writeInteger(UInt8(ascii: ",")) }
+                if index > 0 { text.writeStaticString(",") }
                 text.writeJSON(next.error.asItem)
                 errors.removeFirst()
                 index += 1
             }
         }
         for item in items {
-            writeErrors(to: &self)
-            if index > 0 { self.writeInteger(UInt8(ascii: ",")) }
+            if !errors.isEmpty { writeErrors(to: &self) }
+            if index > 0 { self.writeStaticString(",") }
             write(&self, item)
             index += 1
         }
         writeErrors(to: &self)
-        self.writeInteger(UInt8(ascii: "]"))
-        if let lastID { self.writeString(",\"last-id\":\(lastID)") }
+        self.writeStaticString("]")
+        if let lastID { self.writeMember(",\"last-id\":", lastID) }
         self.writeEnd(globalTime, cursor: cursor)
     }
 
@@ -74,7 +73,7 @@ extension ByteBuffer {
     mutating func writeEnd(_ globalTime: GlobalTime?, cursor: WatchCursor? = nil) {
         if let cursor { self.writeMember(",\"cursor\":", cursor.text) }
         if let globalTime { self.writeMember(",\"global-time-ms\":", globalTime.milliseconds) }
-        self.writeInteger(UInt8(ascii: "}"))
+        self.writeStaticString("}")
     }
 
     /// Appends a member to a JSON object. `name` must include the quotes and separators, for example `,"token":`.
@@ -130,9 +129,9 @@ extension ByteBuffer {
         }
         self.writeStaticString(",\"operation-id\":\"")
         self.writeHexadecimal(id)
-        self.writeInteger(UInt8(ascii: "\""))
+        self.writeStaticString("\"")
         if let notAfter { self.writeMember(",\"not-after-ms\":", notAfter.milliseconds) }
-        self.writeInteger(UInt8(ascii: "}"))
+        self.writeStaticString("}")
     }
 
     private mutating func writeRejection(_ rejection: Rejection) {

@@ -11,6 +11,12 @@ struct BulkFastPath {
     enum Method: String {
         case claim = "Claim"
         case extend = "Extend"
+
+        /// This is faster than the generated initializer, which searches an array.
+        init?(rawValue: String) {
+            guard rawValue == "Extend" || rawValue == "Claim" else { return nil }
+            self = rawValue == "Extend" ? .extend : .claim
+        }
     }
 
     /// In calls with more bytes than this, `read` copies the name of the model, so that threads do not contend for the
@@ -127,7 +133,7 @@ struct BulkFastPath {
 
     private mutating func operation(_ item: Item) -> LeaseOperation? {
         guard let lease = item.lease, let name = item.holder, let duration = item.duration,
-            LeaseCallLimits.durationMilliseconds.contains(duration), item.model?.equals(self.model) ?? true
+            LeaseCallLimits.durationMilliseconds.contains(duration), item.model?.equals(string: self.model) ?? true
         else { return nil }
         let id = item.operationID.flatMap { OperationID(hexadecimal: $0) }
         guard (id == nil) == (item.operationID == nil) else { return nil }
@@ -161,7 +167,7 @@ struct BulkFastPath {
     }
 
     private static func string(_ bytes: UnsafeBufferPointer<UInt8>, last: inout String) -> String {
-        if !bytes.equals(last) { last = String(decoding: bytes, as: UTF8.self) }
+        if !bytes.equals(string: last) { last = String(decoding: bytes, as: UTF8.self) }
         return last
     }
 }

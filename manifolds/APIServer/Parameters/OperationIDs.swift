@@ -1,5 +1,5 @@
 import Leases
-import NIOCore
+import RPC
 import Synchronization
 
 /// Generates the ids of operations that one client sent without an id. Thread-safe.
@@ -51,16 +51,16 @@ extension OperationID {
     }
 }
 
-extension ByteBuffer {
+extension JSONWriter {
     /// Appends an id as 32 hexadecimal digits in lower case.
     mutating func writeHexadecimal(_ id: OperationID) {
-        self.writeWithUnsafeMutableBytes(minimumWritableBytes: 32) { bytes in
+        withUnsafeTemporaryAllocation(byteCount: 32, alignment: 1) { bytes in
             for position in 0..<32 {
                 let half = position < 16 ? id.high : id.low
                 let digit = UInt8(truncatingIfNeeded: half >> UInt64(60 - position % 16 * 4)) & 15
                 bytes[position] = digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10
             }
-            return 32
+            self.writeBytes(UnsafeRawBufferPointer(bytes))
         }
     }
 }
