@@ -145,4 +145,36 @@ import Utilities
         }
         #expect(accepted > 500, "seed \(seed)")
     }
+
+    @Test(
+        "only large calls that cannot name the controllers' namespace may be rejected without reading them",
+        arguments: [
+            (4_096, "lease", false), (4_097, "lease", true), (4_097, "singular-controller", false),
+            (4_097, #"singular\u002dcontroller"#, false),
+        ]
+    )
+    func rejectedUnread(bytes: Int, namespace: String, expected: Bool) {
+        let end = Array(#"{"namespace":"\#(namespace)"}"#.utf8)
+        let text = repeatElement(UInt8(ascii: " "), count: bytes - end.count) + end
+        #expect(text.withUnsafeBufferPointer(BulkFastPath.mayRejectUnread) == expected)
+    }
+
+    @Test("during an overload, a large call of Claim gets an error, and its operations do not reach the lease manager")
+    func overload() async throws {
+        let leases = FakeLeases { $0.rejectionOfClaims = Rejection(.overloaded, retryAfterMilliseconds: 300) }
+        let session = try await TestServices(leases: leases).loggedIn().session
+        func call(_ method: String, items: Int) async throws -> Result<RPCResult, RPCFailure> {
+            let item: JSONValue = ["lease": "db", "holder": "a", "duration-ms": 30_000]
+            let text = JSONValue.object(["leases": .array(Array(repeating: item, count: items))]).serialized
+            let name = RPCCallName(facade: "Lease", version: 1, method: method)
+            let execute = try #require(text.withUnsafeBufferPointer { session.readFrequentCall(name, $0) })
+            return await withCheckedContinuation { done in execute(RPCReply { done.resume(returning: $0) }) }
+        }
+        let result = try await call("Claim", items: 100)
+        let failure = #expect(throws: RPCFailure.self) { try result.get() }
+        #expect(failure?.code == "try again" && failure?.info == ["retry-after-ms": 300] && leases.operations.isEmpty)
+        _ = try await call("Claim", items: 2).get()
+        _ = try await call("Extend", items: 100).get()
+        #expect(leases.operations.count == 102)
+    }
 }

@@ -89,7 +89,7 @@ import Testing
     }
 
     @Test(
-        "guarantee 5: during an overload, most claims are rejected locally, but no extensions or singular claims"
+        "guarantee 5: during an overload, claims are rejected locally, but no extensions or singular claims"
     )
     func claims() async throws {
         let test = try await ManagerUnderTest(leader: 1)
@@ -103,7 +103,7 @@ import Testing
             refused += 1
             waits.insert(rejection.retryAfterMilliseconds ?? 0)
         }
-        #expect((600..<640).contains(refused) && test.operations.count == 640 - refused)
+        #expect(refused == 640 && test.operations.count == 0)
         #expect(waits.allSatisfy { (1_000..<2_000).contains($0) } && waits.count > 100)
         #expect(test.manager.statistics.rejectedLocally == UInt64(refused))
         let passed = test.operations.count
@@ -138,21 +138,28 @@ import Testing
         let sent = Set(test.operations.submissions.compactMap(\.operation?.command.key))
         let below = (0..<256).filter { key("lease-\($0)").sheddingBucket < 64 }
         #expect(below.allSatisfy { sent.contains(key("lease-\($0)")) })
-        #expect(sent.count < below.count + 12 && below.count < 180)
+        #expect(sent.count == below.count && below.count < 180)
         #expect(refusals == 256 - sent.count && test.manager.calls.count == sent.count)
         try await test.stop()
     }
 
-    @Test("a follower rejects claims while the transport reports that the leader is overloaded")
+    @Test(
+        "a follower rejects claims at once while the leader is overloaded, and asks for a new report with one read at a time"
+    )
     func elsewhere() async throws {
         let test = try await ManagerUnderTest(leader: 2)
+        #expect(test.manager.rejectionOfClaims() == nil)
         test.transport.set(OperationLoad(claimRetryAfterMilliseconds: 1_000))
-        for number in 0..<64 as Range<UInt64> { test.performing(claim("b"), id: number) }
-        #expect(test.transport.count < 10)
-        let count = test.transport.count
+        for number in 0..<64 as Range<UInt64> { #expect(test.performing(claim("b"), id: number).count == 1) }
+        let read = try await test.transport.submittedItem(0).submission
+        try await test.advanceClock(by: .milliseconds(1))
+        #expect(read.isRead && test.transport.count == 1)
+        read.reply(.applied(nil, index: 1))
+        #expect((1_000..<2_000).contains(test.manager.rejectionOfClaims()?.retryAfterMilliseconds ?? 0))
+        #expect(try await test.transport.submittedItem(1).submission.isRead)
         test.transport.set(OperationLoad())
         for number in 0..<64 as Range<UInt64> { test.performing(claim("b"), id: 200 + number) }
-        #expect(test.transport.count == count + 64)
+        #expect(test.transport.count == 2 + 64)
         try await test.stop()
     }
 }

@@ -38,8 +38,8 @@ import Testing
     @Test("under load, extensions wait for each other, but claims, urgent extensions and parts of bulk calls do not")
     func delayedExtensions() async throws {
         let test = try await ManagerUnderTest(leader: 2)
-        for id in 1...32 as ClosedRange<UInt64> { test.performing(extend("db"), id: id) }
-        try await test.advanceClock(by: .milliseconds(50))
+        for id in 101...164 as ClosedRange<UInt64> { test.performing(extend("db"), id: id) }
+        try await test.advanceClock(by: .milliseconds(100))
         let answers = [33, 34].map { test.performing(extend("db"), id: $0) }
         test.performing(claim("other"), id: 35)
         test.performing(extend("urgent"), id: 36, timeout: .milliseconds(999))
@@ -47,9 +47,9 @@ import Testing
         test.raft.apply(clock: 1_500)
         test.performing(extend("ending"), id: 37)
         test.performing(extend("db"), id: 38, isPart: true)
-        #expect(test.transport.count == 36)
-        try await test.advanceClock(by: .milliseconds(50))
-        _ = try await test.transport.submittedItem(37)
+        #expect(test.transport.count == 68)
+        try await test.advanceClock(by: .milliseconds(100))
+        _ = try await test.transport.submittedItem(69)
         for item in test.transport.submitted { item.submission.reply(.applied(granted, index: 1)) }
         #expect(answers.map(\.count) == [1, 1])
         try await test.stop()
@@ -402,6 +402,19 @@ import Testing
         #expect(sent.all == [.unknown(Rejection(.abandoned))])
         #expect(refused.all == [.rejected(Rejection(.abandoned))])
         #expect(test.transport.count == 2 && test.manager.calls.count == 0)
+        try await test.stop()
+    }
+
+    @Test("a full batch of extensions of sessions is sent without a delay")
+    func fullSessionBatch() async throws {
+        let test = try await ManagerUnderTest(leader: 2)
+        for number in 0..<LeaseManagerWorker.sessionBatch {
+            #expect(test.transport.count == 0)
+            test.performing(
+                .extend(key("s\(number)", namespace: LeaseNamespace.session), holder: "a", milliseconds: 20_000)
+            )
+        }
+        #expect(test.transport.count == LeaseManagerWorker.sessionBatch)
         try await test.stop()
     }
 }

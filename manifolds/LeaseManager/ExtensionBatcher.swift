@@ -5,9 +5,9 @@ import Utilities
 /// Time is divided into periods. Calls wait for the end of their period, but only if the previous period had many calls. So a
 /// controller with little load adds no delay.
 struct ExtensionBatcher<Call: Sendable>: Sendable {
-    static var period: Duration { .milliseconds(50) }
+    static var period: Duration { .milliseconds(100) }
     /// Calls wait only if the previous period had at least this many.
-    static var fewestCalls: Int { 32 }
+    static var fewestCalls: Int { 64 }
     /// The largest size of a batch. A full batch starts without waiting for the timer.
     static var mostCalls: Int { 128 }
 

@@ -83,10 +83,10 @@ extension LeaseManagerWorker {
             statistics.linearizableReads += UInt64(count)
         }
         let pending = PendingOperations([nil], deadline: deadline, notAfterMargin: .zero)
-        PendingCall(pending, manager: self, cancellation: nil, isCounted: false) { finished in
+        PendingCall(pending, manager: self, cancellation: nil, isCounted: false) { _, outcomes in
             let reads = self.reads.endRequest()
             self.requestReadIndex()
-            switch finished.entries.first?.outcome {
+            switch outcomes.first {
             case .applied(_, let index): self.finish(.init(index: index, reads: reads))
             case .rejected(let rejection), .unknown(let rejection):
                 for read in reads { read.completion(.failure(LeaseServiceError(rejection))) }

@@ -2,6 +2,7 @@ package import DependencyEngine
 package import HoldfastResources
 import Leases
 import NIOConcurrencyHelpers
+import Synchronization
 import Utilities
 
 extension Manifold {
@@ -45,6 +46,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
     /// How long extensions of sessions are collected before they are sent to the leader together. Less if their time limit is
     /// short.
     static let sessionDelay = Duration.seconds(1)
+    /// When this many calls extend sessions, they are sent without further delay.
+    static let sessionBatch = 1_024
 
     let operations: any OperationHub
     let timers: Timers
@@ -55,6 +58,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let reads = ReadIndexQueue()
     /// Extensions of sessions that were not sent yet; see `perform`.
     private let sessionCalls = NIOLockedValueBox<[PendingCall]>([])
+    private let sessionTimer: SoonestTimer
+    private let isRefreshingLoad = Atomic(false)
     private let extensions = NIOLockedValueBox(ExtensionBatcher<PendingCall>())
 
     init(
@@ -65,6 +70,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     ) {
         self.operations = operations
         self.timers = Timers(clock: clock)
+        self.sessionTimer = SoonestTimer(self.timers)
         self.routing = Routing(raft: raft, transport: transport)
         self.waiters = LeaseWaiters(timers: self.timers)
     }
@@ -159,28 +165,29 @@ final class LeaseManagerWorker: Worker, LeaseService {
         guard !call.operations.isEmpty else { return call.completion([], []) }
         let timeout = min(max(call.timeout, .zero), Self.longestTimeout)
         let pending = PendingOperations(
-            call.operations,
+            call.operations.lazy.map { $0 },
             deadline: self.now + timeout,
             notAfterMargin: timeout + Self.retryWindow
         )
-        let completion = call.completion
-        let pendingCall = PendingCall(pending, manager: self, cancellation: call.cancellation) { finished in
-            completion(finished.entries.compactMap(\.operation), finished.entries.compactMap(\.outcome))
-        }
+        let pendingCall = PendingCall(
+            pending,
+            manager: self,
+            cancellation: call.cancellation,
+            completion: call.completion
+        )
         if call.isPart { return pendingCall.start() }
         guard call.operations.allSatisfy(\.extendsSession) else {
             return self.mayWait(call) ? self.delay(pendingCall) : pendingCall.start()
         }
         // Thousands of clients extend one session each. Without this delay, almost every extension would cause a message to
         // the leader and a log entry.
-        let delay = min(Self.sessionDelay, timeout / 8)
-        let isFirst = self.sessionCalls.withLockedValue { calls in
+        let count = self.sessionCalls.withLockedValue { calls in
             calls.append(pendingCall)
-            return calls.count == 1
+            return calls.count
         }
-        if self.calls.isClosed { return self.startSessionCalls() }
-        guard isFirst || delay < Self.sessionDelay else { return }
-        self.timers.schedule(at: self.now + delay) { [weak self] in self?.startSessionCalls() }
+        if count >= Self.sessionBatch || self.calls.isClosed { return self.startSessionCalls() }
+        self.sessionTimer.arm(self.now + min(Self.sessionDelay, timeout / 8)) { [weak self] in self?.startSessionCalls()
+        }
     }
 
     private func startSessionCalls() {
@@ -234,7 +241,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
         raft: (any RaftService)?,
         now: Uptime
     ) -> Bool {
-        if let raft, pending.entries.contains(where: { $0.isNewClaim(in: pending.round) }),
+        if let raft, pending.entries.indices.contains(where: { pending.entries[$0].isNewClaim(in: pending.round) }),
             self.denyHeldClaims(&pending, raft: raft)
         {
             return true
@@ -258,8 +265,33 @@ final class LeaseManagerWorker: Worker, LeaseService {
                 self.mayRetry($0, after: $1, by: route, deadline: deadline, now: now)
             }
         }
-        if rejected > 0 { self.calls.count { $0.rejectedLocally += rejected } }
+        guard rejected > 0 else { return false }
+        self.calls.count { $0.rejectedLocally += rejected }
+        self.refreshLoad(of: route)
         return isRoundOver
+    }
+
+    func rejectionOfClaims() -> Rejection? {
+        guard let route = self.routing.state().state.route,
+            let retryAfter = self.load(by: route).claimRetryAfterMilliseconds
+        else { return nil }
+        self.refreshLoad(of: route)
+        return AdmissionControl.rejection(
+            retryAfter: UInt64(retryAfter),
+            seed: UInt64(truncatingIfNeeded: self.now.attoseconds)
+        )
+    }
+
+    /// On a follower, sends a read to the leader unless the previous one is unanswered. The response contains a new report, which
+    /// shows whether the overload has ended.
+    private func refreshLoad(of route: Route) {
+        guard route != .here, !self.isRefreshingLoad.exchange(true, ordering: .relaxed) else { return }
+        let read = PendingOperations([nil], deadline: self.now + .seconds(1), notAfterMargin: .zero)
+        let call = PendingCall(read, manager: self, cancellation: nil, isCounted: false) { _, _ in
+            self.isRefreshingLoad.store(false, ordering: .relaxed)
+        }
+        // Start it later, because the caller may hold the lock of another call.
+        self.timers.schedule(at: self.now) { call.start() }
     }
 
     /// Denies claims of leases that another client holds according to the local replica. Returns true if no operation

@@ -21,9 +21,10 @@ final class OpenCalls: Sendable {
     /// with operations on the controllers' own leases, there is no limit.
     static func limit(for pending: PendingOperations) -> Int {
         var limit = Self.limit
-        for entry in pending.entries {
-            if entry.operation?.command.key.isSingularController == true { return .max }
-            if entry.isClaim { limit = Self.limit / 2 }
+        for index in pending.entries.indices {
+            guard let command = pending.entries[index].operation?.command else { continue }
+            if command.key.isSingularController { return .max }
+            if command.isClaim { limit = Self.limit / 2 }
         }
         return limit
     }
@@ -62,14 +63,13 @@ final class OpenCalls: Sendable {
     }
 
     /// Removes a finished call and counts its outcomes.
-    func remove(_ call: PendingCall, _ pending: PendingOperations) {
+    func remove(_ call: PendingCall, _ results: PendingOperations.Results) {
         self.state.withLockedValue { state in
             state.calls[ObjectIdentifier(call)] = nil
             // After an overload, release the memory that the empty dictionary still uses.
             if state.calls.isEmpty, state.calls.capacity > 4_096 { state.calls = [:] }
-            state.statistics.retries += UInt64(pending.retries)
-            for entry in pending.entries {
-                guard let operation = entry.operation, let outcome = entry.outcome else { continue }
+            state.statistics.retries += UInt64(results.retries)
+            for (operation, outcome) in zip(results.operations, results.outcomes) {
                 state.statistics[.init(operation.command), .init(outcome, of: operation.command)] += 1
             }
         }

@@ -18,16 +18,18 @@ final class PendingCall: Sendable {
     private enum Effect: Sendable {
         case send([Submission], Route)
         case wait(until: Uptime, orChange: Bool, round: UInt32)
-        case finish(PendingOperations, timer: Timers.ID?)
+        case finish(PendingOperations.Results, timer: Timers.ID?)
     }
 
     private let manager: LeaseManagerWorker
     private let cancellation: CancellationToken?
     private let deadline: Uptime
+    /// The call is rejected if this many others are open.
+    private let limit: Int
     /// Whether `LeaseStatistics.calls` includes this call. False for calls that the lease manager itself creates, to
     /// ask the leader for a read index.
     let isCounted: Bool
-    private let completion: @Sendable (PendingOperations) -> Void
+    private let completion: @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
     private let state: NIOLockedValueBox<State>
 
     /// Creates a call. Its operations are sent when `start` is called.
@@ -38,11 +40,12 @@ final class PendingCall: Sendable {
         manager: LeaseManagerWorker,
         cancellation: CancellationToken?,
         isCounted: Bool = true,
-        completion: @escaping @Sendable (PendingOperations) -> Void
+        completion: @escaping @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
     ) {
         self.manager = manager
         self.cancellation = cancellation
         self.deadline = pending.deadline
+        self.limit = OpenCalls.limit(for: pending)
         self.isCounted = isCounted
         self.completion = completion
         self.state = .init(State(pending: pending))
@@ -56,22 +59,24 @@ final class PendingCall: Sendable {
     /// Starts several calls of one lease manager, and sends their operations together.
     static func start(_ calls: [PendingCall]) {
         guard calls.count > 1 else { return calls.first?.start() ?? () }
-        var outgoing: [Route: [Submission]] = [:]
+        var outgoing: [(route: Route, submissions: [Submission])] = []
         for call in calls {
             switch call.register() {
-            case .send(let submissions, let route): outgoing[route, default: []] += submissions
+            case .send(let submissions, let route):
+                if outgoing.last?.route != route { outgoing.append((route, [])) }
+                outgoing[outgoing.count - 1].submissions += submissions
             case let effect?: call.perform(effect)
             case nil: break
             }
         }
         for (route, submissions) in outgoing { calls[0].manager.send(submissions, by: route) }
-        guard outgoing.keys.contains(where: { $0 != .here }) else { return }
+        guard outgoing.contains(where: { $0.route != .here }) else { return }
         for call in calls { call.checkForMissedChange() }
     }
 
     /// Adds the call to the open calls, and returns its first step.
     private func register() -> Effect? {
-        switch self.manager.calls.add(self, limit: OpenCalls.limit(for: self.state.withLockedValue { $0.pending })) {
+        switch self.manager.calls.add(self, limit: self.limit) {
         case .accepted: return self.nextStep()
         case .closed: self.finish(.stopping)
         case .full: self.finish(.overloaded)
@@ -105,16 +110,19 @@ final class PendingCall: Sendable {
     }
 
     fileprivate func receive(_ outcomes: [IndexedOutcome], round: UInt32) {
-        let now = self.manager.now
-        let isRoundOver = self.state.withLockedValue { state in
+        var isRoundOver = false
+        let finish = self.state.withLockedValue { state -> Effect? in
             let route = state.pending.lastRoute
-            return outcomes.reduce(false) { isOver, outcome in
-                state.pending.receive(outcome.outcome, for: outcome.index, round: round) {
-                    self.manager.mayRetry($0, after: $1, by: route, deadline: self.deadline, now: now)
-                } || isOver
+            for outcome in outcomes {
+                isRoundOver =
+                    state.pending.receive(outcome.outcome, for: outcome.index, round: round) {
+                        self.manager.mayRetry($0, after: $1, by: route, deadline: self.deadline, now: self.manager.now)
+                    } || isRoundOver
             }
+            // Usually, all operations have an outcome now. The call then needs neither the time nor the route to finish.
+            return isRoundOver && state.pending.finishIfSettled() ? Self.finish(&state) : nil
         }
-        if isRoundOver { self.proceed() }
+        if let finish { self.perform(finish) } else if isRoundOver { self.proceed() }
     }
 
     // MARK: Steps
@@ -152,8 +160,7 @@ final class PendingCall: Sendable {
     }
 
     private static func finish(_ state: inout State) -> Effect {
-        defer { state.pending.releaseEntries() }
-        return .finish(state.pending, timer: state.timer)
+        .finish(state.pending.takeResults(), timer: state.timer)
     }
 
     /// Returns submissions for the operations that are sent in the current round; see `PendingOperations`.
@@ -161,9 +168,11 @@ final class PendingCall: Sendable {
         let round = Round(self, number: pending.round)
         var submissions: [Submission] = []
         submissions.reserveCapacity(pending.entries.count)
-        for (index, entry) in pending.entries.enumerated() where entry.round == round.number {
+        for index in pending.entries.indices where pending.entries[index].round == round.number {
             let address = ReplyAddress(round, index: index)
-            submissions.append(Submission(operation: entry.operation, deadline: self.deadline, address: address))
+            submissions.append(
+                Submission(operation: pending.entries[index].operation, deadline: self.deadline, address: address)
+            )
         }
         return submissions
     }
@@ -186,10 +195,10 @@ final class PendingCall: Sendable {
             }
             if let unneeded { self.manager.timers.cancel(unneeded) }
             if orChange { self.checkForMissedChange() }
-        case .finish(let pending, let timer):
+        case .finish(let results, let timer):
             if let timer { self.manager.timers.cancel(timer) }
-            self.manager.calls.remove(self, pending)
-            self.completion(pending)
+            self.manager.calls.remove(self, results)
+            self.completion(results.operations, results.outcomes)
         }
     }
 

@@ -53,6 +53,13 @@ struct PendingOperations: Sendable {
         var isClaim: Bool { self.operation?.command.isClaim ?? false }
     }
 
+    /// What a finished call returns. A read has an outcome, but no operation.
+    struct Results: Sendable {
+        var operations: [LeaseOperation] = []
+        var outcomes: [OperationOutcome] = []
+        var retries: Int
+    }
+
     enum Phase: Sendable, Hashable {
         /// The next step is not chosen yet. The thread that has set this phase must call `next` once.
         case deciding
@@ -104,7 +111,7 @@ struct PendingOperations: Sendable {
     private(set) var lastRoute: Route?
     private var roundRejections: RoundRejections?
 
-    init(_ operations: [LeaseOperation?], deadline: Uptime, notAfterMargin: Duration) {
+    init(_ operations: some Collection<LeaseOperation?>, deadline: Uptime, notAfterMargin: Duration) {
         self.deadline = deadline
         self.notAfterMargin = min(
             UInt64(max(notAfterMargin.wholeMilliseconds, 0)),
@@ -116,14 +123,17 @@ struct PendingOperations: Sendable {
 
     var isSettled: Bool { self.openCount == 0 }
 
+    /// Ends the call if every operation has an outcome, and returns whether that is so.
+    mutating func finishIfSettled() -> Bool {
+        if self.isSettled { self.phase = .finished }
+        return self.isSettled
+    }
+
     /// Chooses the next step. Call this at the beginning, after each round and after each wait.
     mutating func next(now: Uptime, routing: RoutingState) -> Step {
         self.generation = routing.generation
         if !self.isSettled, now >= self.deadline { self.close(.tryAgain) }
-        if self.isSettled {
-            self.phase = .finished
-            return .finish
-        }
+        if self.finishIfSettled() { return .finish }
         var redirect: Route?
         if let end = self.roundRejections {
             self.roundRejections = nil
@@ -303,9 +313,20 @@ struct PendingOperations: Sendable {
         self.phase = .finished
     }
 
-    /// Frees memory after the call has finished. The `PendingCall` can exist for longer, because other workers keep a
-    /// reference to it until they have sent all outcomes.
-    mutating func releaseEntries() { self.entries = [] }
+    /// Removes and returns the operations and their outcomes. Call this when the call has finished.
+    ///
+    /// This frees memory early, because other workers keep a reference to the call until they have sent all outcomes.
+    mutating func takeResults() -> Results {
+        var results = Results(retries: self.retries)
+        results.operations.reserveCapacity(self.entries.count)
+        results.outcomes.reserveCapacity(self.entries.count)
+        for index in self.entries.indices {
+            if let operation = self.entries[index].operation.take() { results.operations.append(operation) }
+            if let outcome = self.entries[index].outcome.take() { results.outcomes.append(outcome) }
+        }
+        self.entries = []
+        return results
+    }
 
     private mutating func settle(_ index: Int, _ rejection: Rejection) {
         self.settle(index, self.entries[index].mayBeInLog ? .unknown(rejection) : .rejected(rejection))

@@ -28,6 +28,7 @@ final class FakeLeases: LeaseService {
         var isFree: Bool? = true
         /// Whether `perform` completes its calls.
         var completes = true
+        var rejectionOfClaims: Rejection?
     }
 
     private struct State {
@@ -59,6 +60,8 @@ final class FakeLeases: LeaseService {
     var watched: [WatchQuery] { self.state.withLockedValue { $0.watched } }
     /// The cancellation tokens that were passed to `perform` and `whenFree`, in the order of the calls.
     var callers: [CancellationToken] { self.state.withLockedValue { $0.callers } }
+
+    func rejectionOfClaims() -> Rejection? { self.state.withLockedValue { $0.script.rejectionOfClaims } }
 
     func perform(_ call: LeaseCall) {
         let script = self.state.withLockedValue { state in

@@ -81,6 +81,8 @@
 
         private let state = NIOLockedValueBox(LeaseState())
 
+        func rejectionOfClaims() -> Rejection? { nil }
+
         func perform(_ call: LeaseCall) {
             let entry = LeaseBatch(clock: .zero, operations: call.operations.map { Self.withTimeLimit($0) }).encoded()
             guard let results = try? self.state.withLockedValue({ try $0.apply(entry: entry).results }) else {

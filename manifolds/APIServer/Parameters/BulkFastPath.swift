@@ -1,3 +1,4 @@
+import Glibc
 import Leases
 import RPC
 
@@ -32,6 +33,14 @@ struct BulkFastPath {
     // strings.
     private var lastNamespace = LeaseCallLimits.defaultNamespace
     private var lastHolder = ""
+
+    /// Whether a call of `Claim` is so large that an overloaded controller rejects it as a whole, and certainly does not name the
+    /// namespace of the controllers' own leases. A name with escapes could be that namespace.
+    static func mayRejectUnread(_ bytes: UnsafeBufferPointer<UInt8>) -> Bool {
+        guard bytes.count > 4 << 10 else { return false }
+        let text = bytes.withMemoryRebound(to: CChar.self) { Array($0) } + [0]
+        return strchr(text, Int32(UInt8(ascii: "\\"))) == nil && strstr(text, LeaseNamespace.singularController) == nil
+    }
 
     /// Reads the parameters of a call. Returns `nil` if the general parser must read them.
     ///

@@ -104,7 +104,14 @@ final class APISession: RPCHandler {
     )? {
         guard call.facade == Facade.lease.name, call.version == Facade.lease.version,
             let method = BulkFastPath.Method(rawValue: call.method),
-            self.services.gate.isOpen, let client = self.client, Facade.lease.admits(client),
+            self.services.gate.isOpen, let client = self.client, Facade.lease.admits(client)
+        else { return nil }
+        if method == .claim, BulkFastPath.mayRejectUnread(parameters),
+            let rejection = self.services.leases.current?.rejectionOfClaims()
+        {
+            return { self.services.meter.counting(call, $0).fail(.tryAgain(rejection)) }
+        }
+        guard
             let (operations, timeout) = BulkFastPath.read(
                 method,
                 parameters,
