@@ -98,7 +98,8 @@ package struct WebSocketReader {
     package mutating func append(_ bytes: ByteBuffer) {
         if self.isBroken { return }
         if self.buffer.readableBytes == 0 {
-            self.buffer = bytes
+            // The server unmasks frames in place. Copy only the readable bytes for that, and not the buffer's whole capacity.
+            self.buffer = self.role == .server ? ByteBuffer(buffer: bytes) : bytes
         } else {
             self.buffer.discardReadBytes()
             self.buffer.writeImmutableBuffer(bytes)
@@ -194,8 +195,8 @@ package struct WebSocketReader {
         if isMasked { headerBytes += 4 }
         guard self.buffer.readableBytes >= headerBytes + Int(length) else { return nil }
         self.buffer.moveReaderIndex(forwardBy: headerBytes)
-        guard var payload = self.buffer.readSlice(length: Int(length)) else { return nil }
-        if let mask { payload.applyWebSocketMask(mask, from: payload.readerIndex) }
+        if let mask { self.buffer.applyWebSocketMask(mask, from: self.buffer.readerIndex, length: Int(length)) }
+        guard let payload = self.buffer.readSlice(length: Int(length)) else { return nil }
         return Frame(
             kind: WebSocketFrameKind(rawValue: first & 0x0f),
             isLast: first & 0x80 != 0,
@@ -234,7 +235,7 @@ extension ByteBuffer {
         self.writeRepeatingByte(0, count: expectedPayload - start)
         writePayload(&self)
         let length = self.writerIndex - expectedPayload
-        if let mask { self.applyWebSocketMask(mask, from: expectedPayload) }
+        if let mask { self.applyWebSocketMask(mask, from: expectedPayload, length: length) }
 
         let payload = start + (length < 126 ? 2 : length <= Int(UInt16.max) ? 4 : 10) + maskBytes
         if payload != expectedPayload {
@@ -271,11 +272,11 @@ extension ByteBuffer {
         }
     }
 
-    /// Masks or unmasks all readable bytes from the index `start` on.
-    mutating func applyWebSocketMask(_ mask: UInt32, from start: Int) {
+    /// Masks or unmasks `length` readable bytes from the index `start` on.
+    mutating func applyWebSocketMask(_ mask: UInt32, from start: Int, length: Int) {
         let skipped = start - self.readerIndex
         self.withUnsafeMutableReadableBytes { readable in
-            let bytes = UnsafeMutableRawBufferPointer(rebasing: readable[skipped...])
+            let bytes = UnsafeMutableRawBufferPointer(rebasing: readable[skipped..<skipped + length])
             let twice = (UInt64(mask) << 32 | UInt64(mask)).bigEndian
             var offset = 0
             while bytes.count - offset >= 8 {

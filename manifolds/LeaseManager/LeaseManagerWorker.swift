@@ -301,8 +301,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     /// can claim it again.
     private func denyHeldClaims(_ pending: inout PendingOperations, raft: any RaftService) -> Bool {
         let round = pending.round
-        let appliedIndex = raft.status.appliedIndex
-        var held: [IndexedOutcome] = []
+        var held: [(index: Int, grant: Grant)] = []
         raft.read { state in
             for index in pending.entries.indices where pending.entries[index].isNewClaim(in: round) {
                 guard let operation = pending.entries[index].operation,
@@ -311,14 +310,15 @@ final class LeaseManagerWorker: Worker, LeaseService {
                     lease.holder != holder,
                     state.storedResult(of: operation.id, key: key) == nil
                 else { continue }
-                held.append(
-                    IndexedOutcome(index: index, outcome: .applied(.held(by: lease.grant), index: appliedIndex))
-                )
+                held.append((index, lease.grant))
             }
         }
         guard !held.isEmpty else { return false }
         self.calls.count { $0.heldLocally += UInt64(held.count) }
-        return held.reduce(false) { pending.receive($1.outcome, for: $1.index, round: round) || $0 }
+        let appliedIndex = raft.status.appliedIndex
+        return held.reduce(false) {
+            pending.receive(.applied(.held(by: $1.grant), index: appliedIndex), for: $1.index, round: round) || $0
+        }
     }
 
     /// Returns whether an operation that was rejected because of overload may be sent again after `delay`.

@@ -7,12 +7,16 @@ struct SortedSlots: Sendable {
 
     /// None of these arrays is empty.
     private var leaves: [[UInt32]] = []
+    /// Where the last slot was inserted. Leases with consecutive names are often claimed together, so `insert` tries the next
+    /// position first.
+    private var last = (leaf: 0, index: 0)
 
     /// Adds a slot. `isBefore` must return whether the key in another slot is smaller than the new one.
     mutating func insert(_ slot: Int, isBefore: (Int) -> Bool) {
         guard !self.leaves.isEmpty else { return self.leaves.append([UInt32(slot)]) }
-        let (leaf, index) = self.position(isBefore)
+        let (leaf, index) = self.positionAfterLast(isBefore) ?? self.position(isBefore)
         self.leaves[leaf].insert(UInt32(slot), at: index)
+        self.last = (leaf, index)
         guard self.leaves[leaf].count == Self.leafCapacity else { return }
         let upper = Array(self.leaves[leaf].suffix(Self.leafCapacity / 2))
         self.leaves[leaf].removeLast(upper.count)
@@ -38,6 +42,16 @@ struct SortedSlots: Sendable {
         for leaf in first..<self.leaves.count {
             for slot in self.leaves[leaf].dropFirst(leaf == first ? index : 0) where !body(Int(slot)) { return }
         }
+    }
+
+    /// Returns the position after `last` if the key belongs there. That can be wrong after any change, so this checks both neighbours.
+    private func positionAfterLast(_ isBefore: (Int) -> Bool) -> (leaf: Int, index: Int)? {
+        let (leaf, index) = self.last
+        guard leaf < self.leaves.count, index < self.leaves[leaf].count, isBefore(Int(self.leaves[leaf][index])) else {
+            return nil
+        }
+        let next = self.leaves[leaf].dropFirst(index + 1).first ?? self.leaves.dropFirst(leaf + 1).first?.first
+        return next.map { isBefore(Int($0)) } == true ? nil : (leaf, index + 1)
     }
 
     private func position(_ isBefore: (Int) -> Bool) -> (leaf: Int, index: Int) {
