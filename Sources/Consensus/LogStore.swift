@@ -68,6 +68,8 @@ package protocol LogStore: AnyObject, Sendable {
     func load() throws -> DurableState
     /// Returns the stored snapshot. Throws if it is damaged.
     func loadSnapshot() throws -> Snapshot?
+    /// Returns the stored entries with these indexes. Throws if they are damaged.
+    func loadEntries(_ indexes: Range<LogIndex>) throws -> [Entry]
     /// Replaces the term and the vote. `votedFor` is nil if the controller has not voted in `term`.
     func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws
     /// Carries out the writes in order. After a crash, either all of them are on the disk or none.

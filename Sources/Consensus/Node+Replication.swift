@@ -220,7 +220,7 @@ extension Node {
                     self.halt("The consensus core asked for entry \(index), which is not in the log")
                     return
                 }
-                bytes += entry.payload.count
+                bytes += self.log.size(at: index)
                 if bytes > self.options.maximumMessageBytes, !entries.isEmpty { break }
                 if entry.kind == .configuration, !entries.isEmpty, self.core.isOn(.changeFirst) {
                     self.core.workaroundCounts.count(.changeFirst)

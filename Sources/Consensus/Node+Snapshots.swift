@@ -87,18 +87,20 @@ extension Node {
             self.freesMemory
             ? min(self.options.snapshotBytes / 48, self.options.trailingBytes) : self.options.trailingBytes
         while count < self.options.core.snapshotTrailing, LogIndex(count) < index,
-            let entry = self.log.entry(at: index - LogIndex(count))
+            index - LogIndex(count) >= self.log.firstIndex
         {
-            bytes += entry.payload.count
+            bytes += self.log.size(at: index - LogIndex(count))
             if bytes > limit { break }
             count += 1
         }
         return count
     }
 
-    /// Frees the memory of the newest snapshot. From now on, messages with this snapshot have no data. The driver must then read it
-    /// from its store, after all earlier writes.
-    package mutating func releaseSnapshotData() { self.log.releaseSnapshotData() }
+    /// Frees the data of the snapshot, and applied commands beyond a quarter of `NodeOptions.trailingBytes`. Only peers that are far behind need
+    /// them. The driver must then read them from its store for each message whose `lacksData` is true, after all earlier writes.
+    package mutating func releaseMemory() {
+        self.log.releaseMemory(upTo: self.appliedIndex, keeping: self.options.trailingBytes / 4)
+    }
 
     mutating func send(_ install: InstallSnapshot, to peer: ServerID, now: Milliseconds) {
         guard let snapshot = self.log.snapshot, snapshot.index == install.snapshot.index else {
@@ -143,4 +145,15 @@ struct SnapshotTransfers {
     }
 
     mutating func removeAll() { self.transfers.removeAll() }
+}
+
+extension Message {
+    /// Whether the message needs a snapshot or commands that are only on the disk; see `Node.releaseMemory`.
+    package var lacksData: Bool {
+        switch self {
+        case .installSnapshot(let install): install.snapshot.data.isEmpty
+        case .appendEntries(let append): append.entries.contains { $0.kind == .command && $0.payload.isEmpty }
+        case .requestVote, .requestVoteResult, .appendEntriesResult, .timeoutNow: false
+        }
+    }
 }

@@ -1,27 +1,38 @@
 internal import DequeModule
 
 /// A copy of the log in the memory of a `Node`. It already contains the changes that are still being written to the
-/// disk. The node reads entries only from this copy, so that it never waits for the disk.
+/// disk. The node reads entries only from this copy, so that it never waits for the disk. But see `Node.releaseMemory`.
 package struct NodeLog: Sendable {
-    /// The newest snapshot. Its data is empty after `releaseSnapshotData`.
+    /// The newest snapshot. Its data is empty after `releaseMemory`.
     package private(set) var snapshot: Snapshot?
     /// The size of the newest snapshot's data.
     private(set) var snapshotBytes: Int
     /// The index of the first entry, or `lastIndex + 1` if the log has no entries.
     package private(set) var firstIndex: LogIndex
     private var entries: Deque<Entry>
+    /// The original sizes of the first entries. Those that are commands now have an empty payload.
+    private var releasedSizes = Deque<Int>()
 
     /// The index of the last entry. If no entry follows the snapshot, this is the index of the snapshot.
     package var lastIndex: LogIndex { self.firstIndex + LogIndex(self.entries.count) - 1 }
 
-    /// The total size of the payloads in bytes. This reads all entries.
-    var payloadBytes: Int { self.entries.reduce(0) { $0 + $1.payload.count } }
+    /// The total size of the payloads in memory.
+    private(set) var payloadBytes: Int
 
     package init(_ state: DurableState) {
         self.snapshot = state.snapshot
         self.snapshotBytes = state.snapshot?.data.count ?? 0
         self.firstIndex = state.firstIndex
         self.entries = Deque(state.entries)
+        self.payloadBytes = Self.bytes(of: state.entries)
+    }
+
+    private static func bytes(of entries: some Sequence<Entry>) -> Int { entries.reduce(0) { $0 + $1.payload.count } }
+
+    /// The size of an entry's payload, even if it was released. The entry must be in the log.
+    func size(at index: LogIndex) -> Int {
+        let position = Int(index - self.firstIndex)
+        return position < self.releasedSizes.count ? self.releasedSizes[position] : self.entries[position].payload.count
     }
 
     package func entry(at index: LogIndex) -> Entry? {
@@ -40,17 +51,30 @@ package struct NodeLog: Sendable {
     /// Larger values are not allowed.
     package mutating func append(at index: LogIndex, _ new: [Entry]) {
         precondition(index >= self.firstIndex && index <= self.lastIndex + 1, "the log must not have a gap")
-        self.entries.removeLast(Int(self.lastIndex + 1 - index))
+        let removed = Int(self.lastIndex + 1 - index)
+        self.payloadBytes += Self.bytes(of: new) - Self.bytes(of: self.entries.suffix(removed))
+        self.entries.removeLast(removed)
         self.entries.append(contentsOf: new)
     }
 
-    mutating func releaseSnapshotData() { self.snapshot?.data = [] }
+    /// Frees the data of the snapshot. Also frees the oldest commands up to the index `last`, until at most `bytes` are left.
+    mutating func releaseMemory(upTo last: LogIndex, keeping bytes: Int) {
+        self.snapshot?.data = []
+        while self.payloadBytes > bytes,
+            self.firstIndex + LogIndex(self.releasedSizes.count) <= min(last, self.lastIndex)
+        {
+            let position = self.releasedSizes.count
+            self.releasedSizes.append(self.entries[position].payload.count)
+            guard self.entries[position].kind == .command else { continue }
+            self.payloadBytes -= exchange(&self.entries[position].payload, with: []).count
+        }
+    }
 
     /// Stores a snapshot that the leader has sent, and removes all entries.
     package mutating func install(_ snapshot: Snapshot) {
         self.snapshot = snapshot
         self.snapshotBytes = snapshot.data.count
-        self.entries.removeAll()
+        self.removeFirst(self.entries.count)
         self.firstIndex = snapshot.index + 1
     }
 
@@ -59,8 +83,14 @@ package struct NodeLog: Sendable {
         self.snapshot = snapshot
         self.snapshotBytes = snapshot.data.count
         guard index > self.firstIndex else { return }
-        self.entries.removeFirst(Int(min(index, self.lastIndex + 1) - self.firstIndex))
+        self.removeFirst(Int(min(index, self.lastIndex + 1) - self.firstIndex))
         self.firstIndex = index
+    }
+
+    private mutating func removeFirst(_ count: Int) {
+        self.payloadBytes -= Self.bytes(of: self.entries.prefix(count))
+        self.entries.removeFirst(count)
+        self.releasedSizes.removeFirst(min(count, self.releasedSizes.count))
     }
 }
 

@@ -141,11 +141,14 @@ struct LogDatabase {
         return snapshot
     }
 
-    private func loadEntries() throws -> (first: LogIndex?, entries: [Entry]) {
+    /// Reads the entries with these indexes, or all entries.
+    func loadEntries(_ indexes: Range<LogIndex>? = nil) throws -> (first: LogIndex?, entries: [Entry]) {
         var first: LogIndex?
         var entries: [Entry] = []
-        let sql = "SELECT position, term, kind, payload, checksum FROM entry ORDER BY position"
-        try self.database.run(sql) { row in
+        let sql =
+            "SELECT position, term, kind, payload, checksum FROM entry WHERE position >= ? AND position < ? ORDER BY position"
+        let (start, end) = (indexes?.lowerBound ?? UInt64(bitPattern: .min), indexes?.upperBound ?? UInt64(Int64.max))
+        try self.database.run(sql, [.number(start), .number(end)]) { row in
             let index = try row.number(at: 0)
             let expected = first.map { $0 + LogIndex(entries.count) } ?? index
             guard index == expected else { throw self.corrupt("entry \(expected) is missing") }

@@ -119,6 +119,10 @@ package final class SQLiteLogStore: LogStore {
         try self.perform { database throws in try database.loadSnapshot() }
     }
 
+    package func loadEntries(_ indexes: Range<LogIndex>) throws(LogStoreError) -> [Entry] {
+        try self.perform { database throws in try database.loadEntries(indexes).entries }
+    }
+
     package func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws(LogStoreError) {
         try self.inTransaction { database throws in try database.save(term: term, vote: votedFor) }
     }

@@ -25,6 +25,8 @@ package final class SlowedLogStore: LogStore {
 
     package func loadSnapshot() throws -> Snapshot? { try self.store.loadSnapshot() }
 
+    package func loadEntries(_ indexes: Range<LogIndex>) throws -> [Entry] { try self.store.loadEntries(indexes) }
+
     package func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws {
         try self.store.saveTermAndVote(term, votedFor)
     }

@@ -145,6 +145,23 @@ import Utilities
         try await cluster.close()
     }
 
+    @Test("a follower gets entries that the leader has only on its disk")
+    func entriesFromDisk() async throws {
+        let cluster = try await TestCluster.start(3, options: RaftOptions(trailingBytes: 1_000))
+        _ = try await cluster.claim("first")
+        let leader = try await cluster.leader()
+        let follower = try #require(cluster.controllers.first { $0.id != leader.id })
+        try await follower.stop()
+        var index: UInt64 = 0
+        for round in 0..<100 {
+            index = try await cluster.apply(.claim(key("lease-\(round)"), holder: "h", milliseconds: 60_000)).index
+        }
+        _ = try await follower.start()
+        try await follower.raft.applied(index, deadline: .sinceBoot() + .seconds(30))
+        #expect(follower.raft.read { $0.count } == 101)
+        try await cluster.close()
+    }
+
     @Test("peers stay connected when the API server stops, and event readers get all events in order")
     func apiServerGone() async throws {
         let cluster = try await TestCluster.start(3)

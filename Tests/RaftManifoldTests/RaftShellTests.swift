@@ -148,6 +148,8 @@ private final class HangingStore: LogStore {
 
     func load() throws -> DurableState { throw Failure() }
 
+    func loadEntries(_ indexes: Range<LogIndex>) throws -> [Entry] { throw Failure() }
+
     func loadSnapshot() throws -> Snapshot? { throw Failure() }
 
     func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws {

@@ -216,6 +216,8 @@ final class FailingStore: LogStore {
 
     func load() throws -> DurableState { try self.store.load() }
 
+    func loadEntries(_ indexes: Range<LogIndex>) throws -> [Entry] { try self.store.loadEntries(indexes) }
+
     func loadSnapshot() throws -> Snapshot? { try self.store.loadSnapshot() }
 
     func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws {

@@ -12,15 +12,15 @@ final class DiskQueue {
     enum Completion: Sendable {
         case saved
         case written(WriteTicket)
-        /// A message for this peer, with the snapshot from the disk.
-        case loaded(InstallSnapshot, for: ServerID)
+        /// A message for this peer, with its data from the disk.
+        case loaded(Message, for: ServerID)
         case failed(String)
     }
 
     private enum Job: Sendable {
         case save(Term, ServerID?)
         case write([LogWrite], upTo: WriteTicket)
-        case load(InstallSnapshot, for: ServerID)
+        case load(Message, for: ServerID)
 
         func perform(on store: any LogStore) throws -> Completion {
             switch self {
@@ -30,12 +30,23 @@ final class DiskQueue {
             case .write(let writes, let ticket):
                 try store.write(writes)
                 return .written(ticket)
-            case .load(var install, let peer):
+            case .load(.installSnapshot(var install), let peer):
                 guard let stored = try store.loadSnapshot(), stored.index == install.snapshot.index else {
                     throw RaftError(description: "the snapshot at \(install.snapshot.index) is not stored")
                 }
                 install.snapshot = stored
-                return .loaded(install, for: peer)
+                return .loaded(.installSnapshot(install), for: peer)
+            case .load(let message, let peer):
+                guard message.lacksData, case .appendEntries(var append) = message else {
+                    return .loaded(message, for: peer)
+                }
+                let first = append.previousIndex + 1
+                let stored = try store.loadEntries(first..<first + LogIndex(append.count))
+                guard stored.map(\.term) == append.entries.map(\.term) else {
+                    throw RaftError(description: "the entries from \(first) on are not stored")
+                }
+                append.fill(with: stored)
+                return .loaded(.appendEntries(append), for: peer)
             }
         }
 
@@ -78,8 +89,8 @@ final class DiskQueue {
         if !isJoined { self.enqueue(.write([write], upTo: ticket)) }
     }
 
-    /// Reads the snapshot for a message, after all queued writes.
-    func loadSnapshot(of install: InstallSnapshot, for peer: ServerID) { self.enqueue(.load(install, for: peer)) }
+    /// Reads the data that a message lacks, after all queued writes.
+    func loadData(of message: Message, for peer: ServerID) { self.enqueue(.load(message, for: peer)) }
 
     /// Calls `body` on any thread when the write in progress has ended. Does not wait for queued writes.
     func afterCurrentWrite(_ body: @escaping @Sendable () -> Void) { self.pool.submit { _ in body() } }

@@ -41,6 +41,7 @@ final class RaftShell {
         var membersChanged: (ClusterConfiguration) -> Void = { _ in }
         /// Records which entries the other controllers have stored, and knows which ones they expect this controller to have.
         var starts: StartHistory?
+        var isConnected: (ServerID) -> Bool = { _ in true }
     }
 
     let parts: Parts
@@ -70,6 +71,8 @@ final class RaftShell {
     /// The actions that are not performed yet. While a term and vote are being written to the disk, all later actions
     /// wait here.
     private var actions: CircularBuffer<NodeAction<LeaseMachine.Output>> = []
+    /// For each peer, how many messages wait in the disk's queue.
+    private var loadingMessages: [ServerID: Int] = [:]
     private var isSaving = false
     private var isPerforming = false
     private var timer: (at: Milliseconds, task: Scheduled<Void>)?
@@ -94,7 +97,6 @@ final class RaftShell {
             self.diskCompleted(completion)
         }
         self.accept(self.node.start(now: self.now))
-        self.node.releaseSnapshotData()
         self.parts.operations.attach(self.parts.consumer)
     }
 
@@ -159,7 +161,9 @@ final class RaftShell {
             self.isSaving = false
             self.perform()
         case .written(let ticket): self.handle(.written(ticket))
-        case .loaded(let install, let peer): if !self.isClosed { self.parts.send(.installSnapshot(install), peer) }
+        case .loaded(let message, let peer):
+            self.loadingMessages[peer, default: 1] -= 1
+            if !self.isClosed { self.parts.send(message, peer) }
         case .failed(let reason):
             // If this was a write of the term and vote, later actions have waited for it. They must not be performed
             // without it, so remove them.
@@ -200,6 +204,7 @@ final class RaftShell {
             self.proposeNextBatch()
         } while !self.isSaving && !self.actions.isEmpty
         self.isPerforming = false
+        self.node.releaseMemory()
         self.publishMembers()
         self.publishStatus()
         self.armTimer()
@@ -210,13 +215,8 @@ final class RaftShell {
         case .saveTermAndVote(let term, let vote):
             self.isSaving = true
             self.parts.disk.save(term, vote)
-        case .write(let write, let ticket):
-            self.parts.disk.write(write, ticket)
-            if case .append = write { break }
-            self.node.releaseSnapshotData()
-        case .send(.installSnapshot(let install), let peer) where install.snapshot.data.isEmpty:
-            self.parts.disk.loadSnapshot(of: install, for: peer)
-        case .send(let message, let peer): self.parts.send(message, peer)
+        case .write(let write, let ticket): self.parts.disk.write(write, ticket)
+        case .send(let message, let peer): self.send(message, to: peer)
         case .applied(let index, let tag, let output): self.applied(index, tag, output)
         case .proposalFailed(let tag, let failure): self.failed(tag, failure)
         case .changeEnded(let tag, let failure):
@@ -236,6 +236,19 @@ final class RaftShell {
         case .transferEnded: self.endHandovers()
         case .halt(let halt): self.halted(halt)
         }
+    }
+
+    private func send(_ message: Message, to peer: ServerID) {
+        // The peer would reject entries that arrive before earlier ones, so they too wait for the disk.
+        var mustWait = message.lacksData
+        if case .appendEntries = message {
+            // The node sends the entries again when the peer answers.
+            if mustWait, !self.parts.isConnected(peer) { return }
+            mustWait = mustWait || self.loadingMessages[peer, default: 0] > 0
+        }
+        guard mustWait else { return self.parts.send(message, peer) }
+        self.loadingMessages[peer, default: 0] += 1
+        self.parts.disk.loadData(of: message, for: peer)
     }
 
     private func encodeSnapshot(at index: LogIndex) {

@@ -221,7 +221,8 @@ package struct RaftWorker: ReportingWorker {
                     logger: logger,
                     halted: halted,
                     membersChanged: { self.updateMembers($0, logger) },
-                    starts: self.identity.starts
+                    starts: self.identity.starts,
+                    isConnected: { self.links.isConnected(to: $0.rawValue) }
                 )
             )
             self.mailbox.open(NIOLoopBound(shell, eventLoop: loop))
