@@ -164,6 +164,8 @@ struct OverloadResult: Sendable {
     /// How many operations per second were granted during the overload, in percent of the capacity of the cluster.
     var grantedPercent: Double { 100 * (self.overload?.totalGranted ?? 0) / self.capacity }
 
+    var rejectedCritical: Int { self.result.seconds.reduce(0) { $0 + ($1.classes["critical"]?.rejections ?? 0) } }
+
     /// The time from the end of the overload to the first second in which all operations are granted and the latency is
     /// at most twice as high as before the overload. `nil` if no such second was found.
     var recoverySeconds: Double? {
@@ -214,6 +216,7 @@ struct OverloadBenchmark {
             Figure("\(name).capacity", unit: "1/s", [result.capacity]),
             Figure("\(name).factor", unit: "times", [result.factor]),
             Figure("\(name).goodput-share", unit: "%", [result.grantedPercent]),
+            Figure("\(name).critical-rejected", unit: "", [Double(result.rejectedCritical)]),
         ]
         for phase in result.phases {
             let cpuPercent = phase.controllers.cpuPercent + phase.load.cpuPercent
@@ -226,6 +229,7 @@ struct OverloadBenchmark {
             ]
             if let p99 = phase.rejectionP99 {
                 figures.append(Figure("\(name).refusal-p99-\(phase.name)", unit: "ms", [p99.worst]))
+                figures.append(Figure("\(name).refusal-p99-median-\(phase.name)", unit: "ms", [p99.median]))
             }
         }
         if let seconds = result.recoverySeconds { figures.append(Figure("\(name).recovery", unit: "s", [seconds])) }
