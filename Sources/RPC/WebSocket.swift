@@ -158,7 +158,8 @@ package struct WebSocketReader {
             )
         }
         if self.partialMessage == nil {
-            self.partialMessage = frame.payload
+            // Copy the payload. If it shared its memory with `buffer`, unmasking the next frame would copy all of that.
+            self.partialMessage = ByteBuffer(buffer: frame.payload)
         } else {
             self.partialMessage?.writeImmutableBuffer(frame.payload)
         }
