@@ -33,7 +33,7 @@ extension Node {
     /// Whether the log is much larger than the state, or the state has become much smaller than its last snapshot.
     private var snapshotWouldFreeMemory: Bool {
         let (size, smallest) = (self.log.snapshotBytes, self.options.snapshotBytes / 12)
-        return self.log.payloadBytes > max(size, smallest)
+        return self.log.storedBytes > max(size, smallest)
             || size > smallest && self.machine.size < self.sizeInSnapshot / 2
     }
 

@@ -51,7 +51,8 @@ package enum NodeAction<Output: Sendable>: Sendable {
     /// Write this change to the disk, after all earlier ones. Begin the next action without waiting for the write. When
     /// the write is finished, pass the event `written`.
     case write(LogWrite, WriteTicket)
-    /// Send a message to a peer. Messages may be lost, repeated or reordered, but must not be changed. When an
+    /// Send a message to a peer. Messages may be lost, repeated or reordered, but must not be changed, except to
+    /// add missing data; see `Node.releaseMemory`. When an
     /// `installSnapshot` message has been sent, or could not be sent, pass the event `snapshotTransferEnded`.
     case send(Message, to: ServerID)
     /// The replicated state machine has applied the command at `index`. If this node proposed the command and has been
@@ -194,7 +195,7 @@ package struct NodeOptions: Sendable {
     package var snapshotDelayPercent: Int
     /// After a snapshot, the newest entries stay in the log, so that a slow follower can receive them instead of the
     /// whole snapshot. This value limits their total size in bytes. `RaftCoreOptions.snapshotTrailing` limits their
-    /// number.
+    /// number. `Node.releaseMemory` keeps a quarter of this size in memory.
     package var trailingBytes: Int
     /// After a period of this length with few new entries, the node takes a snapshot if that frees much memory.
     package var quietPeriod: Milliseconds = 4_000

@@ -1,7 +1,8 @@
 internal import DequeModule
 
 /// A copy of the log in the memory of a `Node`. It already contains the changes that are still being written to the
-/// disk. The node reads entries only from this copy, so that it never waits for the disk. But see `Node.releaseMemory`.
+/// disk. The node reads entries only from this copy, so that it never waits for the disk.
+/// After `releaseMemory`, the driver reads old commands from the disk when it sends them.
 package struct NodeLog: Sendable {
     /// The newest snapshot. Its data is empty after `releaseMemory`.
     package private(set) var snapshot: Snapshot?
@@ -18,6 +19,8 @@ package struct NodeLog: Sendable {
 
     /// The total size of the payloads in memory.
     private(set) var payloadBytes: Int
+    /// The total size of all payloads, including released ones. This reads all entries.
+    var storedBytes: Int { self.entries.indices.reduce(0) { $0 + self.size(at: self.firstIndex + LogIndex($1)) } }
 
     package init(_ state: DurableState) {
         self.snapshot = state.snapshot

@@ -4,7 +4,7 @@ import NIOCore
 import NIOPosix
 import Utilities
 
-/// Performs writes to the Raft log on a separate thread, in order. Use it only on Raft's event loop.
+/// Performs writes and reads of the Raft log on a separate thread, in order. Use it only on Raft's event loop.
 ///
 /// Log entries that are queued while the disk is busy are usually written together, in one transaction.
 final class DiskQueue {
@@ -37,7 +37,7 @@ final class DiskQueue {
                 install.snapshot = stored
                 return .loaded(.installSnapshot(install), for: peer)
             case .load(let message, let peer):
-                guard message.lacksData, case .appendEntries(var append) = message else {
+                guard case .appendEntries(var append) = message else {
                     return .loaded(message, for: peer)
                 }
                 let first = append.previousIndex + 1
@@ -71,7 +71,7 @@ final class DiskQueue {
     private var isBusy = false
     private var hasFailed = false
     private var idle: [EventLoopPromise<Void>] = []
-    /// Called on the event loop after each write, with the result and the time that the disk needed. The time is zero
+    /// Called on the event loop after each job, with the result and the time that the disk needed. The time is zero
     /// if the write failed.
     var completed: ((Completion, Duration) -> Void)?
 

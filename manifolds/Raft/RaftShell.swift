@@ -41,6 +41,7 @@ final class RaftShell {
         var membersChanged: (ClusterConfiguration) -> Void = { _ in }
         /// Records which entries the other controllers have stored, and knows which ones they expect this controller to have.
         var starts: StartHistory?
+        /// Whether messages can be sent to a controller now.
         var isConnected: (ServerID) -> Bool = { _ in true }
     }
 
@@ -71,8 +72,8 @@ final class RaftShell {
     /// The actions that are not performed yet. While a term and vote are being written to the disk, all later actions
     /// wait here.
     private var actions: CircularBuffer<NodeAction<LeaseMachine.Output>> = []
-    /// For each peer, how many messages wait in the disk's queue.
-    private var loadingMessages: [ServerID: Int] = [:]
+    /// The peers for which entries are being read from the disk, each with the later entries that wait for this.
+    private var waitingForDisk: [ServerID: [Message]] = [:]
     private var isSaving = false
     private var isPerforming = false
     private var timer: (at: Milliseconds, task: Scheduled<Void>)?
@@ -162,8 +163,10 @@ final class RaftShell {
             self.perform()
         case .written(let ticket): self.handle(.written(ticket))
         case .loaded(let message, let peer):
-            self.loadingMessages[peer, default: 1] -= 1
-            if !self.isClosed { self.parts.send(message, peer) }
+            guard !self.isClosed else { return }
+            self.parts.send(message, peer)
+            guard case .appendEntries = message else { return }
+            for next in self.waitingForDisk.removeValue(forKey: peer) ?? [] { self.send(next, to: peer) }
         case .failed(let reason):
             // If this was a write of the term and vote, later actions have waited for it. They must not be performed
             // without it, so remove them.
@@ -239,16 +242,21 @@ final class RaftShell {
     }
 
     private func send(_ message: Message, to peer: ServerID) {
-        // The peer would reject entries that arrive before earlier ones, so they too wait for the disk.
-        var mustWait = message.lacksData
         if case .appendEntries = message {
-            // The node sends the entries again when the peer answers.
-            if mustWait, !self.parts.isConnected(peer) { return }
-            mustWait = mustWait || self.loadingMessages[peer, default: 0] > 0
+            // Do not read entries for a peer that cannot receive them. The node repeats them with a later heartbeat.
+            if message.lacksData, !self.parts.isConnected(peer) { return }
+            // The peer would reject entries that arrive before earlier ones, so they wait. If too many wait, they are lost.
+            if let count = self.waitingForDisk[peer]?.count {
+                if count < 1_024 { self.waitingForDisk[peer]?.append(message) }
+                return
+            }
+            if message.lacksData { self.waitingForDisk[peer] = [] }
         }
-        guard mustWait else { return self.parts.send(message, peer) }
-        self.loadingMessages[peer, default: 0] += 1
-        self.parts.disk.loadData(of: message, for: peer)
+        if message.lacksData {
+            self.parts.disk.loadData(of: message, for: peer)
+        } else {
+            self.parts.send(message, peer)
+        }
     }
 
     private func encodeSnapshot(at index: LogIndex) {
