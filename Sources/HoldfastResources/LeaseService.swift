@@ -108,9 +108,11 @@ package protocol LeaseService: Sendable {
     /// An operation that is sent twice with the same id and time limit (`notAfter`) is applied only once.
     func perform(_ call: LeaseCall)
 
-    /// Returns a rejection while the leader is too busy for claims, and `nil` otherwise. The caller can then reject a call without
-    /// reading its operations. This does not apply to claims of the controllers' own leases.
-    func rejectionOfClaims() -> Rejection?
+    /// Rejects claims that the caller has not parsed, if the leader is too busy for claims. Returns `nil` otherwise.
+    ///
+    /// - Parameter count: called only during an overload. Returns the number of claims, or `nil` if they must not be rejected.
+    func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)?
+
     /// Returns the current holder of each lease, or `nil` for a free lease without pins. Linearizable: the result includes all
     /// changes that were complete before the call.
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?]

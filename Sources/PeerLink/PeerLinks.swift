@@ -32,7 +32,7 @@ package final class PeerLinks: Sendable {
     package static let protocolName = "peer"
 
     /// The event loop for Raft and the connections between controllers. With one thread for both, no message has to wake a second
-    /// thread. Do not use it for other work, which could delay Raft's messages until the followers elect another leader.
+    /// thread. Apart from their limited TLS handshakes, do not use it for other work, which could delay Raft's messages until the followers elect another leader.
     package static let sharedEventLoop: any EventLoop = sharedGroup.next()
     private static let sharedGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 

@@ -147,19 +147,21 @@ import Utilities
     }
 
     @Test(
-        "only large calls that cannot name the controllers' namespace may be rejected without reading them",
+        "items are counted without parsing them, unless they may name the controllers' namespace",
         arguments: [
-            (4_096, "lease", false), (4_097, "lease", true), (4_097, "singular-controller", false),
-            (4_097, #"singular\u002dcontroller"#, false),
-        ]
+            (1, "lease", 1), (1_000, "{}{", 1_000), (0, "lease", nil), (1_001, "lease", nil),
+            (2, "singular-controller", nil),
+            (2, #"singular\u002dcontroller"#, nil),
+        ] as [(Int, String, Int?)]
     )
-    func rejectedUnread(bytes: Int, namespace: String, expected: Bool) {
-        let end = Array(#"{"namespace":"\#(namespace)"}"#.utf8)
-        let text = repeatElement(UInt8(ascii: " "), count: bytes - end.count) + end
-        #expect(text.withUnsafeBufferPointer(BulkFastPath.mayRejectUnread) == expected)
+    func counting(items: Int, namespace: String, expected: Int?) {
+        let list = repeatElement(#"{"namespace":"\#(namespace)"}"#, count: items).joined(separator: ",")
+        #expect(
+            Array(#"{"leases":[\#(list)]}"#.utf8).withUnsafeBufferPointer(BulkFastPath.countOrdinaryItems) == expected
+        )
     }
 
-    @Test("during an overload, a large call of Claim gets an error, and its operations do not reach the lease manager")
+    @Test("during an overload, the items of a large call of Claim are refused, and do not reach the lease manager")
     func overload() async throws {
         let leases = FakeLeases { $0.rejectionOfClaims = Rejection(.overloaded, retryAfterMilliseconds: 300) }
         let session = try await TestServices(leases: leases).loggedIn().session
@@ -170,9 +172,9 @@ import Utilities
             let execute = try #require(text.withUnsafeBufferPointer { session.readFrequentCall(name, $0) })
             return await withCheckedContinuation { done in execute(RPCReply { done.resume(returning: $0) }) }
         }
-        let result = try await call("Claim", items: 100)
-        let failure = #expect(throws: RPCFailure.self) { try result.get() }
-        #expect(failure?.code == "try again" && failure?.info == ["retry-after-ms": 300] && leases.operations.isEmpty)
+        let refused: JSONValue = ["outcome": "refused", "reason": "overloaded", "retry-after-ms": 300]
+        let response = try await call("Claim", items: 100).get().value
+        #expect(response == ["results": .array(Array(repeating: refused, count: 100))] && leases.operations.isEmpty)
         _ = try await call("Claim", items: 2).get()
         _ = try await call("Extend", items: 100).get()
         #expect(leases.operations.count == 102)

@@ -148,14 +148,16 @@ import Testing
     )
     func elsewhere() async throws {
         let test = try await ManagerUnderTest(leader: 2)
-        #expect(test.manager.rejectionOfClaims() == nil)
+        #expect(test.manager.rejectClaims { 10 } == nil)
         test.transport.set(OperationLoad(claimRetryAfterMilliseconds: 1_000))
         for number in 0..<64 as Range<UInt64> { #expect(test.performing(claim("b"), id: number).count == 1) }
         let read = try await test.transport.submittedItem(0).submission
         try await test.advanceClock(by: .milliseconds(1))
         #expect(read.isRead && test.transport.count == 1)
         read.reply(.applied(nil, index: 1))
-        #expect((1_000..<2_000).contains(test.manager.rejectionOfClaims()?.retryAfterMilliseconds ?? 0))
+        let rejection = test.manager.rejectClaims { 10 }?.rejection
+        #expect((1_000..<2_000).contains(rejection?.retryAfterMilliseconds ?? 0))
+        #expect(test.manager.statistics[.claim, .shed] == 74 && test.manager.statistics.rejectedLocally == 74)
         #expect(try await test.transport.submittedItem(1).submission.isRead)
         test.transport.set(OperationLoad())
         for number in 0..<64 as Range<UInt64> { test.performing(claim("b"), id: 200 + number) }

@@ -69,7 +69,7 @@ extension RPCFailure {
         let problem =
             switch rejection.reason {
             case .stopping: "this controller is stopping"
-            case .overloaded: "the cluster is overloaded"
+            case .overloaded: "too many calls are waiting"
             case .notLeader, .tryAgain, .deadlineExceeded, .abandoned: "no leader can be reached"
             }
         return .tryAgain(problem, retryAfter: rejection.retryAfterMilliseconds.map { Int(clamping: $0) })

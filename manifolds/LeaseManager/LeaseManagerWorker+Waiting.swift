@@ -2,6 +2,7 @@ import DependencyEngine
 import HoldfastResources
 import Leases
 import NIOConcurrencyHelpers
+import Synchronization
 
 extension LeaseManagerWorker {
     /// The maximum number of leases that are looked up at once. Raft cannot apply log entries during a lookup, so each
@@ -27,6 +28,7 @@ extension LeaseManagerWorker {
                 completion
             )
         else { return }
+        self.eventRequests.add(1, ordering: .sequentiallyConsistent)
         // If the wait is over according to this replica, ask the leader, because the replica may be behind. Otherwise,
         // wait for the event that reports a change.
         let current = self.routing.raft.current?.read { $0.lease(key)?.grant }
@@ -50,9 +52,12 @@ extension LeaseManagerWorker {
     func followEvents(of raft: any RaftService) async {
         // Subscribe before the first lookup, so that no event is missed.
         let events = raft.events { entry in
-            // If no client has to be told, storing a few changes takes less time than waking this task. A client that begins to
-            // wait after this check finds the changes in the replica.
-            guard entry.events.count <= 256, self.waiters.count == 0, self.watchers.count == 0 else { return false }
+            // If no client has to be told, storing a few changes takes less time than waking this task. Do not ask `waiters` and
+            // `watchers`, because clients can hold their locks for a long time.
+            let isQuiet =
+                self.eventRequests.load(ordering: .sequentiallyConsistent)
+                == self.quietRequests.load(ordering: .sequentiallyConsistent)
+            guard isQuiet, entry.events.count <= 256 else { return false }
             self.watchers.receive(entry)
             return true
         }
@@ -88,6 +93,7 @@ extension LeaseManagerWorker {
 
     func watch(_ query: WatchQuery, timeout: Duration) async throws -> WatchAnswer {
         try Task.checkCancellation()
+        self.eventRequests.add(1, ordering: .sequentiallyConsistent)
         let deadline = self.now + min(max(timeout, .zero), Self.longestTimeout)
         let watch = NIOLockedValueBox<(id: UInt64, timer: Timers.ID)?>(nil)
         defer { if let watch = watch.withLockedValue({ $0 }) { self.timers.cancel(watch.timer) } }

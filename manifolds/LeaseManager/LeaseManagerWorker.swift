@@ -59,6 +59,9 @@ final class LeaseManagerWorker: Worker, LeaseService {
     /// Extensions of sessions that were not sent yet; see `perform`.
     private let sessionCalls = NIOLockedValueBox<[PendingCall]>([])
     private let sessionTimer: SoonestTimer
+    /// Counts new waits and watches. While it equals `quietRequests`, there are none; see `followEvents`.
+    let eventRequests = Atomic<UInt64>(0)
+    let quietRequests = Atomic<UInt64>(0)
     private let isRefreshingLoad = Atomic(false)
     private let extensions = NIOLockedValueBox(ExtensionBatcher<PendingCall>())
 
@@ -156,6 +159,9 @@ final class LeaseManagerWorker: Worker, LeaseService {
         self.reads.expire(now: now)
         self.retryIndexedReads()
         self.waiters.removeAbandoned()
+        let requests = self.eventRequests.load(ordering: .sequentiallyConsistent)
+        let isQuiet = self.waiters.count == 0 && self.watchers.count == 0
+        self.quietRequests.store(isQuiet ? requests : .max, ordering: .sequentiallyConsistent)
         for key in self.waiters.takeUnconfirmedKeys() { self.askLeaderWhetherFree(key) }
     }
 
@@ -271,15 +277,18 @@ final class LeaseManagerWorker: Worker, LeaseService {
         return isRoundOver
     }
 
-    func rejectionOfClaims() -> Rejection? {
+    func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? {
         guard let route = self.routing.state().state.route,
-            let retryAfter = self.load(by: route).claimRetryAfterMilliseconds
+            let retryAfter = self.load(by: route).claimRetryAfterMilliseconds,
+            let count = count()
         else { return nil }
+        self.calls.count { statistics in
+            statistics.rejectedLocally += UInt64(count)
+            statistics[.claim, .shed] += UInt64(count)
+        }
         self.refreshLoad(of: route)
-        return AdmissionControl.rejection(
-            retryAfter: UInt64(retryAfter),
-            seed: UInt64(truncatingIfNeeded: self.now.attoseconds)
-        )
+        let seed = UInt64(truncatingIfNeeded: self.now.attoseconds)
+        return (AdmissionControl.rejection(retryAfter: UInt64(retryAfter), seed: seed), count)
     }
 
     /// On a follower, sends a read to the leader unless the previous one is unanswered. The response contains a new report, which
@@ -301,6 +310,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     /// can claim it again.
     private func denyHeldClaims(_ pending: inout PendingOperations, raft: any RaftService) -> Bool {
         let round = pending.round
+        let appliedIndex = raft.status.appliedIndex
         var held: [(index: Int, grant: Grant)] = []
         raft.read { state in
             for index in pending.entries.indices where pending.entries[index].isNewClaim(in: round) {
@@ -315,7 +325,6 @@ final class LeaseManagerWorker: Worker, LeaseService {
         }
         guard !held.isEmpty else { return false }
         self.calls.count { $0.heldLocally += UInt64(held.count) }
-        let appliedIndex = raft.status.appliedIndex
         return held.reduce(false) {
             pending.receive(.applied(.held(by: $1.grant), index: appliedIndex), for: $1.index, round: round) || $0
         }

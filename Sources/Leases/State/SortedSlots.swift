@@ -44,7 +44,7 @@ struct SortedSlots: Sendable {
         }
     }
 
-    /// Returns the position after `last` if the key belongs there. That can be wrong after any change, so this checks both neighbours.
+    /// Returns the position after `last` if the key belongs there. `last` may be outdated, so this compares the key with both neighbours.
     private func positionAfterLast(_ isBefore: (Int) -> Bool) -> (leaf: Int, index: Int)? {
         let (leaf, index) = self.last
         guard leaf < self.leaves.count, index < self.leaves[leaf].count, isBefore(Int(self.leaves[leaf][index])) else {

@@ -61,7 +61,11 @@ final class FakeLeases: LeaseService {
     /// The cancellation tokens that were passed to `perform` and `whenFree`, in the order of the calls.
     var callers: [CancellationToken] { self.state.withLockedValue { $0.callers } }
 
-    func rejectionOfClaims() -> Rejection? { self.state.withLockedValue { $0.script.rejectionOfClaims } }
+    func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? {
+        self.state.withLockedValue { $0.script.rejectionOfClaims }.flatMap { rejection in
+            count().map { (rejection, $0) }
+        }
+    }
 
     func perform(_ call: LeaseCall) {
         let script = self.state.withLockedValue { state in

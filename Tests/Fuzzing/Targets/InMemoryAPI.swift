@@ -81,7 +81,7 @@
 
         private let state = NIOLockedValueBox(LeaseState())
 
-        func rejectionOfClaims() -> Rejection? { nil }
+        func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? { nil }
 
         func perform(_ call: LeaseCall) {
             let entry = LeaseBatch(clock: .zero, operations: call.operations.map { Self.withTimeLimit($0) }).encoded()

@@ -134,6 +134,15 @@ extension JSONWriter {
         self.writeStaticString("}")
     }
 
+    /// Appends the response to a call whose items were rejected without reading them.
+    mutating func writeRefusals(_ rejection: Rejection, count: Int) {
+        self.writeResults(0..<count) { text, _ in
+            text.writeStaticString("{\"outcome\":\"refused\"")
+            text.writeRejection(rejection)
+            text.writeStaticString("}")
+        }
+    }
+
     private mutating func writeRejection(_ rejection: Rejection) {
         self.writeMember(",\"reason\":", rejection.reason.rawValue)
         if let retry = rejection.retryAfterMilliseconds { self.writeMember(",\"retry-after-ms\":", retry) }

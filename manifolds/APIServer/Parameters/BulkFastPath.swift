@@ -34,12 +34,21 @@ struct BulkFastPath {
     private var lastNamespace = LeaseCallLimits.defaultNamespace
     private var lastHolder = ""
 
-    /// Whether a call of `Claim` is so large that an overloaded controller rejects it as a whole, and certainly does not name the
+    /// During an overload, calls of `Claim` with more bytes than this are rejected without parsing them.
+    static let largeCallBytes = 4 << 10
+
+    /// Counts the items of a call without parsing them. Returns `nil` if there are none or too many, or if the call may name the
     /// namespace of the controllers' own leases. A name with escapes could be that namespace.
-    static func mayRejectUnread(_ bytes: UnsafeBufferPointer<UInt8>) -> Bool {
-        guard bytes.count > 4 << 10 else { return false }
+    static func countOrdinaryItems(_ bytes: UnsafeBufferPointer<UInt8>) -> Int? {
+        var (objects, isInString) = (0, false)
+        for byte in bytes {
+            if byte == UInt8(ascii: "\\") { return nil }
+            if byte == UInt8(ascii: "\"") { isInString.toggle() }
+            if byte == UInt8(ascii: "{"), !isInString { objects += 1 }
+        }
         let text = bytes.withMemoryRebound(to: CChar.self) { Array($0) } + [0]
-        return strchr(text, Int32(UInt8(ascii: "\\"))) == nil && strstr(text, LeaseNamespace.singularController) == nil
+        guard strstr(text, LeaseNamespace.singularController) == nil else { return nil }
+        return (1...LeaseCallLimits.itemsPerCall).contains(objects - 1) ? objects - 1 : nil
     }
 
     /// Reads the parameters of a call. Returns `nil` if the general parser must read them.

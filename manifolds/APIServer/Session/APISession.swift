@@ -106,10 +106,12 @@ final class APISession: RPCHandler {
             let method = BulkFastPath.Method(rawValue: call.method),
             self.services.gate.isOpen, let client = self.client, Facade.lease.admits(client)
         else { return nil }
-        if method == .claim, BulkFastPath.mayRejectUnread(parameters),
-            let rejection = self.services.leases.current?.rejectionOfClaims()
+        if method == .claim, parameters.count > BulkFastPath.largeCallBytes,
+            let (rejection, count) = self.services.leases.current?.rejectClaims(count: {
+                BulkFastPath.countOrdinaryItems(parameters)
+            })
         {
-            return { self.services.meter.counting(call, $0).fail(.tryAgain(rejection)) }
+            return { self.services.meter.counting(call, $0).succeed { $0.writeRefusals(rejection, count: count) } }
         }
         guard
             let (operations, timeout) = BulkFastPath.read(
