@@ -229,7 +229,7 @@ struct LogDatabase {
         try self.insert(entries, at: start)
     }
 
-    /// Adds entries without checking that they continue the log.
+    /// Adds entries. The caller must have checked that `start` is the index after the last entry.
     func insert(_ entries: [Entry], at start: LogIndex) throws {
         for (index, entry) in zip(start..., entries) {
             try self.database.run(

@@ -120,7 +120,7 @@ import Testing
         #expect(await buffer.next()?.index == 1)
         #expect(handled.withLockedValue { $0.isEmpty })
         let reader = Task { while let entry = await buffer.next(), entry.index > 0 {} }
-        // Entries go to the stream until the reader waits.
+        // The buffer calls the handler only once the reader waits, so append until that has happened.
         while handled.withLockedValue({ $0.isEmpty }) {
             buffer.append(Self.entry(2))
             await Task.yield()

@@ -59,8 +59,9 @@ final class LeaseManagerWorker: Worker, LeaseService {
     /// Extensions of sessions that were not sent yet; see `perform`.
     private let sessionCalls = NIOLockedValueBox<[PendingCall]>([])
     private let sessionTimer: SoonestTimer
-    /// Counts new waits and watches. While it equals `quietRequests`, there are none; see `followEvents`.
+    /// How many waits and watches clients have started so far.
     let eventRequests = Atomic<UInt64>(0)
+    /// The value of `eventRequests` when `check` last found no wait and no watch, or `.max` if it found some.
     let quietRequests = Atomic<UInt64>(0)
     private let isRefreshingLoad = Atomic(false)
     private let extensions = NIOLockedValueBox(ExtensionBatcher<PendingCall>())

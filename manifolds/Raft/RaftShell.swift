@@ -72,7 +72,7 @@ final class RaftShell {
     /// The actions that are not performed yet. While a term and vote are being written to the disk, all later actions
     /// wait here.
     private var actions: CircularBuffer<NodeAction<LeaseMachine.Output>> = []
-    /// The peers for which entries are being read from the disk, each with the later entries that wait for this.
+    /// While the disk reads entries for a peer, this holds the later messages with entries for that peer.
     private var waitingForDisk: [ServerID: [Message]] = [:]
     private var isSaving = false
     private var isPerforming = false

@@ -47,7 +47,7 @@ public actor Engine: Service {
     /// Whether this engine runs inside a worker of another engine. See `Manifold.nested`.
     private let isNested: Bool
     var waiters: [UInt64: Waiter] = [:]
-    /// If this is true, all `waiters` wait for `Condition.settled`, so most messages cannot wake them.
+    /// Whether all `waiters` wait for `Condition.settled`. The engine then need not check them after most messages.
     var waitsOnlyForSettled = true
     var lastWaiter: UInt64 = 0
     private var hasRun = false
