@@ -26,11 +26,13 @@ package struct Holder: Hashable, Sendable {
 
     package var name: String { self.parts.name }
     package var instance: String? { self.parts.instance }
-    var hasValue: Bool { self.text.withBytes { $0.contains(Self.valueSeparator) } }
+    var hasValue: Bool { self.text.withBytes { $0.hasControlCharacter && $0.contains(Self.valueSeparator) } }
 
     package var parts: (name: String, instance: String?, value: String?) {
         self.text.withBytes { bytes in
-            guard let end = bytes.firstIndex(where: { Self.isSeparator($0) }) else { return (self.text, nil, nil) }
+            guard bytes.hasControlCharacter, let end = bytes.firstIndex(where: { Self.isSeparator($0) }) else {
+                return (self.text, nil, nil)
+            }
             func part(after start: Int, until end: Int) -> String? {
                 start < end ? String(decoding: bytes[(start + 1)..<end], as: UTF8.self) : nil
             }

@@ -100,15 +100,16 @@ package enum LeaseLimits {
 
 extension UnsafeRawBufferPointer {
     /// Whether this UTF-8 text contains a control character (C0, DEL or C1). Such names would break terminals and logs.
-    fileprivate var hasControlCharacter: Bool {
-        // First check eight bytes at a time, which is fast. If none of these bytes can be part of a control character,
-        // only the last 0 to 7 bytes of the text remain to be checked. Otherwise, check all bytes one by one.
-        let words = self.count / 8
-        let isPlain = (0..<words).allSatisfy {
-            Self.isPlain(self.loadUnaligned(fromByteOffset: 8 * $0, as: UInt64.self))
+    var hasControlCharacter: Bool {
+        // First check eight bytes at a time, which is fast. The last word can overlap the one before it.
+        func isPlain(at offset: Int) -> Bool {
+            Self.isPlain(self.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
+        }
+        if self.count >= 8, isPlain(at: self.count - 8), (0..<self.count / 8).allSatisfy({ isPlain(at: 8 * $0) }) {
+            return false
         }
         var previous: UInt8 = 0
-        for byte in self[(isPlain ? 8 * words : 0)...] {
+        for byte in self {
             if byte < 0x20 || byte == 0x7f || (previous == 0xc2 && (0x80...0x9f).contains(byte)) { return true }
             previous = byte
         }

@@ -40,11 +40,16 @@ extension UnsafeRawBufferPointer {
             if word != otherWord { return UInt64(bigEndian: word) < UInt64(bigEndian: otherWord) ? -1 : 1 }
             offset += 8
         }
-        while offset < common {
-            if self[offset] != other[offset] { return Int(self[offset]) - Int(other[offset]) }
-            offset += 1
-        }
-        return self.count - other.count
+        let (last, otherLast) = (self.partialWord(before: common), other.partialWord(before: common))
+        return last == otherLast ? self.count - other.count : last < otherLast ? -1 : 1
+    }
+
+    /// Returns the `end % 8` bytes before the offset `end` as a big-endian number.
+    @inline(__always)
+    func partialWord(before end: Int) -> UInt64 {
+        guard end >= 8 else { return self[..<end].reduce(0) { $0 << 8 | UInt64($1) } }
+        let word = UInt64(bigEndian: self.loadUnaligned(fromByteOffset: end - 8, as: UInt64.self))
+        return word & (1 &<< UInt64(truncatingIfNeeded: 8 * (end & 7)) - 1)
     }
 
     func hasPrefix(_ prefix: UnsafeRawBufferPointer) -> Bool {
@@ -75,12 +80,7 @@ package struct StableHash: Hashable, Sendable {
             self.combine(UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)))
             offset += 8
         }
-        var last: UInt64 = 0
-        while offset < bytes.count {
-            last = (last << 8) | UInt64(bytes[offset])
-            offset += 1
-        }
-        self.combine(last)
+        self.combine(bytes.partialWord(before: bytes.count))
         self.combine(UInt64(bytes.count))
     }
 
@@ -157,11 +157,7 @@ struct KeyedHash: Sendable {
             state = self.mix(state ^ bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self), self.second)
             offset += 8
         }
-        var last: UInt64 = 0x80
-        while offset < bytes.count {
-            last = last << 8 | UInt64(bytes[offset])
-            offset += 1
-        }
+        let last = 0x80 &<< UInt64(truncatingIfNeeded: 8 * (bytes.count & 7)) | bytes.partialWord(before: bytes.count)
         state = self.mix(state ^ last, self.second)
     }
 

@@ -168,15 +168,11 @@ struct TextRange: Sendable, Hashable {
 extension UnsafeRawBufferPointer {
     @inline(__always)
     fileprivate var isASCII: Bool {
-        var union: UInt64 = 0
+        var union = self.partialWord(before: self.count)
         var offset = 0
         while self.count - offset >= 8 {
             union |= self.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
             offset += 8
-        }
-        while offset < self.count {
-            union |= UInt64(self[offset])
-            offset += 1
         }
         return union & 0x8080_8080_8080_8080 == 0
     }
