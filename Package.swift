@@ -132,6 +132,7 @@ let package = Package(
         .target(name: "CFileIdentity"),
         .target(name: "CProcess"),
         .systemLibrary(name: "CChecksum"),
+        .systemLibrary(name: "CPrefetch"),
 
         // The engine
         library(
@@ -143,7 +144,7 @@ let package = Package(
         library("EnginePlugins", ["DependencyEngine", logging]),
 
         // Pure: no I/O, no clock, no task, no lock, no logger
-        library("Utilities"),
+        library("Utilities", ["CPrefetch"]),
         library("Checksum", ["CChecksum"]),
         library("Leases", ["Utilities", deque, heap]),
         library("Holding", ["Utilities"]),

@@ -1,4 +1,5 @@
 import Leases
+import Utilities
 
 /// Decides which operations are accepted, which ones go into the next log entry, and which ones are rejected.
 ///
@@ -53,6 +54,10 @@ import Leases
     @usableFromInline init(limits: OperationLimits) { self.limits = limits }
 
     // MARK: Adding and removing
+
+    @usableFromInline func prefetch(for operations: [QueuedOperation]) {
+        for operation in operations { self.newestExtensions.prefetch(at: Int(operation.leaseAndHolderHash & 0xffff)) }
+    }
 
     /// Returns the slot of a queued extension that has the same hash of lease and holder, or nil. The caller must still
     /// compare the lease and the holder, because different ones can have the same hash.

@@ -116,11 +116,14 @@ struct KeyedHash: Sendable {
     ///
     /// The operations of one call can have consecutive ids. Up to four such ids get hashes that differ only in the
     /// lowest two bits, so their entries are near each other in a hash table. After the lookup of the first id, the
-    /// entries of the others are usually already in the processor's cache.
+    /// entries of the others are usually already in the processor's cache. Up to 1,024 such ids get the same upper half, so
+    /// they are in the same part of a `HashIndex`.
     @inline(__always)
     func callAsFunction(_ id: OperationID) -> UInt64 {
-        let group = self.mix(self.mix(self.first ^ id.high, self.second) ^ id.low >> 2, self.second)
-        return group & ~3 | id.low & 3
+        let client = self.mix(self.first ^ id.high, self.second)
+        let group = self.mix(client ^ id.low >> 2, self.second)
+        let run = self.mix(client ^ id.low >> 10, self.second)
+        return run & 0xffff_ffff_0000_0000 | group & 0xffff_fffc | id.low & 3
     }
 
     func callAsFunction(_ key: LeaseKey) -> UInt64 { key.name.withBytes { self.hash($0, in: self.prefix(key)) } }

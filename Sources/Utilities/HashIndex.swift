@@ -24,12 +24,11 @@ package struct HashIndex: Sendable {
         self.parts[self.part(of: hash)].find(hash, where: isMatch)
     }
 
-    /// Reads the slot at which a lookup of this hash begins. Use this only to load it into the processor's cache.
+    /// Starts to load the slot at which a lookup of this hash begins into the processor's cache.
     @inlinable @inline(__always)
-    package func firstSlot(for hash: UInt64) -> UInt64 {
-        self.parts[self.part(of: hash)].slots.withUnsafeBufferPointer {
-            $0.isEmpty ? 0 : $0[Int(truncatingIfNeeded: hash) & ($0.count - 1)]
-        }
+    package func prefetch(_ hash: UInt64) {
+        let part = self.part(of: hash)
+        self.parts[part].slots.prefetch(at: Int(UInt32(truncatingIfNeeded: hash)) & (self.parts[part].slots.count - 1))
     }
 
     /// Adds a number. The number must not be in the index yet.

@@ -81,6 +81,7 @@ final class OperationHubWorker: Worker, OperationHub {
                 return nil
             }
             let wasEmpty = state.queue.isEmpty
+            state.queue.prefetch(for: operations)
             for index in submissions.indices {
                 do throws(QueueRejection) {
                     try state.queue.enqueue(submissions[index], operations[index], now: now)

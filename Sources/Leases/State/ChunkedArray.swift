@@ -1,3 +1,5 @@
+import Utilities
+
 /// An array that stores its elements in chunks of 2,048.
 ///
 /// Copying this array is cheap, because the copy shares all chunks with the original. A later change to either array
@@ -17,6 +19,8 @@ struct ChunkedArray<Element: Sendable>: Sendable {
         @inline(__always) get { self.chunks[index >> Self.chunkBits][index & (Self.chunkSize - 1)] }
         _modify { yield &self.chunks[index >> Self.chunkBits][index & (Self.chunkSize - 1)] }
     }
+
+    func prefetch(at index: Int) { self.chunks[index >> Self.chunkBits].prefetch(at: index & (Self.chunkSize - 1)) }
 
     mutating func append(_ element: Element) {
         if self.chunks.last?.count ?? Self.chunkSize == Self.chunkSize { self.chunks.append([]) }

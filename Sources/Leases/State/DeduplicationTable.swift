@@ -48,8 +48,7 @@ struct DeduplicationTable: Sendable {
     private var intervals = Deque<[Int]>()
     private(set) var firstInterval: UInt64 = 0
     private var positions = HashIndex(parts: 256)
-    /// Only keeps the compiler from removing the reads of `prefetch`.
-    private var prefetchedSum: UInt64 = 0
+    private let addressOnly = AddressOnly()
 
     static func interval(_ time: UInt64) -> UInt64 { time >> Self.intervalBits }
 
@@ -81,12 +80,8 @@ struct DeduplicationTable: Sendable {
 
     func find(_ id: OperationID, hash: UInt64) -> Entry? { self.position(of: id, hash: hash).map { self[$0] } }
 
-    /// Loads the parts of the hash table for these ids into the processor's cache. The reads do not depend on each other, so the
-    /// processor can wait for several of them at once.
-    mutating func prefetch(_ ids: some Sequence<OperationID>) {
-        let hash = KeyedHash.process
-        for id in ids { self.prefetchedSum &+= self.positions.firstSlot(for: hash(id)) }
-    }
+    /// Starts to load the part of the hash table for this id into the processor's cache.
+    func prefetch(_ id: OperationID) { self.positions.prefetch(KeyedHash.process(id)) }
 
     /// Stores the outcome of an operation that is not in the table yet.
     mutating func insert(_ entry: Entry) { self.insert(entry, hash: KeyedHash.process(entry.id)) }
@@ -122,7 +117,7 @@ struct DeduplicationTable: Sendable {
     private mutating func removeExpired(in block: Int) {
         let entries = self.blocks[block]
         self.blocks[block] = []
-        self.prefetch(entries.lazy.map(\.id))
+        for entry in entries { self.prefetch(entry.id) }
         for (offset, entry) in entries.enumerated() {
             let position = block << Self.blockBits + offset
             let hash = KeyedHash.process(entry.id)

@@ -28,12 +28,12 @@ extension LeaseState {
             let items = all[start..<min(start + Self.lookupBatchSize, all.count)]
             lookups.removeAll(keepingCapacity: true)
             for item in items {
+                self.results.prefetch(item.id)
                 let name = item.name.bytes(in: bytes)
                 lookups.append(
                     LeaseLookup(name, group: item.group, hash: keyedHash.hash(name, in: groups[item.group].hashPrefix))
                 )
             }
-            self.results.prefetch(items.lazy.map(\.id))
             self.table.findSlots(of: &lookups, in: groups)
             for (item, lookup) in zip(items, lookups) {
                 let group = groups[item.group]

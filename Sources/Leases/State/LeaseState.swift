@@ -48,6 +48,13 @@ package struct LeaseState: Sendable {
     }
 }
 
+/// A stored property of this type makes the compiler pass a large struct by its address.
+///
+/// Otherwise, a mutating method often copies the whole struct before it calls a nonmutating one. Only the speed depends on this.
+struct AddressOnly: Sendable {
+    private let existential: (any Sendable)? = nil
+}
+
 // MARK: Reading
 
 extension LeaseState {

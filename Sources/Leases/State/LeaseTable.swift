@@ -95,6 +95,7 @@ struct LeaseTable: Sendable {
     private var slotsByKey = HashIndex(parts: 256)
     private var expiries = ExpiryQueue()
     private var firstFree = Self.noSlot
+    private let addressOnly = AddressOnly()
 
     // MARK: Reading
 
@@ -124,14 +125,19 @@ struct LeaseTable: Sendable {
     ///
     /// This is faster than separate lookups. Each lookup reads three places in memory: the hash table, the lease and
     /// its name. When there are many leases, these places are usually not in the processor's cache. Each loop below
-    /// reads one of the three places for all lookups. The processor can then do several of these slow reads at the same
-    /// time.
+    /// starts to load one of the three places for all lookups. The processor can then do several of these slow reads at
+    /// the same time.
     func findSlots(of lookups: inout [LeaseLookup], in groups: [OperationGroup]) {
+        for lookup in lookups { self.slotsByKey.prefetch(lookup.hash) }
         for index in lookups.indices {
-            lookups[index].slot = self.slotsByKey.find(lookups[index].hash) { _ in true }
+            guard let slot = self.slotsByKey.find(lookups[index].hash, where: { _ in true }) else { continue }
+            lookups[index].slot = slot
+            self.leases.prefetch(at: slot)
         }
         for index in lookups.indices {
-            if let slot = lookups[index].slot { lookups[index].lease = self.leases[slot] }
+            guard let slot = lookups[index].slot else { continue }
+            lookups[index].lease = self.leases[slot]
+            self.names.prefetch(at: lookups[index].lease.names)
         }
         // Most lookups have the same namespace and model as the previous one, so compare these only once.
         var sameGroups: (wanted: Int, stored: UInt32)?

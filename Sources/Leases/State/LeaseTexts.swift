@@ -1,3 +1,5 @@
+import Utilities
+
 /// Stores the names and the holders of all leases as UTF-8, in blocks of 32 KiB. So no lease needs a memory allocation
 /// of its own. A copy shares the blocks with the original, and a later change copies only the changed block.
 ///
@@ -56,6 +58,11 @@ struct LeaseTexts: Sendable {
                 UnsafeRawBufferPointer(rebasing: bytes[start + name..<start + name + holder])
             )
         }
+    }
+
+    func prefetch(at position: UInt32) {
+        let (block, offset) = Self.split(position)
+        self.blocks[block].prefetch(at: offset / 8)
     }
 
     mutating func remove(at position: UInt32) {

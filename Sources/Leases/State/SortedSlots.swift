@@ -12,6 +12,7 @@ struct SortedSlots: Sendable {
     private var last = (leaf: 0, index: 0)
 
     /// Adds a slot. `isBefore` must return whether the key in another slot is smaller than the new one.
+    @inline(__always)
     mutating func insert(_ slot: Int, isBefore: (Int) -> Bool) {
         guard !self.leaves.isEmpty else { return self.leaves.append([UInt32(slot)]) }
         let (leaf, index) = self.positionAfterLast(isBefore) ?? self.position(isBefore)
@@ -45,6 +46,7 @@ struct SortedSlots: Sendable {
     }
 
     /// Returns the position after `last` if the key belongs there. `last` may be outdated, so this compares the key with both neighbours.
+    @inline(__always)
     private func positionAfterLast(_ isBefore: (Int) -> Bool) -> (leaf: Int, index: Int)? {
         let (leaf, index) = self.last
         guard leaf < self.leaves.count, index < self.leaves[leaf].count, isBefore(Int(self.leaves[leaf][index])) else {
@@ -54,6 +56,7 @@ struct SortedSlots: Sendable {
         return next.map { isBefore(Int($0)) } == true ? nil : (leaf, index + 1)
     }
 
+    @inline(__always)
     private func position(_ isBefore: (Int) -> Bool) -> (leaf: Int, index: Int) {
         let leaf = Self.search(self.leaves.count - 1) { isBefore(Int(self.leaves[$0][self.leaves[$0].count - 1])) }
         let slots = self.leaves[leaf]
@@ -61,6 +64,7 @@ struct SortedSlots: Sendable {
     }
 
     /// Returns the first number below `count` for which `isBefore` returns false, or `count`.
+    @inline(__always)
     private static func search(_ count: Int, _ isBefore: (Int) -> Bool) -> Int {
         var (low, high) = (0, count)
         while low < high {
