@@ -194,7 +194,7 @@ let package = Package(
         manifold("LeaseManager", ["Leases", deque, heap, nioConcurrency]),
         manifold("LeaseTransport", ["Leases", "PeerLink", nioConcurrency, nioCore]),
         manifold("Metrics", ["LeaseQueue", "Leases", "Prometheus", nioConcurrency]),
-        manifold("HealthMonitor", ["ClusterIdentity"]),
+        manifold("HealthMonitor", ["ClusterIdentity", "Leases"]),
         manifold("Overview", ["ClusterIdentity", "Leases", "PeerLink", "RPC", nioConcurrency]),
         manifold("ServiceNotifier", ["Systemd", nioCore]),
         manifold(

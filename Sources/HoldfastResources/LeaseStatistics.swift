@@ -1,10 +1,8 @@
+package import Leases
+
 /// Statistics of a lease manager. Values described with "at present" are current values. All others are totals since
 /// the lease manager started.
 package struct LeaseStatistics: Sendable, Hashable {
-    package enum Kind: Int, Sendable, Hashable, CaseIterable {
-        case claim, extend, revoke, pin, unpin, resolve, account
-    }
-
     package enum Outcome: Int, Sendable, Hashable, CaseIterable {
         /// Applied successfully. Operations that were denied are counted as `held` or `denied` instead.
         case applied
@@ -23,7 +21,10 @@ package struct LeaseStatistics: Sendable, Hashable {
     /// The number of calls in progress at present.
     package var openCalls = 0
     /// The number of operations for each kind and outcome. Use the subscript to read one of these numbers.
-    package private(set) var operations = [UInt64](repeating: 0, count: Kind.allCases.count * Outcome.allCases.count)
+    package private(set) var operations = [UInt64](
+        repeating: 0,
+        count: OperationKind.allCases.count * Outcome.allCases.count
+    )
     /// Claims that this controller denied without asking the leader, because another client holds the lease according
     /// to this controller's own replica.
     package var heldLocally: UInt64 = 0
@@ -52,7 +53,7 @@ package struct LeaseStatistics: Sendable, Hashable {
     package init() {}
 
     /// The number of operations of one kind with one outcome.
-    package subscript(kind: Kind, outcome: Outcome) -> UInt64 {
+    package subscript(kind: OperationKind, outcome: Outcome) -> UInt64 {
         get { self.operations[kind.rawValue * Outcome.allCases.count + outcome.rawValue] }
         set { self.operations[kind.rawValue * Outcome.allCases.count + outcome.rawValue] = newValue }
     }

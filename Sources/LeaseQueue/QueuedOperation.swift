@@ -58,7 +58,7 @@ package import Leases
         let key = operation.command.key
         let keyHash = key.stableHash
         var (modelHash, leaseAndHolderHash) = (StableHash(), StableHash())
-        if operation.command.isClaim { modelHash.combine(key.model) }
+        if operation.kind == .claim { modelHash.combine(key.model) }
         // An extension with ids in `covers` already replaces others. Do not merge it again, because the result could
         // have too many ids in `covers`.
         var canMerge = false

@@ -116,10 +116,11 @@ package struct LeaseOperation: Hashable, Sendable {
     /// The last global time at which the operation can be applied. The result of the operation is stored until this
     /// time, and then for another `LeaseLimits.resolveWindowMilliseconds`.
     package var notAfter: GlobalTime
-    package var command: LeaseCommand
+    package var command: LeaseCommand { didSet { self.summary = CommandSummary(self.command) } }
     /// If this is set, the command has no effect unless the lease has this fencing token. So an extension or a revoke
     /// cannot affect a later tenure of the same holder.
     package var token: FencingToken?
+    private(set) var summary: CommandSummary
     /// The ids of other extensions that this extension replaces. It is said to *cover* them: only this extension is
     /// applied, and its result is also stored under the ids of the others.
     ///
@@ -138,6 +139,7 @@ package struct LeaseOperation: Hashable, Sendable {
         self.notAfter = notAfter
         self.command = command
         self.token = token
+        self.summary = CommandSummary(command)
         self.covers = covers
     }
 }

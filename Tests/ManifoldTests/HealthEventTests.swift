@@ -1,5 +1,6 @@
 import FoundationEssentials
 import HoldfastResources
+import Leases
 import Testing
 
 @testable import HealthMonitorManifold

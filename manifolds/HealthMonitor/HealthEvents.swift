@@ -1,5 +1,6 @@
 import FoundationEssentials
 import HoldfastResources
+import Leases
 import Logging
 import Utilities
 
@@ -49,7 +50,7 @@ struct OverloadReports {
         var start: Uptime
         var lastRejection: Uptime
         var nextReport: Uptime
-        var rejected: [LeaseStatistics.Kind: UInt64] = [:]
+        var rejected: [OperationKind: UInt64] = [:]
 
         var summary: String {
             let counts = self.rejected.map { "\($0): \($1)" }.sorted().joined(separator: ", ")
@@ -66,7 +67,7 @@ struct OverloadReports {
         defer { self.previous = statistics }
         guard let previous = self.previous else { return nil }
         var overload = self.current.take() ?? Overload(start: now, lastRejection: now, nextReport: now)
-        for kind in LeaseStatistics.Kind.allCases {
+        for kind in OperationKind.allCases {
             let (old, new) = (previous[kind, .shed], statistics[kind, .shed])
             // The counters start at zero when the lease manager restarts.
             let count = new >= old ? new - old : new

@@ -22,9 +22,8 @@ final class OpenCalls: Sendable {
     static func limit(for pending: PendingOperations) -> Int {
         var limit = Self.limit
         for index in pending.entries.indices {
-            guard let command = pending.entries[index].operation?.command else { continue }
-            if command.key.isSingularController { return .max }
-            if command.isClaim { limit = Self.limit / 2 }
+            if pending.entries[index].isSingularController { return .max }
+            if pending.entries[index].isClaim { limit = Self.limit / 2 }
         }
         return limit
     }
@@ -69,9 +68,7 @@ final class OpenCalls: Sendable {
             // After an overload, release the memory that the empty dictionary still uses.
             if state.calls.isEmpty, state.calls.capacity > 4_096 { state.calls = [:] }
             state.statistics.retries += UInt64(results.retries)
-            for (operation, outcome) in zip(results.operations, results.outcomes) {
-                state.statistics[.init(operation.command), .init(outcome, of: operation.command)] += 1
-            }
+            for (kind, outcome) in results.counted { state.statistics[kind, outcome] += 1 }
         }
     }
 
@@ -84,29 +81,15 @@ final class OpenCalls: Sendable {
     }
 }
 
-extension LeaseStatistics.Kind {
-    fileprivate init(_ command: LeaseCommand) {
-        switch command {
-        case .claim, .candidate: self = .claim
-        case .extend: self = .extend
-        case .revoke: self = .revoke
-        case .pin: self = .pin
-        case .unpin: self = .unpin
-        case .resolve: self = .resolve
-        case .account: self = .account
-        }
-    }
-}
-
 extension LeaseStatistics.Outcome {
-    fileprivate init(_ outcome: OperationOutcome, of command: LeaseCommand) {
+    init(_ outcome: OperationOutcome, of kind: OperationKind) {
         switch outcome {
         case .applied(let result, _):
             switch result {
             case .held: self = .held
             case .notHeld, .noSession, .expired, .invalid, .refused: self = .denied
             // The claim or extension was denied, because an operator has revoked the lease.
-            case .revoked where command.requestsLease, .revoking where command.requestsLease: self = .denied
+            case .revoked where kind.requestsLease, .revoking where kind.requestsLease: self = .denied
             case .granted, .revoked, .revoking, .pinned, .accountChanged, .resolved, nil: self = .applied
             }
         case .rejected(let rejection): self = rejection.reason == .overloaded ? .shed : .never

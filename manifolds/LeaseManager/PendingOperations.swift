@@ -44,19 +44,26 @@ struct PendingOperations: Sendable {
         var overloads = 0
         var expiries = 0
         var lastRejection: Rejection?
+        /// `nil` for a read.
+        let kind: OperationKind?
+        let isSingularController: Bool
 
-        init(_ operation: LeaseOperation?) {
+        init(_ operation: consuming LeaseOperation?) {
+            self.hasClientNotAfter = operation?.notAfter != .zero
+            self.kind = operation?.kind
+            self.isSingularController = operation?.isSingularController == true
             self.operation = operation
-            self.hasClientNotAfter = operation.map { $0.notAfter != .zero } ?? true
         }
 
-        var isClaim: Bool { self.operation?.command.isClaim ?? false }
+        var isClaim: Bool { self.kind == .claim }
     }
 
     /// What a finished call returns. A read has an outcome, but no operation.
     struct Results: Sendable {
         var operations: [LeaseOperation] = []
         var outcomes: [OperationOutcome] = []
+        /// What the statistics count for each operation.
+        var counted: [(OperationKind, LeaseStatistics.Outcome)] = []
         var retries: Int
     }
 
@@ -161,9 +168,10 @@ struct PendingOperations: Sendable {
     /// Sets the `notAfter` of all operations that have none. Returns false if this is impossible, because the global
     /// time is unknown.
     private mutating func chooseNotAfter(_ globalTime: GlobalTime?) -> Bool {
+        let notAfter = globalTime?.advanced(byMilliseconds: self.notAfterMargin)
         for index in self.entries.indices where self.entries[index].operation?.notAfter == .zero {
-            guard let globalTime else { return false }
-            self.entries[index].operation?.notAfter = globalTime.advanced(byMilliseconds: self.notAfterMargin)
+            guard let notAfter else { return false }
+            self.entries[index].operation?.notAfter = notAfter
         }
         return true
     }
@@ -320,9 +328,12 @@ struct PendingOperations: Sendable {
         var results = Results(retries: self.retries)
         results.operations.reserveCapacity(self.entries.count)
         results.outcomes.reserveCapacity(self.entries.count)
+        results.counted.reserveCapacity(self.entries.count)
         for index in self.entries.indices {
             if let operation = self.entries[index].operation.take() { results.operations.append(operation) }
-            if let outcome = self.entries[index].outcome.take() { results.outcomes.append(outcome) }
+            guard let outcome = self.entries[index].outcome.take() else { continue }
+            if let kind = self.entries[index].kind { results.counted.append((kind, .init(outcome, of: kind))) }
+            results.outcomes.append(outcome)
         }
         self.entries = []
         return results

@@ -66,7 +66,7 @@ enum LeaseMetrics {
         return [
             build.family("operations", .counter, "Operations requested from this controller, by result.") {
                 statistics in
-                LeaseStatistics.Kind.allCases.flatMap { kind in
+                OperationKind.allCases.flatMap { kind in
                     LeaseStatistics.Outcome.allCases.map { outcome in
                         MetricSample(
                             ["operation": MetricLabel.value(of: kind), "result": MetricLabel.value(of: outcome)],

@@ -61,7 +61,7 @@ struct Activity: Sendable, Codable, Equatable {
     var rejected: Double { self.rejectedClaims + self.rejectedExtensions + self.rejectedCritical }
 
     mutating func add(_ leases: LeaseStatistics) {
-        func rejected(_ kinds: LeaseStatistics.Kind...) -> Double { kinds.reduce(0) { $0 + Double(leases[$1, .shed]) } }
+        func rejected(_ kinds: OperationKind...) -> Double { kinds.reduce(0) { $0 + Double(leases[$1, .shed]) } }
         (self.claims, self.extensions) = (Double(leases[.claim, .applied]), Double(leases[.extend, .applied]))
         (self.rejectedClaims, self.rejectedExtensions) = (rejected(.claim), rejected(.extend, .resolve))
         self.rejectedCritical = rejected(.revoke, .pin, .unpin, .account)

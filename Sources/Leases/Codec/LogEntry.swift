@@ -53,6 +53,7 @@ package struct LeaseBatchWriter {
 
     package mutating func write(_ operation: LeaseOperation) {
         self.writer.write(operation, to: &self.bytes)
+        guard operation.kind != .extend else { return }
         switch operation.command {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _):
             // Only entries with a value get the newer version. So controllers of the previous release can read all

@@ -79,7 +79,8 @@ final class AuditLog: Sendable {
 
     /// Whether `record` logs this operation.
     static func includes(_ operation: LeaseOperation) -> Bool {
-        switch operation.command {
+        guard !operation.kind.requestsLease else { return false }
+        return switch operation.command {
         case .revoke(_, nil, _), .pin, .unpin: true
         default: false
         }

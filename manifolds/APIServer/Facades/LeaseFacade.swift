@@ -101,6 +101,7 @@ extension APIServices {
         _ reply: RPCReply
     ) throws(RPCFailure) {
         try client.authorize(operations, raft: self.raft.current)
+        let isAudited = operations.contains(where: AuditLog.includes)
         let call = LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) {
             operations,
             outcomes in
@@ -116,7 +117,7 @@ extension APIServices {
                     $0.writeOutcome(outcomes[$1], of: operations[$1])
                 }
             }
-            guard operations.contains(where: AuditLog.includes) else { return reply.complete(.success(result)) }
+            guard isAudited else { return reply.complete(.success(result)) }
             Task(executorPreference: ReadExecutor.short) {
                 self.audit.record(operations, outcomes, client)
                 reply.complete(.success(result))
