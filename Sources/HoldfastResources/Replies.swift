@@ -57,9 +57,11 @@ package struct ReplyBatcher: ~Copyable {
 
     /// Adds an outcome. It is delivered at the next `flush()`, or earlier when an outcome for another receiver is
     /// added.
-    package mutating func reply(_ outcome: OperationOutcome, to address: ReplyAddress) {
-        if let receiver, receiver !== address.receiver { self.flush() }
-        self.receiver = address.receiver
+    package mutating func reply(_ outcome: consuming OperationOutcome, to address: ReplyAddress) {
+        if self.receiver !== address.receiver {
+            self.flush()
+            self.receiver = address.receiver
+        }
         self.outcomes.append(IndexedOutcome(index: address.index, outcome: outcome))
     }
 
@@ -67,7 +69,7 @@ package struct ReplyBatcher: ~Copyable {
     package mutating func flush() {
         self.receiver?.receive(self.outcomes)
         self.receiver = nil
-        self.outcomes.removeAll()
+        self.outcomes.removeAll(keepingCapacity: true)
     }
 }
 

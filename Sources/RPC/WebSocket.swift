@@ -173,9 +173,8 @@ package struct WebSocketReader {
 
     private mutating func nextFrame() throws(WebSocketViolation) -> Frame? {
         let start = self.buffer.readerIndex
-        guard let first = self.buffer.getInteger(at: start, as: UInt8.self),
-            let second = self.buffer.getInteger(at: start + 1, as: UInt8.self)
-        else { return nil }
+        guard let flags = self.buffer.getInteger(at: start, as: UInt16.self) else { return nil }
+        let (first, second) = (UInt8(flags >> 8), UInt8(flags & 0xff))
         var headerBytes = 2
         var length = UInt64(second & 0x7f)
         if first & 0x08 != 0 {
@@ -244,15 +243,12 @@ extension ByteBuffer {
             _ = try? self.copyBytes(at: expectedPayload, to: payload, length: length)
             self.moveWriterIndex(to: payload + length)
         }
-        self.setInteger(0x80 | kind.rawValue, at: start)
-        let maskBit: UInt8 = mask == nil ? 0 : 0x80
+        let flags = UInt16(0x80 | kind.rawValue) << 8 | (mask == nil ? 0 : 0x80)
         switch length {
-        case ..<126: self.setInteger(maskBit | UInt8(length), at: start + 1)
-        case ...Int(UInt16.max):
-            self.setInteger(maskBit | 126, at: start + 1)
-            self.setInteger(UInt16(length), at: start + 2)
+        case ..<126: self.setInteger(flags | UInt16(length), at: start)
+        case ...Int(UInt16.max): self.setInteger(UInt32(flags | 126) << 16 | UInt32(length), at: start)
         default:
-            self.setInteger(maskBit | 127, at: start + 1)
+            self.setInteger(flags | 127, at: start)
             self.setInteger(UInt64(length), at: start + 2)
         }
         if let mask { self.setInteger(mask, at: payload - 4) }

@@ -152,6 +152,15 @@ struct JSONTests {
         }
     }
 
+    @Test("whole numbers of each length are written correctly, also at the end of the writer's buffer")
+    func decimals() {
+        let powers = sequence(first: 1 as UInt64) { $0 < .max / 10 ? $0 * 10 : nil }
+        let numbers = Array(repeatElement(powers.flatMap { [$0 - 1, $0] } + [.max], count: 20).joined())
+        var buffer = ByteBuffer()
+        buffer.writeJSON { for number in numbers { $0.writeDecimal(number) } }
+        #expect(String(buffer: buffer) == numbers.map(String.init).joined())
+    }
+
     @Test("an infinite double or NaN is written as null")
     func notANumber() {
         #expect(JSONValue.double(.infinity).description == "null")

@@ -20,7 +20,7 @@ struct ChangeHistory: Sendable {
     /// entries again after its restart.
     ///
     /// - Returns: the new changes, and whether changes before them are missing.
-    mutating func append(_ entry: LeaseEvents) -> (changes: [LeaseChange], gap: Bool) {
+    mutating func append(_ entry: LeaseEvents) -> (changes: [LeaseEvent], gap: Bool) {
         let afterEntry = WatchCursor(index: entry.index + 1, offset: 0)
         var gap = false
         if entry.gap || self.start == nil {
@@ -38,17 +38,17 @@ struct ChangeHistory: Sendable {
         }
         guard afterEntry > self.end else { return ([], gap) }
         self.end = afterEntry
-        let new = entry.events.enumerated().map { offset, event in
-            LeaseChange(event, cursor: WatchCursor(index: entry.index, offset: UInt32(offset) + 1))
+        for (offset, event) in entry.events.enumerated() {
+            let change = LeaseChange(event, cursor: WatchCursor(index: entry.index, offset: UInt32(offset) + 1))
+            self.textBytes += change.textBytes
+            self.changes.append(change)
         }
-        self.changes.append(contentsOf: new)
-        for change in new { self.textBytes += change.textBytes }
         while self.changes.count > self.limit || self.textBytes > 64 * self.limit {
             let oldest = self.changes.removeFirst()
             self.textBytes -= oldest.textBytes
             self.start = oldest.cursor
         }
-        return (new, gap)
+        return (entry.events, gap)
     }
 
     /// Returns the changes after `query.after` that match the query. If changes after `query.after` may be missing,

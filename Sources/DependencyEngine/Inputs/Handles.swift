@@ -8,7 +8,10 @@ public struct Deferred<Value: Sendable>: Sendable {
     let clock: EngineClock
 
     /// The provider's value, or nil while the handle is empty.
-    public var current: Value? { self.source.content.value?.value(as: Value.self) }
+    @inlinable public var current: Value? { (self.output as? TypedOutput<Value>)?.value }
+
+    /// The caller's module casts this. It knows the type of the value, so it does not have to look that up for each call.
+    @usableFromInline var output: AnyObject? { self.source.content.value }
 
     /// The provider's value as a `Stamped`, which shows whether the value is outdated. Nil while the handle is empty.
     public var stamped: Stamped<Value>? { Stamped(self.source.content, of: self.source.name) }

@@ -138,8 +138,8 @@ extension Output {
 }
 
 /// An `Output` whose value has the type `Value`.
-final class TypedOutput<Value: Sendable>: Output {
-    let value: Value
+@usableFromInline final class TypedOutput<Value: Sendable>: Output {
+    @usableFromInline let value: Value
     private let isExpired = Atomic(false)
 
     init(_ value: Value) {

@@ -177,6 +177,9 @@ package struct JSONReader {
         return UnsafeBufferPointer(rebasing: self.bytes[self.index..<end])
     }
 
+    /// The number of bytes that have not been read yet.
+    package var remainingCount: Int { self.bytes.count - self.index }
+
     /// Skips bytes that the caller has read itself, for example from `restOfOutermostObject`.
     package mutating func skip(count: Int) { self.index += count }
 
@@ -348,7 +351,8 @@ package struct JSONReader {
 
 extension UnsafeBufferPointer<UInt8> {
     /// Whether the buffer contains exactly the UTF-8 bytes of `text`.
-    @inlinable package func equals(_ text: StaticString) -> Bool {
+    @inlinable @inline(__always)
+    package func equals(_ text: StaticString) -> Bool {
         self.equals(UnsafeBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
     }
 
@@ -358,10 +362,13 @@ extension UnsafeBufferPointer<UInt8> {
         return text.withUTF8 { self.equals($0) }
     }
 
-    @inlinable func equals(_ other: Self) -> Bool {
+    @inlinable @inline(__always)
+    func equals(_ other: Self) -> Bool {
         guard self.count == other.count else { return false }
-        for index in 0..<self.count where self[index] != other[index] { return false }
-        return true
+        // Without an early exit, the compiler compares a short constant text in a few instructions.
+        var difference: UInt8 = 0
+        for index in 0..<other.count { difference |= self[index] ^ other[index] }
+        return difference == 0
     }
 
     /// Returns the index of the first quotation mark, backslash or byte that is not printable ASCII, or `count` if there is none.

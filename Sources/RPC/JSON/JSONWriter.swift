@@ -15,14 +15,16 @@ package import NIOCore
 
     // MARK: Text that is JSON already
 
-    @inlinable package mutating func writeBytes(_ bytes: UnsafeRawBufferPointer) {
+    @inlinable @inline(__always)
+    package mutating func writeBytes(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count <= self.pending.count - self.pendingCount else { return self.flush(appending: bytes) }
         guard let source = bytes.baseAddress, let start = self.pending.baseAddress else { return }
         (start + self.pendingCount).copyMemory(from: source, byteCount: bytes.count)
         self.pendingCount += bytes.count
     }
 
-    @inlinable package mutating func writeStaticString(_ text: StaticString) {
+    @inlinable @inline(__always)
+    package mutating func writeStaticString(_ text: StaticString) {
         self.writeBytes(UnsafeRawBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
     }
 
@@ -127,17 +129,18 @@ package import NIOCore
 
     /// Appends the decimal digits of `number` without creating a string.
     @usableFromInline package mutating func writeDecimal(_ number: UInt64) {
-        // The digits are computed from last to first. The largest number has 20 digits.
-        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 20) { digits in
-            var rest = number
-            var first = digits.count
-            repeat {
-                first -= 1
-                digits.initializeElement(at: first, to: UInt8(ascii: "0") + UInt8(truncatingIfNeeded: rest % 10))
-                rest /= 10
-            } while rest > 0
-            self.writeBytes(UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(digits)[first...]))
+        // The largest number has 20 digits.
+        if self.pending.count - self.pendingCount < 20 {
+            self.flush(appending: UnsafeRawBufferPointer(start: nil, count: 0))
         }
+        var (count, limit) = (1, 10 as UInt64)
+        while count < 20, number >= limit { (count, limit) = (count + 1, limit &* 10) }
+        var rest = number
+        for index in (self.pendingCount..<self.pendingCount + count).reversed() {
+            self.pending[index] = UInt8(ascii: "0") &+ UInt8(truncatingIfNeeded: rest % 10)
+            rest /= 10
+        }
+        self.pendingCount += count
     }
 }
 

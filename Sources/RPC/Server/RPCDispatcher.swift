@@ -1,7 +1,7 @@
 import NIOCore
 
 /// Parses the messages of one connection, and passes the requests to its handler. Any thread can use it.
-struct RPCDispatcher: Sendable {
+final class RPCDispatcher: Sendable {
     enum Outcome: Sendable {
         /// The request will be answered.
         case started
@@ -17,6 +17,18 @@ struct RPCDispatcher: Sendable {
     let handler: any RPCHandler
     let responses: EventLoopQueue<RPCSession.Response>
     let limits: JSONLimits
+
+    init(
+        connection: UInt64,
+        handler: any RPCHandler,
+        responses: EventLoopQueue<RPCSession.Response>,
+        limits: JSONLimits
+    ) {
+        self.connection = connection
+        self.handler = handler
+        self.responses = responses
+        self.limits = limits
+    }
 
     struct ParsedMessage: Sendable {
         var message: Result<RPCMessage, RPCMessageError>

@@ -197,9 +197,8 @@ final class RPCSession: ChannelDuplexHandler {
             self.dispatch(bytes: bytes) { $0.start(message, as: .scan, bytes: bytes) }
             return true
         }
-        let limits = self.server.limits
-        self.reader.limits.messageBytes = self.limiter.isLoggedIn ? limits.messageBytes : limits.anonymousMessageBytes
-        self.reader.limits.frameBytes = self.reader.limits.messageBytes
+        let limit = self.limiter.isLoggedIn ? self.server.limits.messageBytes : self.server.limits.anonymousMessageBytes
+        (self.reader.limits.messageBytes, self.reader.limits.frameBytes) = (limit, limit)
         let event: WebSocketReader.Event?
         do { event = try self.reader.next() } catch {
             self.close(error.code, error.reason)
@@ -223,8 +222,11 @@ final class RPCSession: ChannelDuplexHandler {
 
     private func handle(_ message: ByteBuffer, isDraining: Bool) {
         let bytes = message.readableBytes
-        guard bytes > Self.largeMessageBytes, self.limiter.hasBudget, let dispatcher = self.dispatcher,
-            let eventLoop = self.context?.eventLoop
+        guard let dispatcher = self.dispatcher else { return }
+        guard bytes > Self.largeMessageBytes else {
+            return self.finish(dispatcher.handle(dispatcher.parse(message), isDraining: isDraining), bytes: bytes)
+        }
+        guard self.limiter.hasBudget, let eventLoop = self.context?.eventLoop
         else { return self.dispatch(bytes: bytes) { $0.handle($0.parse(message), isDraining: isDraining) } }
         self.isHandlingLargeMessage = true
         Self.lowPriorityThreads.runIfActive(eventLoop: eventLoop) {

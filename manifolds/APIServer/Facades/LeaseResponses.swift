@@ -77,11 +77,13 @@ extension JSONWriter {
     }
 
     /// Appends a member to a JSON object. `name` must include the quotes and separators, for example `,"token":`.
+    @inline(__always)
     mutating func writeMember(_ name: StaticString, _ number: UInt64) {
         self.writeStaticString(name)
         self.writeDecimal(min(number, UInt64(Int64.max)))
     }
 
+    @inline(__always)
     mutating func writeMember(_ name: StaticString, _ value: String) {
         self.writeStaticString(name)
         self.writeJSON(value)

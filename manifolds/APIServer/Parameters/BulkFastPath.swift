@@ -27,12 +27,12 @@ struct BulkFastPath {
     private var cursor: JSONReader
     private let method: Method
     private let model: String
-    private let now: GlobalTime?
     private let ids: OperationIDs
     // The namespace and the holder of the previous item. The next item usually has the same ones, and then shares these
     // strings.
     private var lastNamespace = LeaseCallLimits.defaultNamespace
     private var lastHolder = ""
+    private var latestNotAfter = GlobalTime.zero
 
     /// During an overload, calls of `Claim` with more bytes than this are rejected without parsing them.
     static let largeCallBytes = 4 << 10
@@ -61,14 +61,17 @@ struct BulkFastPath {
         _ method: Method,
         _ bytes: UnsafeBufferPointer<UInt8>,
         model: String,
-        now: GlobalTime?,
+        now: @autoclosure () -> GlobalTime?,
         ids: OperationIDs
     ) -> (operations: [LeaseOperation], timeout: Duration)? {
         // In large calls, many operations refer to the name of the model. Copy the name, because otherwise all threads
         // contend for the reference count of one string.
         let model = bytes.count > Self.smallCallBytes ? String(decoding: Array(model.utf8), as: UTF8.self) : model
-        var reader = BulkFastPath(cursor: JSONReader(bytes), method: method, model: model, now: now, ids: ids)
-        return reader.readCall()
+        var reader = BulkFastPath(cursor: JSONReader(bytes), method: method, model: model, ids: ids)
+        guard let call = reader.readCall() else { return nil }
+        guard reader.latestNotAfter > .zero, let now = now() else { return call }
+        return reader.latestNotAfter > now.advanced(byMilliseconds: LeaseLimits.notAfterHorizonMilliseconds)
+            ? nil : call
     }
 
     private mutating func readCall() -> (operations: [LeaseOperation], timeout: Duration)? {
@@ -94,6 +97,8 @@ struct BulkFastPath {
     private mutating func readItems() -> [LeaseOperation]? {
         guard self.cursor.skip(UInt8(ascii: "[")) else { return nil }
         var operations: [LeaseOperation] = []
+        // An item usually has at least 64 bytes.
+        operations.reserveCapacity(min(self.cursor.remainingCount / 64, LeaseCallLimits.itemsPerCall))
         repeat {
             guard operations.count < LeaseCallLimits.itemsPerCall, let operation = self.readItem() else { return nil }
             operations.append(operation)
@@ -159,7 +164,7 @@ struct BulkFastPath {
         if let limit = item.notAfter {
             guard id != nil, (1...LeaseCallLimits.largestInteger).contains(limit) else { return nil }
             notAfter = GlobalTime(milliseconds: UInt64(limit))
-            if let now, notAfter > now.advanced(byMilliseconds: LeaseLimits.notAfterHorizonMilliseconds) { return nil }
+            self.latestNotAfter = max(self.latestNotAfter, notAfter)
         }
         let namespace = item.namespace.map { Self.string($0, last: &self.lastNamespace) }
         let key = LeaseKey(

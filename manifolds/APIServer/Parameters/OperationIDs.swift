@@ -55,10 +55,11 @@ extension JSONWriter {
     /// Appends an id as 32 hexadecimal digits in lower case.
     mutating func writeHexadecimal(_ id: OperationID) {
         withUnsafeTemporaryAllocation(byteCount: 32, alignment: 1) { bytes in
-            for position in 0..<32 {
-                let half = position < 16 ? id.high : id.low
-                let digit = UInt8(truncatingIfNeeded: half >> UInt64(60 - position % 16 * 4)) & 15
-                bytes[position] = digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10
+            let digits = ("0123456789abcdef" as StaticString).utf8Start
+            for position in 0..<16 {
+                let shift = UInt64(truncatingIfNeeded: 60 - 4 * position)
+                bytes[position] = digits[Int(id.high &>> shift & 15)]
+                bytes[position + 16] = digits[Int(id.low &>> shift & 15)]
             }
             self.writeBytes(UnsafeRawBufferPointer(bytes))
         }
