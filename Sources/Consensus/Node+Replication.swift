@@ -190,8 +190,8 @@ extension Node {
 
     // MARK: Sending
 
-    /// Sends a message that `RaftCore` has created. `RaftCore` has no entries and no snapshot data, so the node first
-    /// adds them to the messages that need them.
+    /// Sends a message that `RaftCore` has created. `RaftCore` has no entries and no snapshot data, so the node adds those
+    /// that it has in memory. The caller of the node reads the others from the disk; see `Message.lacksData`.
     private mutating func send(_ message: Message, to peer: ServerID, now: Milliseconds) {
         switch message {
         case .appendEntries(let append) where append.previousIndex == 0 && self.log.firstIndex > 1:

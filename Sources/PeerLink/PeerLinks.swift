@@ -38,7 +38,8 @@ package final class PeerLinks: Sendable {
 
     /// This controller's id.
     package let local: UInt64
-    /// The event loop of the connections that this controller opens. Raft runs on it too.
+    /// The event loop of the connections that this controller opens, and of those that it accepts on the port for controllers.
+    /// Raft runs on it too.
     package let eventLoop: any EventLoop
     /// The links by id. `nil` after `close`.
     private let openLinks: NIOLockedValueBox<[UInt64: Link]?>

@@ -29,9 +29,8 @@ struct PendingRequests: Sendable {
     /// How long the leader's latest `OperationLoad` is valid. During this time, this controller itself rejects the
     /// operations that the leader would reject because of overload.
     ///
-    /// The leader sends its load only with its responses, and there are few responses while this controller rejects
-    /// most operations. Without a time limit, the controller could still reject operations long after the overload has
-    /// ended.
+    /// The leader sends its load only with its responses. Without a time limit, this controller could still reject
+    /// operations long after the overload has ended, for example if a response is lost.
     static let loadValidity = Duration.milliseconds(250)
     /// The retry delay for operations that are rejected because too many others have no outcome yet, in milliseconds.
     static let retryAfterMilliseconds: UInt64 = 500

@@ -3,7 +3,7 @@ import NIOPosix
 import Utilities
 
 /// The threads that the Raft worker uses: one that writes to the disk, one that encodes snapshots, and the event loop,
-/// which also handles the connections that this controller opens to other controllers.
+/// which also handles the connections to other controllers.
 struct RaftThreads: Sendable {
     let eventLoop: any EventLoop
     let disk = NIOThreadPool(numberOfThreads: 1)
