@@ -164,4 +164,41 @@ import Testing
         #expect(test.transport.count == 2 + 64)
         try await test.stop()
     }
+
+    @Test("after the leader has rejected claims, large calls are rejected while too many claims are in progress")
+    func claimWindow() async throws {
+        let test = try await ManagerUnderTest(leader: 1)
+        func isRejected() -> Bool { test.manager.rejectClaims { 100 } != nil }
+        for number in 0..<4 as Range<UInt64> { test.performing(claim("a"), claim("b"), id: 2 * number) }
+        #expect(!isRejected())
+        for claim in test.operations.submissions[..<2] { claim.reply(.rejected(Rejection(.overloaded))) }
+        #expect(isRejected())
+        // Small calls are not limited.
+        #expect(test.performing(claim("c"), id: 100).count == 0)
+        // The limit remains while it causes rejections, and ends a second after the last one.
+        for _ in 0..<2 * ClaimWindow.quietTicks {
+            try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
+            #expect(isRejected())
+        }
+        for _ in 0..<ClaimWindow.quietTicks { try await test.advanceClock(by: LeaseManagerWorker.checkInterval) }
+        #expect(!isRejected())
+        try await test.stop()
+    }
+
+    @Test("the limit for claims in progress always allows one call, and grows by an eighth of the answered claims")
+    func claimWindowGrowth() {
+        var window = ClaimWindow()
+        window.started(1_000)
+        window.ended(1_000, rejected: 1_000)
+        let calls = (0..<20).map { _ in
+            var count = 0
+            while window.admitsCall() {
+                window.started(100)
+                count += 1
+            }
+            window.ended(100 * count, rejected: 0)
+            return count
+        }
+        #expect(calls == [1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 4, 4, 5, 5, 6])
+    }
 }

@@ -55,3 +55,43 @@ enum AdmissionControl {
         return Rejection(.overloaded, retryAfterMilliseconds: retryAfter + spread)
     }
 }
+
+/// Limits the claims that this controller has in progress, after the leader has rejected some. The limit applies only to large calls.
+///
+/// The leader's report is not enough for these calls. Whenever it accepts claims again, many times more arrive than it can
+/// grant, and rejecting them there is slow. The limit shrinks by each rejected claim, and grows by an eighth of the answered ones.
+struct ClaimWindow: Sendable {
+    /// The limit ends after this many calls of `tick` without a rejection.
+    static let quietTicks = 4
+    /// The delay that clients should wait after a rejection, in milliseconds.
+    static let retryAfterMilliseconds: UInt32 = 250
+
+    private var inProgress = 0
+    private var limit: Double?
+    private var ticksLeft = 0
+
+    mutating func started(_ count: Int) { self.inProgress += count }
+
+    /// Records that claims have ended, of which `rejected` were rejected because of overload.
+    mutating func ended(_ count: Int, rejected: Int) {
+        if rejected > 0 {
+            self.limit = self.limit ?? Double(self.inProgress)
+            self.ticksLeft = Self.quietTicks
+        }
+        self.limit = self.limit.map { max($0 + Double(count - rejected) / 8 - Double(rejected), 1) }
+        self.inProgress -= count
+    }
+
+    /// Returns whether another large call may start. One call always may, so that the limit can grow again.
+    mutating func admitsCall() -> Bool {
+        guard let limit = self.limit, Double(self.inProgress) >= limit else { return true }
+        self.ticksLeft = Self.quietTicks
+        return false
+    }
+
+    /// Call this every `LeaseManagerWorker.checkInterval`.
+    mutating func tick() {
+        self.ticksLeft = max(self.ticksLeft - 1, 0)
+        if self.ticksLeft == 0 { self.limit = nil }
+    }
+}

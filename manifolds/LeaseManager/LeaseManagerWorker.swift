@@ -157,6 +157,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     private func check() {
         let now = self.now
         for call in self.calls.all { call.checkOverdue(now: now) }
+        self.calls.withClaimWindow { $0.tick() }
         self.reads.expire(now: now)
         self.retryIndexedReads()
         self.waiters.removeAbandoned()
@@ -280,7 +281,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? {
         guard let route = self.routing.state().state.route,
-            let retryAfter = self.load(by: route).claimRetryAfterMilliseconds,
+            let retryAfter = self.load(by: route).claimRetryAfterMilliseconds
+                ?? self.calls.withClaimWindow({ $0.admitsCall() ? nil : ClaimWindow.retryAfterMilliseconds }),
             let count = count()
         else { return nil }
         self.calls.count { statistics in

@@ -31,6 +31,7 @@ final class OpenCalls: Sendable {
     private struct State: Sendable {
         var calls: [ObjectIdentifier: PendingCall] = [:]
         var statistics = LeaseStatistics()
+        var claims = ClaimWindow()
         var isClosed = false
     }
 
@@ -51,12 +52,17 @@ final class OpenCalls: Sendable {
     /// Changes the statistics. Use this for values that `remove` does not count.
     func count(_ body: (inout LeaseStatistics) -> Void) { self.state.withLockedValue { body(&$0.statistics) } }
 
+    func withClaimWindow<Value>(_ body: (inout ClaimWindow) -> Value) -> Value {
+        self.state.withLockedValue { body(&$0.claims) }
+    }
+
     func add(_ call: PendingCall, limit: Int) -> Admission {
         self.state.withLockedValue { state in
             guard !state.isClosed else { return .closed }
             guard state.calls.count < limit else { return .full }
             if call.isCounted { state.statistics.calls += 1 }
             state.calls[ObjectIdentifier(call)] = call
+            state.claims.started(call.claimCount)
             return .accepted
         }
     }
@@ -64,7 +70,9 @@ final class OpenCalls: Sendable {
     /// Removes a finished call and counts its outcomes.
     func remove(_ call: PendingCall, _ results: PendingOperations.Results) {
         self.state.withLockedValue { state in
-            state.calls[ObjectIdentifier(call)] = nil
+            if state.calls.removeValue(forKey: ObjectIdentifier(call)) != nil, call.claimCount > 0 {
+                state.claims.ended(call.claimCount, rejected: results.counted.count { $0 == (.claim, .shed) })
+            }
             // After an overload, release the memory that the empty dictionary still uses.
             if state.calls.isEmpty, state.calls.capacity > 4_096 { state.calls = [:] }
             state.statistics.retries += UInt64(results.retries)

@@ -29,6 +29,7 @@ final class PendingCall: Sendable {
     /// Whether `LeaseStatistics.calls` includes this call. False for calls that the lease manager itself creates, to
     /// ask the leader for a read index.
     let isCounted: Bool
+    let claimCount: Int
     private let completion: @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
     private let state: NIOLockedValueBox<State>
 
@@ -47,6 +48,7 @@ final class PendingCall: Sendable {
         self.deadline = pending.deadline
         self.limit = OpenCalls.limit(for: pending)
         self.isCounted = isCounted
+        self.claimCount = pending.entries.indices.count { pending.entries[$0].isClaim }
         self.completion = completion
         self.state = .init(State(pending: pending))
     }
