@@ -15,6 +15,7 @@ struct PeerBenchmark {
         var etcd: String
         /// The arguments of `leaseclaimer`.
         var holdfast: String
+        var leases = 10_000
         var isLatency = false
     }
 
@@ -24,11 +25,13 @@ struct PeerBenchmark {
         Work(name: "extensions", etcd: "extend:256", holdfast: "--mix extend=1 --in-flight 256"),
         Work(name: "bulk", etcd: "batch128:32", holdfast: "--mix extend=1 --in-flight 4096 --bulk 128"),
         Work(name: "one-claim", etcd: "claim:1", holdfast: "--mix claim=1 --in-flight 1", isLatency: true),
-        // Controllers collect heartbeats for an eighth of their time limit, so more of them must be in flight than with etcd.
+        // Both answer from memory. Controllers first replicate one heartbeat of each session, and collect these for an eighth of
+        // their time limit. With few sessions and a short time limit, this ends before the measurement begins.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",
-            holdfast: "--mix extend=1 --in-flight 4096 --namespace session --timeout 400ms"
+            holdfast: "--mix extend=1 --in-flight 256 --namespace session --timeout 400ms",
+            leases: 1_000
         ),
     ]
 
@@ -67,7 +70,7 @@ struct PeerBenchmark {
     private func measureHoldfast(_ work: Work) async throws -> Double {
         // As with etcd, no lease expires during a run. The first and the last second are not measured.
         let arguments =
-            "\(work.holdfast) --leases 10000 --claim-time 1h --fresh-time 1h --connections 16 --for \(Self.seconds + 2)s"
+            "\(work.holdfast) --leases \(work.leases) --claim-time 1h --fresh-time 1h --connections 16 --for \(Self.seconds + 2)s"
         let result = try await LocalCluster.with(self.children) { cluster in
             let words = arguments.split(separator: " ").map(String.init)
             return try await LoadProcess(words, on: cluster, only: cluster.leader(), self.children).result()

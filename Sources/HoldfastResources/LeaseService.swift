@@ -105,7 +105,8 @@ package protocol LeaseService: Sendable {
     /// has an outcome. Shortly after the time-out, operations that still have none get the outcome `rejected` or
     /// `unknown`.
     ///
-    /// An operation that is sent twice with the same id and time limit (`notAfter`) is applied only once.
+    /// An operation that is sent twice with the same id and time limit (`notAfter`) is applied only once. An extension of a
+    /// session that would change nothing can be granted without the leader.
     func perform(_ call: LeaseCall)
 
     /// Rejects claims that the caller has not parsed, if the leader is too busy for claims. Returns `nil` otherwise.

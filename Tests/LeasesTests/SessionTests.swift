@@ -32,6 +32,17 @@ import Testing
         _ = scene.state.apply(LeaseBatch(clock: .zero, operations: claims))
     }
 
+    @Test("a session that has ended cannot be extended while its leases are still being removed")
+    func endingSession() {
+        var scene = Scene()
+        self.open(&scene)
+        self.claimMany(LeaseLimits.expiriesPerBatch + 1, &scene)
+        let session = key("s1", namespace: LeaseNamespace.session)
+        #expect(scene.state.extensibleLease(session, of: self.holder) == scene.state.lease(session))
+        _ = scene.apply(.revoke(session, holder: self.holder, force: false), clock: 0)
+        #expect(scene.state.lease(session) != nil && scene.state.extensibleLease(session, of: self.holder) == nil)
+    }
+
     @Test("a lease in a session lasts as long as the session, and needs no extension of its own")
     func duration() {
         var scene = Scene()

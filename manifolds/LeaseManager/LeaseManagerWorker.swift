@@ -56,6 +56,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let waiters: LeaseWaiters
     let watchers = LeaseWatchers()
     let reads = ReadIndexQueue()
+    let globalTimeBound = NIOLockedValueBox(GlobalTimeBound())
     /// Extensions of sessions that were not sent yet; see `perform`.
     private let sessionCalls = NIOLockedValueBox<[PendingCall]>([])
     private let sessionTimer: SoonestTimer
@@ -171,6 +172,9 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     func perform(_ call: LeaseCall) {
         guard !call.operations.isEmpty else { return call.completion([], []) }
+        var call = call
+        let areHeartbeats = call.operations.allSatisfy(\.extendsSession)
+        if areHeartbeats, self.answerHeartbeats(&call) { return }
         let timeout = min(max(call.timeout, .zero), Self.longestTimeout)
         let pending = PendingOperations(
             call.operations.lazy.map { $0 },
@@ -184,7 +188,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
             completion: call.completion
         )
         if call.isPart { return pendingCall.start() }
-        guard call.operations.allSatisfy(\.extendsSession) else {
+        guard areHeartbeats else {
             return self.mayWait(call) ? self.delay(pendingCall) : pendingCall.start()
         }
         // Thousands of clients extend one session each. Without this delay, almost every extension would cause a message to

@@ -52,6 +52,16 @@ final class OpenCalls: Sendable {
     /// Changes the statistics. Use this for values that `remove` does not count.
     func count(_ body: (inout LeaseStatistics) -> Void) { self.state.withLockedValue { body(&$0.statistics) } }
 
+    /// Counts a call of heartbeats that this controller answers itself. Returns false if the lease manager has stopped.
+    func countAnswered(heartbeats: Int) -> Bool {
+        self.state.withLockedValue { state in
+            guard !state.isClosed else { return false }
+            state.statistics.calls += 1
+            state.statistics[.extend, .applied] += UInt64(heartbeats)
+            return true
+        }
+    }
+
     func withClaimWindow<Value>(_ body: (inout ClaimWindow) -> Value) -> Value {
         self.state.withLockedValue { body(&$0.claims) }
     }

@@ -91,6 +91,15 @@ extension LeaseState {
         return self.remaining(self.table.endTime(of: slot))
     }
 
+    /// Returns a lease if `holder` could extend it now. Returns nil if `holder` has another value than in its claim.
+    package func extensibleLease(_ key: LeaseKey, of holder: Holder) -> Lease? {
+        guard let slot = self.table.slot(of: key), holder.text.withBytes({ self.table.hasHolderText(slot, $0) }),
+            !self.table.leases[slot].isRevoking, !self.hasEnded(slot),
+            self.table.endingSessions.isEmpty || self.table.sessions[slot]?.isEnding != true
+        else { return nil }
+        return self.lease(slot, holder: holder)
+    }
+
     /// The number of candidates for a lease.
     package func candidateCount(_ key: LeaseKey) -> Int {
         (self.table.candidates.byLease[key] ?? []).count { self.tenureEnd(of: $0, for: key) != nil }
@@ -179,10 +188,10 @@ extension LeaseState {
         return leases
     }
 
-    private func lease(_ slot: Int) -> Lease {
+    private func lease(_ slot: Int, holder: Holder? = nil) -> Lease {
         let lease = self.table.leases[slot]
         return Lease(
-            holder: self.table.holder(slot),
+            holder: holder ?? self.table.holder(slot),
             token: FencingToken(lease.token),
             end: GlobalTime(milliseconds: self.table.endTime(of: slot)),
             remainingMilliseconds: self.remaining(self.table.endTime(of: slot)),

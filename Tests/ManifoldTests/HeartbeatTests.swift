@@ -1,0 +1,106 @@
+import HoldfastResources
+import Leases
+import TestSupport
+import Testing
+
+@testable import LeaseManagerManifold
+
+@Suite(.timeLimit(.minutes(1))) struct HeartbeatTests {
+    private static let session = key("s1", namespace: LeaseNamespace.session)
+
+    private static func heartbeat(by holder: Holder = "a", for milliseconds: UInt64 = 32_000) -> LeaseCommand {
+        .extend(self.session, holder: holder, milliseconds: milliseconds)
+    }
+
+    /// Returns a follower with a session that ends at the global time 34,000. The follower has requested a read when its own clock
+    /// showed the current time, and the leader has answered it at the global time 500.
+    private func followerAfterRead() async throws -> ManagerUnderTest {
+        let test = try await ManagerUnderTest(leader: 2)
+        test.raft.apply([operation(.claim(Self.session, holder: "a", milliseconds: 34_000), id: 100)])
+        #expect(test.performing(Self.heartbeat(), isPart: true).count == 0)
+        test.raft.apply(clock: 500)
+        let read = try await test.transport.submittedItem(0).submission
+        try #require(read.isRead)
+        read.reply(.applied(nil, index: 2))
+        return test
+    }
+
+    private func answer(_ remaining: UInt64) -> [OperationOutcome] {
+        [.applied(.granted(Grant(holder: "a", token: FencingToken(1), remainingMilliseconds: remaining)), index: 0)]
+    }
+
+    @Test(
+        "only a frequent heartbeat is replicated with a reserve",
+        arguments: [(2_000, 34_000), (2_001, 32_000)] as [(UInt64, UInt64)]
+    )
+    func reserve(passed: UInt64, expected: UInt64) async throws {
+        let test = try await ManagerUnderTest(leader: 2)
+        test.raft.apply([operation(.claim(Self.session, holder: "a", milliseconds: 32_000), id: 100)])
+        test.raft.apply(clock: passed)
+        test.performing(Self.heartbeat(), isPart: true)
+        #expect(test.transport.submitted.compactMap(\.submission.operation?.command) == [Self.heartbeat(for: expected)])
+        try await test.stop()
+    }
+
+    @Test("the reserve does not make a session longer than the limit")
+    func longestSession() async throws {
+        let test = try await ManagerUnderTest(leader: 2)
+        test.raft.apply([operation(.claim(Self.session, holder: "a", milliseconds: LeaseLimits.longest), id: 100)])
+        let heartbeat = Self.heartbeat(for: LeaseLimits.longest)
+        test.performing(heartbeat, isPart: true)
+        #expect(test.transport.submitted.compactMap(\.submission.operation?.command) == [heartbeat])
+        try await test.stop()
+    }
+
+    @Test("guarantee 2: an answer from the replica promises only committed time, even if the replica is behind")
+    func answers() async throws {
+        let test = try await self.followerAfterRead()
+        #expect(test.performing(Self.heartbeat()).all == self.answer(33_488))
+        // The global time of the replica does not advance.
+        try await test.advanceClock(by: .milliseconds(400))
+        #expect(test.performing(Self.heartbeat()).all == self.answer(33_088))
+        #expect(test.performing(Self.heartbeat(for: 33_088)).all == self.answer(33_088))
+        #expect(test.manager.statistics[.extend, .applied] == 3)
+        #expect(test.performing(Self.heartbeat(for: 33_089)).count == 0)
+        try await test.stop()
+        #expect(test.performing(Self.heartbeat()).all == [.rejected(Rejection(.stopping))])
+    }
+
+    @Test("a controller stops answering heartbeats one second after it has requested its last successful read")
+    func withoutLeader() async throws {
+        let test = try await self.followerAfterRead()
+        let before = test.transport.count
+        try await test.advanceClock(by: .milliseconds(999))
+        for _ in 0..<3 { #expect(test.performing(Self.heartbeat()).count == 1) }
+        #expect(test.transport.submitted[before...].map(\.submission.isRead) == [true])
+        try await test.advanceClock(by: .milliseconds(1))
+        #expect(test.performing(Self.heartbeat()).count == 0)
+        try await test.stop()
+    }
+
+    @Test("the leader decides about heartbeats of other holders and other tenures, and about other leases")
+    func others() async throws {
+        let test = try await self.followerAfterRead()
+        test.raft.apply([operation(claim("db", for: 60_000), id: 101)])
+        #expect(test.performing(Self.heartbeat(by: "b")).count == 0)
+        #expect(test.performing(Self.heartbeat(for: 1_999)).count == 0)
+        #expect(test.performing(extend("db")).count == 0)
+        #expect(test.performing(Self.heartbeat(), Self.heartbeat(by: "b")).count == 0)
+        for token in [1, 2] as [UInt64] {
+            var heartbeat = operation(Self.heartbeat())
+            heartbeat.token = FencingToken(token)
+            let calls = Counter()
+            test.manager.perform(LeaseCall(operations: [heartbeat], timeout: .seconds(5)) { _, _ in calls.add() })
+            #expect(calls.value == (token == 1 ? 1 : 0))
+        }
+        try await test.stop()
+    }
+
+    @Test("the leader decides about the heartbeat of a revoked session", arguments: [false, true])
+    func revoked(isForced: Bool) async throws {
+        let test = try await self.followerAfterRead()
+        test.raft.apply([operation(.revoke(Self.session, holder: nil, force: isForced), id: 101)])
+        #expect(test.performing(Self.heartbeat()).count == 0)
+        try await test.stop()
+    }
+}
