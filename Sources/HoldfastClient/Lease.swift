@@ -140,8 +140,8 @@ public struct LeaseResult: Sendable, Hashable {
         guard self.outcome == .applied, self.token != nil, let created = self.operation.created,
             let remaining = self.expiresIn, remaining > .zero
         else { return }
-        // Rely at most on the requested time, unless an overloaded cluster has granted more. In that case, `renewAfter`
-        // is more than half of the requested time.
+        // Rely at most on the requested time, unless the cluster has granted more, for example during an overload. In
+        // that case, `renewAfter` is more than half of the requested time.
         let isLonger = self.renewAfter.map { $0 > requested / 2 } ?? false
         self.safeUntil = created + safeTime(ofGranted: isLonger ? remaining : min(requested, remaining))
     }

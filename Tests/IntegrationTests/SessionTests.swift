@@ -28,8 +28,11 @@ import Testing
     func frequentHeartbeats() async throws {
         try await TestCluster.withClient { client, cluster in
             let session = Lease("s1", namespace: "session")
-            _ = try await client.claim(session, holder: "a", for: .seconds(3_600))
-            let item: JSONValue = ["namespace": "session", "lease": "s1", "holder": "a", "duration-ms": 3_600_000]
+            let token = try #require(try await client.claim(session, holder: "a", for: .seconds(3_600)).token)
+            let item: JSONValue = [
+                "namespace": "session", "lease": "s1", "holder": "a", "duration-ms": 3_600_000,
+                "token": .int(Int64(token)),
+            ]
             func heartbeat(_ connection: RPCClient) async throws -> JSONValue? {
                 let call: JSONValue = ["leases": [item], "timeout-ms": 2_000]
                 return try await connection.call(facade: "Lease", version: 1, method: "Extend", params: call)[

@@ -17,7 +17,7 @@ import Testing
     private func followerAfterRead() async throws -> ManagerUnderTest {
         let test = try await ManagerUnderTest(leader: 2)
         test.raft.apply([operation(.claim(Self.session, holder: "a", milliseconds: 34_000), id: 100)])
-        #expect(test.performing(Self.heartbeat(), isPart: true).count == 0)
+        #expect(test.beating(Self.heartbeat(), isPart: true).count == 0)
         test.raft.apply(clock: 500)
         let read = try await test.transport.submittedItem(0).submission
         try #require(read.isRead)
@@ -37,7 +37,7 @@ import Testing
         let test = try await ManagerUnderTest(leader: 2)
         test.raft.apply([operation(.claim(Self.session, holder: "a", milliseconds: 32_000), id: 100)])
         test.raft.apply(clock: passed)
-        test.performing(Self.heartbeat(), isPart: true)
+        test.beating(Self.heartbeat(), isPart: true)
         #expect(test.transport.submitted.compactMap(\.submission.operation?.command) == [Self.heartbeat(for: expected)])
         try await test.stop()
     }
@@ -47,7 +47,7 @@ import Testing
         let test = try await ManagerUnderTest(leader: 2)
         test.raft.apply([operation(.claim(Self.session, holder: "a", milliseconds: LeaseLimits.longest), id: 100)])
         let heartbeat = Self.heartbeat(for: LeaseLimits.longest)
-        test.performing(heartbeat, isPart: true)
+        test.beating(heartbeat, isPart: true)
         #expect(test.transport.submitted.compactMap(\.submission.operation?.command) == [heartbeat])
         try await test.stop()
     }
@@ -55,15 +55,15 @@ import Testing
     @Test("guarantee 2: an answer from the replica promises only committed time, even if the replica is behind")
     func answers() async throws {
         let test = try await self.followerAfterRead()
-        #expect(test.performing(Self.heartbeat()).all == self.answer(33_488))
+        #expect(test.beating(Self.heartbeat()).all == self.answer(33_488))
         // The global time of the replica does not advance.
         try await test.advanceClock(by: .milliseconds(400))
-        #expect(test.performing(Self.heartbeat()).all == self.answer(33_088))
-        #expect(test.performing(Self.heartbeat(for: 33_088)).all == self.answer(33_088))
+        #expect(test.beating(Self.heartbeat()).all == self.answer(33_088))
+        #expect(test.beating(Self.heartbeat(for: 33_088)).all == self.answer(33_088))
         #expect(test.manager.statistics[.extend, .applied] == 3)
-        #expect(test.performing(Self.heartbeat(for: 33_089)).count == 0)
+        #expect(test.beating(Self.heartbeat(for: 33_089)).count == 0)
         try await test.stop()
-        #expect(test.performing(Self.heartbeat()).all == [.rejected(Rejection(.stopping))])
+        #expect(test.beating(Self.heartbeat()).all == [.rejected(Rejection(.stopping))])
     }
 
     @Test("a controller stops answering heartbeats one second after it has requested its last successful read")
@@ -71,10 +71,10 @@ import Testing
         let test = try await self.followerAfterRead()
         let before = test.transport.count
         try await test.advanceClock(by: .milliseconds(999))
-        for _ in 0..<3 { #expect(test.performing(Self.heartbeat()).count == 1) }
+        for _ in 0..<3 { #expect(test.beating(Self.heartbeat()).count == 1) }
         #expect(test.transport.submitted[before...].map(\.submission.isRead) == [true])
         try await test.advanceClock(by: .milliseconds(1))
-        #expect(test.performing(Self.heartbeat()).count == 0)
+        #expect(test.beating(Self.heartbeat()).count == 0)
         try await test.stop()
     }
 
@@ -82,17 +82,37 @@ import Testing
     func others() async throws {
         let test = try await self.followerAfterRead()
         test.raft.apply([operation(claim("db", for: 60_000), id: 101)])
-        #expect(test.performing(Self.heartbeat(by: "b")).count == 0)
-        #expect(test.performing(Self.heartbeat(for: 1_999)).count == 0)
-        #expect(test.performing(extend("db")).count == 0)
-        #expect(test.performing(Self.heartbeat(), Self.heartbeat(by: "b")).count == 0)
-        for token in [1, 2] as [UInt64] {
-            var heartbeat = operation(Self.heartbeat())
-            heartbeat.token = FencingToken(token)
-            let calls = Counter()
-            test.manager.perform(LeaseCall(operations: [heartbeat], timeout: .seconds(5)) { _, _ in calls.add() })
-            #expect(calls.value == (token == 1 ? 1 : 0))
-        }
+        #expect(test.beating(Self.heartbeat(by: "b")).count == 0)
+        #expect(test.beating(Self.heartbeat(for: 1_999)).count == 0)
+        #expect(test.beating(extend("db"), token: 2).count == 0)
+        #expect(test.beating(Self.heartbeat(), token: 2).count == 0)
+        #expect(test.beating(Self.heartbeat(), token: nil).count == 0)
+        #expect(test.beating(Self.heartbeat()).count == 1)
+        try await test.stop()
+    }
+
+    @Test("if one heartbeat of a call needs a log entry, all frequent ones are replicated with a reserve")
+    func wholeCall() async throws {
+        let test = try await self.followerAfterRead()
+        let before = test.transport.count
+        #expect(test.beating(Self.heartbeat(), Self.heartbeat(by: "b"), isPart: true).count == 0)
+        #expect(
+            test.transport.submitted[before...].map(\.submission.operation?.command) == [
+                Self.heartbeat(for: 34_000), Self.heartbeat(by: "b"),
+            ]
+        )
+        try await test.stop()
+    }
+
+    @Test("a replica that is older than the last read answers no heartbeats")
+    func restartedRaft() async throws {
+        let test = try await self.followerAfterRead()
+        let restarted = FakeRaft(id: 1, leader: 2)
+        restarted.apply([operation(.claim(Self.session, holder: "a", milliseconds: 34_000), id: 100)])
+        test.setRaft(restarted)
+        #expect(test.beating(Self.heartbeat()).count == 0)
+        restarted.apply(clock: 500)
+        #expect(test.beating(Self.heartbeat()).all == self.answer(33_488))
         try await test.stop()
     }
 
@@ -100,7 +120,24 @@ import Testing
     func revoked(isForced: Bool) async throws {
         let test = try await self.followerAfterRead()
         test.raft.apply([operation(.revoke(Self.session, holder: nil, force: isForced), id: 101)])
-        #expect(test.performing(Self.heartbeat()).count == 0)
+        #expect(test.beating(Self.heartbeat()).count == 0)
         try await test.stop()
+    }
+}
+
+extension ManagerUnderTest {
+    /// Starts one call whose commands have a token. With `isPart`, the lease manager does not delay it.
+    @discardableResult
+    fileprivate func beating(_ commands: LeaseCommand..., token: UInt64? = 1, isPart: Bool = false) -> Outcomes {
+        let outcomes = Outcomes()
+        let operations = commands.map {
+            LeaseOperation(id: id(1), notAfter: .zero, command: $0, token: token.map(FencingToken.init))
+        }
+        var call = LeaseCall(operations: operations, timeout: .seconds(5)) {
+            for outcome in $1 { outcomes.append(outcome) }
+        }
+        call.isPart = isPart
+        self.manager.perform(call)
+        return outcomes
     }
 }

@@ -4,31 +4,41 @@ import Leases
 import NIOConcurrencyHelpers
 import Utilities
 
-/// What to do with a frequent heartbeat. A heartbeat is an extension of a session. It is *frequent* if the session still has at
-/// least 15/16 of the requested time.
+/// An extension of a session that still has at least 15/16 of the requested time.
 ///
 /// For such a heartbeat, the controller requests 1/16 more time than the client did. Until this reserve is used up, later
 /// heartbeats would change nothing, so the controller answers them from its replica. These answers promise only time that the
 /// cluster has already committed.
-enum FrequentHeartbeat: Sendable, Hashable {
-    /// The session already lasts long enough.
-    case answer(Grant)
-    /// Send the heartbeat to the leader with this duration in milliseconds.
-    case replicate(UInt64)
+struct FrequentHeartbeat: Sendable {
+    private let session: Lease
+    private let requested: UInt64
 
-    /// Returns `nil` if the heartbeat is not frequent.
+    /// Returns `nil` if the operation is not a frequent heartbeat according to `state`.
     ///
-    /// - Parameter latest: the result of `GlobalTimeBound.latest`.
-    init?(requesting milliseconds: UInt64, for session: Lease, latest: GlobalTime?) {
-        let reserve = milliseconds / 16
-        guard LeaseLimits.durationMilliseconds.contains(milliseconds),
-            session.remainingMilliseconds >= milliseconds - reserve
+    /// The operation must have a token. Without one, it could be meant for a later and shorter tenure that the replica does not
+    /// contain yet.
+    init?(_ operation: LeaseOperation, in state: borrowing LeaseState) {
+        guard let token = operation.token, case .extend(let key, let holder, let requested) = operation.command,
+            LeaseLimits.durationMilliseconds.contains(requested),
+            let session = state.extensibleLease(key, of: holder), session.token == token,
+            session.remainingMilliseconds >= requested - requested / 16
         else { return nil }
-        var grant = session.grant
-        grant.remainingMilliseconds = latest?.milliseconds(until: session.end) ?? 0
-        self =
-            grant.remainingMilliseconds >= milliseconds
-            ? .answer(grant) : .replicate(min(milliseconds + reserve, LeaseLimits.longest))
+        (self.session, self.requested) = (session, requested)
+    }
+
+    /// Returns the answer, if the session already lasts long enough.
+    func grant(_ bound: GlobalTimeBound, now: Uptime) -> Grant? {
+        let replicaTime = GlobalTime(milliseconds: self.session.end.milliseconds - self.session.remainingMilliseconds)
+        guard let latest = bound.latest(replicaTime: replicaTime, now: now) else { return nil }
+        var grant = self.session.grant
+        grant.remainingMilliseconds = latest.milliseconds(until: self.session.end)
+        return grant.remainingMilliseconds >= self.requested ? grant : nil
+    }
+
+    /// The command for the leader, which includes the reserve.
+    func command(for key: LeaseKey) -> LeaseCommand {
+        let milliseconds = min(self.requested + self.requested / 16, LeaseLimits.longest)
+        return .extend(key, holder: self.session.holder, milliseconds: milliseconds)
     }
 }
 
@@ -56,9 +66,12 @@ struct GlobalTimeBound: Sendable {
 
     mutating func readSucceeded(requested: Uptime, globalTime: GlobalTime) { self.read = (requested, globalTime) }
 
-    /// Returns the bound, or `nil` if there was no recent read.
-    func latest(now: Uptime) -> GlobalTime? {
-        guard let read = self.read, (.zero..<Self.validity).contains(now - read.requested) else { return nil }
+    /// Returns the bound, or `nil` if there was no recent read. Also returns `nil` if the replica is older than that read, which
+    /// happens after a restart of Raft.
+    func latest(replicaTime: GlobalTime, now: Uptime) -> GlobalTime? {
+        guard let read = self.read, (.zero..<Self.validity).contains(now - read.requested),
+            replicaTime >= read.globalTime
+        else { return nil }
         // Add 10 ms because the leader's clock can be 1 % faster, and 2 ms because both times are rounded down.
         return read.globalTime.advanced(byMilliseconds: UInt64((now - read.requested).wholeMilliseconds) + 12)
     }
@@ -70,30 +83,19 @@ extension LeaseManagerWorker {
     func answerHeartbeats(_ call: inout LeaseCall) -> Bool {
         guard let raft = self.routing.raft.current else { return false }
         let (bound, now) = (self.globalTimeBound.withLockedValue { $0 }, self.now)
-        var (outcomes, hasFrequent) = ([OperationOutcome](), false)
-        for index in call.operations.indices {
-            guard case .extend(let key, let holder, let milliseconds) = call.operations[index].command,
-                let session = raft.read({ $0.extensibleLease(key, of: holder) }),
-                call.operations[index].token ?? session.token == session.token,
-                let heartbeat = FrequentHeartbeat(
-                    requesting: milliseconds,
-                    for: session,
-                    latest: bound.latest(now: now)
-                )
-            else { continue }
-            hasFrequent = true
-            switch heartbeat {
-            case .answer(let grant): outcomes.append(.applied(.granted(grant), index: 0))
-            case .replicate(let longer):
-                call.operations[index].command = .extend(key, holder: holder, milliseconds: longer)
-            }
+        let heartbeats = raft.read { state in call.operations.map { FrequentHeartbeat($0, in: state) } }
+        if bound.isReadDue(now: now), heartbeats.contains(where: { $0 != nil }) { self.renewGlobalTimeBound(now: now) }
+        let outcomes = heartbeats.compactMap { heartbeat in
+            heartbeat?.grant(bound, now: now).map { OperationOutcome.applied(.granted($0), index: 0) }
         }
-        if hasFrequent, bound.isReadDue(now: now) { self.renewGlobalTimeBound(now: now) }
-        guard outcomes.count == call.operations.count, self.calls.countAnswered(heartbeats: outcomes.count) else {
-            return false
+        if outcomes.count == heartbeats.count, self.calls.countAnswered(heartbeats: outcomes.count) {
+            call.completion(call.operations, outcomes)
+            return true
         }
-        call.completion(call.operations, outcomes)
-        return true
+        for case (let index, let heartbeat?) in heartbeats.enumerated() {
+            call.operations[index].command = heartbeat.command(for: call.operations[index].command.key)
+        }
+        return false
     }
 
     private func renewGlobalTimeBound(now: Uptime) {

@@ -91,7 +91,7 @@ extension LeaseState {
         return self.remaining(self.table.endTime(of: slot))
     }
 
-    /// Returns a lease if `holder` could extend it now. Returns nil if `holder` has another value than in its claim.
+    /// Returns a lease if `holder` could extend it now. The holder's `value` must be the same as in its claim.
     package func extensibleLease(_ key: LeaseKey, of holder: Holder) -> Lease? {
         guard let slot = self.table.slot(of: key), holder.text.withBytes({ self.table.hasHolderText(slot, $0) }),
             !self.table.leases[slot].isRevoking, !self.hasEnded(slot),

@@ -16,6 +16,8 @@ struct LeaseRequestWriter: Sendable {
         /// Which of the lease's contenders this is, counted from 0.
         var contender: Int
         var duration: TimeAmount
+        /// The token of the tenure to extend, or `nil` to send none.
+        var token: UInt64?
     }
 
     private let prefix: [UInt8]
@@ -92,6 +94,10 @@ struct LeaseRequestWriter: Sendable {
         if operation == .claim || operation == .extend || operation == .critical {
             buffer.writeStaticString(",\"duration-ms\":")
             buffer.writeDecimal(max(item.duration.wholeMilliseconds, 1))
+        }
+        if let token = item.token {
+            buffer.writeStaticString(",\"token\":")
+            buffer.writeDecimal(token)
         }
         if operation == .claim, self.areCandidates { buffer.writeStaticString(",\"priority\":0") }
         buffer.writeStaticString("}")

@@ -27,6 +27,8 @@ final class OpenWorkload: Workload {
     private unowned let loop: LoadLoop
     private let plan: Plan
     private let bulk: Int
+    /// True for sessions, because controllers answer their extensions from memory only if these have a token.
+    private let sendsTokens: Bool
     /// The maximum number of unanswered operations of this event loop.
     private let limit: Int
     private var held: HeldLeases
@@ -56,6 +58,7 @@ final class OpenWorkload: Workload {
         self.loop = loop
         self.plan = plan
         self.bulk = loop.options.bulk
+        self.sendsTokens = loop.options.namespace == "session"
         self.limit = plan.outstanding / loop.options.threads
         let leases = plan.mix.share(of: .extend) > 0 ? max(loop.options.leases / loop.options.threads, 1) : 0
         self.held = HeldLeases(count: leases)
@@ -226,7 +229,8 @@ final class OpenWorkload: Workload {
                 group: UInt8(ascii: operation == .critical ? "s" : isFresh ? "c" : "x"),
                 lease: Int(owner & ~Self.freshMark) * self.loop.options.threads + self.loop.number,
                 contender: 0,
-                duration: isFresh ? self.plan.newLeaseDuration : self.plan.claimTime
+                duration: isFresh ? self.plan.newLeaseDuration : self.plan.claimTime,
+                token: operation == .extend && self.sendsTokens ? self.held.leases[Int(owner)].token : nil
             )
         }
     }
