@@ -109,7 +109,8 @@ package protocol LeaseService: Sendable {
     /// session that would change nothing can be granted without the leader.
     func perform(_ call: LeaseCall)
 
-    /// Rejects claims that the caller has not parsed, if the leader is too busy for claims. Returns `nil` otherwise.
+    /// Rejects claims that the caller has not parsed, if the leader is too busy for claims, or if this controller
+    /// has too many in progress during an overload. Returns `nil` otherwise.
     ///
     /// - Parameter count: called only during an overload. Returns the number of claims, or `nil` if they must not be rejected.
     func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)?

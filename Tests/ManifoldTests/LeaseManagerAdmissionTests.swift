@@ -165,40 +165,53 @@ import Testing
         try await test.stop()
     }
 
-    @Test("after the leader has rejected claims, large calls are rejected while too many claims are in progress")
+    @Test("after the leader has rejected claims of a bulk call, others are rejected while too many are in progress")
     func claimWindow() async throws {
         let test = try await ManagerUnderTest(leader: 1)
         func isRejected() -> Bool { test.manager.rejectClaims { 100 } != nil }
-        for number in 0..<4 as Range<UInt64> { test.performing(claim("a"), claim("b"), id: 2 * number) }
-        #expect(!isRejected())
-        for claim in test.operations.submissions[..<2] { claim.reply(.rejected(Rejection(.overloaded))) }
-        #expect(isRejected())
-        // Small calls are not limited.
-        #expect(test.performing(claim("c"), id: 100).count == 0)
-        // The limit remains while it causes rejections, and ends a second after the last one.
-        for _ in 0..<2 * ClaimWindow.quietTicks {
-            try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
-            #expect(isRejected())
+        func start(claims count: Int) -> ArraySlice<Submission> {
+            let operations = (0..<count).map { operation(claim("lease-\($0)"), id: UInt64($0)) }
+            test.manager.perform(LeaseCall(operations: operations, timeout: .seconds(60)) { _, _ in })
+            return test.operations.submissions.suffix(count)
         }
-        for _ in 0..<ClaimWindow.quietTicks { try await test.advanceClock(by: LeaseManagerWorker.checkInterval) }
+        let overloaded = OperationOutcome.rejected(Rejection(.overloaded))
+        let (first, second) = (start(claims: ClaimWindow.bulkClaims), start(claims: ClaimWindow.bulkClaims))
+        start(claims: ClaimWindow.bulkClaims - 1).reply(overloaded)
+        #expect(!isRejected())
+        first.reply(overloaded)
+        #expect(isRejected())
+        // Smaller calls in progress do not keep a bulk call from starting.
+        _ = start(claims: ClaimWindow.bulkClaims - 1)
+        second.reply(overloaded)
+        #expect(!isRejected())
+        _ = start(claims: ClaimWindow.bulkClaims)
+        for _ in 0..<ClaimWindow.quietTicks {
+            #expect(isRejected())
+            try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
+        }
         #expect(!isRejected())
         try await test.stop()
     }
 
-    @Test("the limit for claims in progress always allows one call, and grows by an eighth of the answered claims")
-    func claimWindowGrowth() {
+    @Test(
+        "the limit for claims in progress grows only with claims that get a result",
+        arguments: [
+            (.applied, [1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 4]), (.unknown, Array(repeating: 1, count: 16)),
+        ] as [(LeaseStatistics.Outcome, [Int])]
+    )
+    func claimWindowGrowth(outcome: LeaseStatistics.Outcome, expected: [Int]) {
         var window = ClaimWindow()
         window.started(1_000)
-        window.ended(1_000, rejected: 1_000)
-        let calls = (0..<20).map { _ in
+        window.ended(repeatElement(.shed, count: 1_000))
+        let calls = expected.map { _ in
             var count = 0
-            while window.admitsCall() {
+            while window.admitsCall {
                 window.started(100)
                 count += 1
             }
-            window.ended(100 * count, rejected: 0)
+            window.ended(repeatElement(outcome, count: 100 * count))
             return count
         }
-        #expect(calls == [1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 4, 4, 5, 5, 6])
+        #expect(calls == expected)
     }
 }

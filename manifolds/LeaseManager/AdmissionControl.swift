@@ -56,13 +56,19 @@ enum AdmissionControl {
     }
 }
 
-/// Limits the claims that this controller has in progress, after the leader has rejected some. The limit applies only to large calls.
+/// During an overload, limits how many claims of bulk calls this controller has in progress. Smaller calls, and calls for the
+/// controllers' own leases, are neither counted nor limited.
 ///
-/// The leader's report is not enough for these calls. Whenever it accepts claims again, many times more arrive than it can
-/// grant, and rejecting them there is slow. The limit shrinks by each rejected claim, and grows by an eighth of the answered ones.
+/// The leader's report alone is not enough. Each time the leader reports that it accepts claims again, the controllers would
+/// send many times more than it can grant, and those clients would wait long for their rejections.
+///
+/// The limit begins with the first rejected claim. It shrinks by one for each rejected claim, and grows by one for every eight
+/// claims that get a result.
 struct ClaimWindow: Sendable {
-    /// The limit ends after this many calls of `tick` without a rejection.
-    static let quietTicks = 4
+    /// A call with at least this many claims is a bulk call.
+    static let bulkClaims = 16
+    /// The limit ends after this many calls of `tick` in which no call that had started was rejected.
+    static let quietTicks = 8
     /// The delay that clients should wait after a rejection, in milliseconds.
     static let retryAfterMilliseconds: UInt32 = 250
 
@@ -70,23 +76,27 @@ struct ClaimWindow: Sendable {
     private var limit: Double?
     private var ticksLeft = 0
 
+    /// Whether another bulk call may start. If none is in progress, one always may, so that the limit can grow again.
+    var admitsCall: Bool { Double(self.inProgress) < self.limit ?? .infinity }
+
     mutating func started(_ count: Int) { self.inProgress += count }
 
-    /// Records that claims have ended, of which `rejected` were rejected because of overload.
-    mutating func ended(_ count: Int, rejected: Int) {
-        if rejected > 0 {
-            self.limit = self.limit ?? Double(self.inProgress)
-            self.ticksLeft = Self.quietTicks
+    /// Records the outcomes of the claims of one call.
+    mutating func ended(_ outcomes: some Sequence<LeaseStatistics.Outcome>) {
+        var (count, change) = (0, 0.0)
+        for outcome in outcomes {
+            count += 1
+            switch outcome {
+            case .applied, .held, .denied: change += 1 / 8
+            case .never, .unknown: break
+            case .shed:
+                change -= 1
+                self.limit = self.limit ?? Double(self.inProgress)
+                self.ticksLeft = Self.quietTicks
+            }
         }
-        self.limit = self.limit.map { max($0 + Double(count - rejected) / 8 - Double(rejected), 1) }
+        self.limit = self.limit.map { max($0 + change, 1) }
         self.inProgress -= count
-    }
-
-    /// Returns whether another large call may start. One call always may, so that the limit can grow again.
-    mutating func admitsCall() -> Bool {
-        guard let limit = self.limit, Double(self.inProgress) >= limit else { return true }
-        self.ticksLeft = Self.quietTicks
-        return false
     }
 
     /// Call this every `LeaseManagerWorker.checkInterval`.

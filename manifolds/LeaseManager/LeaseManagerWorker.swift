@@ -286,7 +286,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? {
         guard let route = self.routing.state().state.route,
             let retryAfter = self.load(by: route).claimRetryAfterMilliseconds
-                ?? self.calls.withClaimWindow({ $0.admitsCall() ? nil : ClaimWindow.retryAfterMilliseconds }),
+                ?? self.calls.withClaimWindow({ $0.admitsCall ? nil : ClaimWindow.retryAfterMilliseconds }),
             let count = count()
         else { return nil }
         self.calls.count { statistics in

@@ -72,7 +72,7 @@ final class OpenCalls: Sendable {
             guard state.calls.count < limit else { return .full }
             if call.isCounted { state.statistics.calls += 1 }
             state.calls[ObjectIdentifier(call)] = call
-            state.claims.started(call.claimCount)
+            state.claims.started(call.bulkClaims)
             return .accepted
         }
     }
@@ -80,8 +80,8 @@ final class OpenCalls: Sendable {
     /// Removes a finished call and counts its outcomes.
     func remove(_ call: PendingCall, _ results: PendingOperations.Results) {
         self.state.withLockedValue { state in
-            if state.calls.removeValue(forKey: ObjectIdentifier(call)) != nil, call.claimCount > 0 {
-                state.claims.ended(call.claimCount, rejected: results.counted.count { $0 == (.claim, .shed) })
+            if state.calls.removeValue(forKey: ObjectIdentifier(call)) != nil, call.bulkClaims > 0 {
+                state.claims.ended(results.counted.lazy.filter { $0.kind == .claim }.map(\.outcome))
             }
             // After an overload, release the memory that the empty dictionary still uses.
             if state.calls.isEmpty, state.calls.capacity > 4_096 { state.calls = [:] }

@@ -29,7 +29,8 @@ final class PendingCall: Sendable {
     /// Whether `LeaseStatistics.calls` includes this call. False for calls that the lease manager itself creates, to
     /// ask the leader for a read index.
     let isCounted: Bool
-    let claimCount: Int
+    /// The number of claims that `ClaimWindow` counts.
+    let bulkClaims: Int
     private let completion: @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
     private let state: NIOLockedValueBox<State>
 
@@ -48,7 +49,9 @@ final class PendingCall: Sendable {
         self.deadline = pending.deadline
         self.limit = OpenCalls.limit(for: pending)
         self.isCounted = isCounted
-        self.claimCount = pending.entries.indices.count { pending.entries[$0].isClaim }
+        let claims = pending.entries.indices.count { pending.entries[$0].isClaim }
+        let isCritical = pending.entries.indices.contains { pending.entries[$0].isSingularController }
+        self.bulkClaims = claims >= ClaimWindow.bulkClaims && !isCritical ? claims : 0
         self.completion = completion
         self.state = .init(State(pending: pending))
     }

@@ -63,7 +63,7 @@ struct PendingOperations: Sendable {
         var operations: [LeaseOperation] = []
         var outcomes: [OperationOutcome] = []
         /// What the statistics count for each operation.
-        var counted: [(OperationKind, LeaseStatistics.Outcome)] = []
+        var counted: [(kind: OperationKind, outcome: LeaseStatistics.Outcome)] = []
         var retries: Int
     }
 
