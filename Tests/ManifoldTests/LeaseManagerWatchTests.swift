@@ -162,4 +162,20 @@ import Testing
         for index in 1...6_000 as ClosedRange<UInt64> { _ = history.append(self.entry(index, "a")) }
         #expect(history.changes.count == 6_000)
     }
+
+    @Test("events are handled on Raft's thread only while no client waits")
+    func directEvents() async throws {
+        let test = try await ManagerUnderTest(leader: 1)
+        test.raft.apply([operation(claim("db"))])
+        #expect(test.raft.offerDirectly(self.entry(2, "a")))
+        let caller = CancellationToken()
+        test.manager.whenFree(key("db"), or: .free, timeout: nil, cancellation: caller) { _ in }
+        #expect(!test.raft.offerDirectly(self.entry(3, "b")))
+        try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
+        #expect(!test.raft.offerDirectly(self.entry(3, "b")))
+        caller.cancel()
+        try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
+        #expect(test.raft.offerDirectly(self.entry(3, "b")))
+        try await test.stop()
+    }
 }

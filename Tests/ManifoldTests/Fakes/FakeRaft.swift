@@ -12,6 +12,7 @@ final class FakeRaft: RaftService {
         var machine = LeaseState()
         var statusReaders: [CountedStream<RaftStatus>] = []
         var eventReaders: [CountedStream<LeaseEvents>] = []
+        var handleDirectly: (@Sendable (LeaseEvents) -> Bool)?
         var ticks = 0
         var lastRead: Any.Type = Never.self
         var waiters: [(index: UInt64, body: @Sendable (Bool) -> Void)] = []
@@ -60,6 +61,11 @@ final class FakeRaft: RaftService {
         for waiter in waiters { waiter.body(true) }
         if sendsEvents { for reader in readers { reader.yield(entry) } }
         return results
+    }
+
+    /// Offers events to the latest reader on the current thread, as Raft does. Returns whether the reader has handled them.
+    func offerDirectly(_ events: LeaseEvents) -> Bool {
+        self.state.withLockedValue { $0.handleDirectly }?(events) ?? false
     }
 
     func sendGap() {
@@ -113,10 +119,10 @@ final class FakeRaft: RaftService {
 
     var globalTime: GlobalTime { self.state.withLockedValue { $0.machine.globalTime } }
 
-    /// Calls `body` with `true` when the entry with this index is applied, or with `false` when the test calls `stop`.
-    /// Ignores the deadline.
     func ping() async {}
 
+    /// Calls `body` with `true` when the entry with this index is applied, or with `false` when the test calls `stop`.
+    /// Ignores the deadline.
     func whenApplied(_ index: UInt64, deadline: Uptime, _ body: @escaping @Sendable (Bool) -> Void) {
         let answer = self.state.withLockedValue { state -> Bool? in
             if state.status.appliedIndex >= index { return true }
@@ -132,6 +138,7 @@ final class FakeRaft: RaftService {
         self.state.withLockedValue { state in
             reader.yield(LeaseEvents(index: state.status.appliedIndex, events: [], gap: true))
             state.eventReaders.append(reader)
+            state.handleDirectly = handleDirectly
         }
         return reader.stream
     }
