@@ -86,14 +86,6 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// granted.
     package var requestsLease: Bool { self.milliseconds != nil }
 
-    /// Whether the command can start a tenure.
-    package var isClaim: Bool {
-        switch self {
-        case .claim, .candidate: true
-        case .extend, .revoke, .pin, .unpin, .resolve, .account: false
-        }
-    }
-
     /// Whether the requested lease lasts as long as the session of its holder.
     package var isInSession: Bool { self.milliseconds == 0 }
 

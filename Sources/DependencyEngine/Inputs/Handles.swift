@@ -10,7 +10,7 @@ public struct Deferred<Value: Sendable>: Sendable {
     /// The provider's value, or nil while the handle is empty.
     @inlinable public var current: Value? { (self.output as? TypedOutput<Value>)?.value }
 
-    /// The caller's module casts this. It knows the type of the value, so it does not have to look that up for each call.
+    /// The `TypedOutput` without its type. `current` is inlined, because the cast is much faster where `Value` is known.
     @usableFromInline var output: AnyObject? { self.source.content.value }
 
     /// The provider's value as a `Stamped`, which shows whether the value is outdated. Nil while the handle is empty.

@@ -96,8 +96,6 @@ package struct OperationWriter {
     }
 
     private mutating func write(_ key: LeaseKey, to bytes: inout [UInt8]) {
-        defer { bytes.append(text: key.name) }
-        if let number = self.groups.number(of: key) { return bytes.append(varint: UInt64(number)) }
         // Cut texts that are too long before looking up the number of this pair. Two different pairs can be the same
         // after the cut. If they had different numbers, the reader would find the same pair twice and reject the data.
         let group = LeaseKey(namespace: key.namespace.cutToLongestText, model: key.model.cutToLongestText, name: "")
@@ -107,6 +105,7 @@ package struct OperationWriter {
             bytes.append(text: group.namespace)
             bytes.append(text: group.model)
         }
+        bytes.append(text: key.name)
     }
 }
 

@@ -44,7 +44,7 @@ final class APIClient: Sendable {
         // An operation costs more than its request, because each controller keeps it in its log, its history and its state.
         _ = quota.requests.charge(4 * operations.reduce(0) { $0 + $1.approximateBytes })
         for operation in operations { try self.authorize(operation.command) }
-        guard operations.contains(where: { $0.command.isClaim || $0.command.isPin }) else { return }
+        guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return }
         // Without the replica, the checks below are impossible.
         guard let raft = raft() else { throw .tryAgain(Rejection(.tryAgain)) }
         let leases = raft.read { state in operations.map { state.lease($0.command.key) } }
@@ -96,8 +96,4 @@ final class APIClient: Sendable {
         case .resolve: return
         }
     }
-}
-
-extension LeaseCommand {
-    fileprivate var isPin: Bool { if case .pin = self { true } else { false } }
 }
