@@ -215,7 +215,7 @@ import Utilities
             } else {
                 self.extensionControl.idled(for: idleTime)
             }
-            self.throughput = ThroughputEstimate()
+            self.throughput.idled()
             self.resetOverload()
         }
         self.endIntervals()

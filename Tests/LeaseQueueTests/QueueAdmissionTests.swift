@@ -29,6 +29,14 @@ import Testing
         #expect(queue.enqueue(9, .test(.read, bytes: 1)) == false)
     }
 
+    @Test("a new queue accepts the largest call of claims, and an idle one accepts a full batch")
+    func idle() {
+        var queue = Queue()
+        #expect((0..<1_000).count { queue.enqueue($0, .test(.claim)) } == 1_000)
+        #expect(queue.nextNumbers(4_096).count == 1_000)
+        #expect((0..<4_096).count { queue.enqueue($0, .test(.claim), now: .seconds(10)) } == 4_096)
+    }
+
     @Test("guarantee 5: while there are too many extensions, claims are rejected too")
     func extensionsBeforeClaims() {
         var queue = self.smallQueue()
