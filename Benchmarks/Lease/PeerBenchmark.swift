@@ -25,8 +25,8 @@ struct PeerBenchmark {
         Work(name: "extensions", etcd: "extend:256", holdfast: "--mix extend=1 --in-flight 256"),
         Work(name: "bulk", etcd: "batch128:32", holdfast: "--mix extend=1 --in-flight 4096 --bulk 128"),
         Work(name: "one-claim", etcd: "claim:1", holdfast: "--mix claim=1 --in-flight 1", isLatency: true),
-        // Both answer from memory. Controllers first replicate one heartbeat of each session, and collect these for an eighth of
-        // their time limit. With few sessions and a short time limit, this ends before the measurement begins.
+        // Both answer from memory. Controllers first replicate one heartbeat of each session. With few sessions, and with a time
+        // limit that is too short for delaying extensions, this ends before the measurement begins.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",

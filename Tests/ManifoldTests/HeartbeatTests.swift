@@ -17,7 +17,7 @@ import Testing
     private func followerAfterRead() async throws -> ManagerUnderTest {
         let test = try await ManagerUnderTest(leader: 2)
         test.raft.apply([operation(.claim(Self.session, holder: "a", milliseconds: 34_000), id: 100)])
-        #expect(test.beating(Self.heartbeat(), isPart: true).count == 0)
+        #expect(test.beating(Self.heartbeat()).count == 0)
         test.raft.apply(clock: 500)
         let read = try await test.transport.submittedItem(0).submission
         try #require(read.isRead)
@@ -30,14 +30,16 @@ import Testing
     }
 
     @Test(
-        "only a frequent heartbeat is replicated with a reserve",
+        "only a frequent heartbeat is replicated immediately and with a reserve",
         arguments: [(2_000, 34_000), (2_001, 32_000)] as [(UInt64, UInt64)]
     )
     func reserve(passed: UInt64, expected: UInt64) async throws {
         let test = try await ManagerUnderTest(leader: 2)
         test.raft.apply([operation(.claim(Self.session, holder: "a", milliseconds: 32_000), id: 100)])
         test.raft.apply(clock: passed)
-        test.beating(Self.heartbeat(), isPart: true)
+        test.beating(Self.heartbeat())
+        #expect(test.transport.submitted.contains { !$0.submission.isRead } == (expected > 32_000))
+        try await test.advanceClock(by: LeaseManagerWorker.sessionDelay)
         #expect(test.transport.submitted.compactMap(\.submission.operation?.command) == [Self.heartbeat(for: expected)])
         try await test.stop()
     }
@@ -47,7 +49,7 @@ import Testing
         let test = try await ManagerUnderTest(leader: 2)
         test.raft.apply([operation(.claim(Self.session, holder: "a", milliseconds: LeaseLimits.longest), id: 100)])
         let heartbeat = Self.heartbeat(for: LeaseLimits.longest)
-        test.beating(heartbeat, isPart: true)
+        test.beating(heartbeat)
         #expect(test.transport.submitted.compactMap(\.submission.operation?.command) == [heartbeat])
         try await test.stop()
     }
@@ -95,7 +97,7 @@ import Testing
     func wholeCall() async throws {
         let test = try await self.followerAfterRead()
         let before = test.transport.count
-        #expect(test.beating(Self.heartbeat(), Self.heartbeat(by: "b"), isPart: true).count == 0)
+        #expect(test.beating(Self.heartbeat(), Self.heartbeat(by: "b")).count == 0)
         #expect(
             test.transport.submitted[before...].map(\.submission.operation?.command) == [
                 Self.heartbeat(for: 34_000), Self.heartbeat(by: "b"),
@@ -126,17 +128,16 @@ import Testing
 }
 
 extension ManagerUnderTest {
-    /// Starts one call whose commands have a token. With `isPart`, the lease manager does not delay it.
+    /// Starts one call whose commands have a token.
     @discardableResult
-    fileprivate func beating(_ commands: LeaseCommand..., token: UInt64? = 1, isPart: Bool = false) -> Outcomes {
+    fileprivate func beating(_ commands: LeaseCommand..., token: UInt64? = 1) -> Outcomes {
         let outcomes = Outcomes()
         let operations = commands.map {
             LeaseOperation(id: id(1), notAfter: .zero, command: $0, token: token.map(FencingToken.init))
         }
-        var call = LeaseCall(operations: operations, timeout: .seconds(5)) {
+        let call = LeaseCall(operations: operations, timeout: .seconds(5)) {
             for outcome in $1 { outcomes.append(outcome) }
         }
-        call.isPart = isPart
         self.manager.perform(call)
         return outcomes
     }

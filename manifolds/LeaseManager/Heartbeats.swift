@@ -78,24 +78,33 @@ struct GlobalTimeBound: Sendable {
 }
 
 extension LeaseManagerWorker {
-    /// Answers a call of heartbeats and returns true, if none of them needs a log entry. Otherwise, adds the reserve to the
-    /// frequent ones.
-    func answerHeartbeats(_ call: inout LeaseCall) -> Bool {
-        guard let raft = self.routing.raft.current else { return false }
+    enum HeartbeatHandling {
+        /// The call is complete.
+        case answered
+        /// The call contains a frequent heartbeat, so its client expects an answer soon.
+        case send
+        /// The call can wait for other heartbeats.
+        case collect
+    }
+
+    /// Answers a call of heartbeats if none of them needs a log entry. Otherwise, adds the reserve to the frequent ones.
+    func handleHeartbeats(_ call: inout LeaseCall) -> HeartbeatHandling {
+        guard let raft = self.routing.raft.current else { return .collect }
         let (bound, now) = (self.globalTimeBound.withLockedValue { $0 }, self.now)
         let heartbeats = raft.read { state in call.operations.map { FrequentHeartbeat($0, in: state) } }
-        if bound.isReadDue(now: now), heartbeats.contains(where: { $0 != nil }) { self.renewGlobalTimeBound(now: now) }
+        guard heartbeats.contains(where: { $0 != nil }) else { return .collect }
+        if bound.isReadDue(now: now) { self.renewGlobalTimeBound(now: now) }
         let outcomes = heartbeats.compactMap { heartbeat in
             heartbeat?.grant(bound, now: now).map { OperationOutcome.applied(.granted($0), index: 0) }
         }
         if outcomes.count == heartbeats.count, self.calls.countAnswered(heartbeats: outcomes.count) {
             call.completion(call.operations, outcomes)
-            return true
+            return .answered
         }
         for case (let index, let heartbeat?) in heartbeats.enumerated() {
             call.operations[index].command = heartbeat.command(for: call.operations[index].command.key)
         }
-        return false
+        return .send
     }
 
     private func renewGlobalTimeBound(now: Uptime) {

@@ -173,8 +173,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
     func perform(_ call: LeaseCall) {
         guard !call.operations.isEmpty else { return call.completion([], []) }
         var call = call
-        let areHeartbeats = call.operations.allSatisfy(\.extendsSession)
-        if areHeartbeats, self.answerHeartbeats(&call) { return }
+        let handling = call.operations.allSatisfy(\.extendsSession) ? self.handleHeartbeats(&call) : .send
+        guard handling != .answered else { return }
         let timeout = min(max(call.timeout, .zero), Self.longestTimeout)
         let pending = PendingOperations(
             call.operations.lazy.map { $0 },
@@ -188,7 +188,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
             completion: call.completion
         )
         if call.isPart { return pendingCall.start() }
-        guard areHeartbeats else {
+        guard handling == .collect else {
             return self.mayWait(call) ? self.delay(pendingCall) : pendingCall.start()
         }
         // Thousands of clients extend one session each. Without this delay, almost every extension would cause a message to
