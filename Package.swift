@@ -144,9 +144,9 @@ let package = Package(
         library("EnginePlugins", ["DependencyEngine", logging]),
 
         // Pure: no I/O, no clock, no task, no lock, no logger
-        library("Utilities", ["CPrefetch"]),
+        library("Utilities"),
         library("Checksum", ["CChecksum"]),
-        library("Leases", ["Utilities", deque, heap]),
+        library("Leases", ["CPrefetch", "Utilities", deque, heap]),
         library("Holding", ["Utilities"]),
         library("LeaseQueue", ["Leases", "Utilities", deque]),
         library("Consensus", ["Utilities", deque, raft]),

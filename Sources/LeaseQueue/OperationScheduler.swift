@@ -1,5 +1,4 @@
 import Leases
-import Utilities
 
 /// Decides which operations are accepted, which ones go into the next log entry, and which ones are rejected.
 ///

@@ -24,11 +24,12 @@ package struct HashIndex: Sendable {
         self.parts[self.part(of: hash)].find(hash, where: isMatch)
     }
 
-    /// Starts to load the slot at which a lookup of this hash begins into the processor's cache.
+    /// Calls `body` with the address of the slot at which a lookup of this hash begins, if there is one.
     @inlinable @inline(__always)
-    package func prefetch(_ hash: UInt64) {
-        let part = self.part(of: hash)
-        self.parts[part].slots.prefetch(at: Int(UInt32(truncatingIfNeeded: hash)) & (self.parts[part].slots.count - 1))
+    package func withFirstSlot(for hash: UInt64, _ body: (UnsafeRawPointer?) -> Void) {
+        self.parts[self.part(of: hash)].slots.withUnsafeBufferPointer {
+            if !$0.isEmpty { body($0.baseAddress?.advanced(by: Int(truncatingIfNeeded: hash) & ($0.count - 1))) }
+        }
     }
 
     /// Adds a number. The number must not be in the index yet.

@@ -1,5 +1,3 @@
-import Utilities
-
 /// An array that stores its elements in chunks of 2,048.
 ///
 /// Copying this array is cheap, because the copy shares all chunks with the original. A later change to either array

@@ -1,5 +1,3 @@
-import Utilities
-
 /// Stores the names and the holders of all leases as UTF-8, in blocks of 32 KiB. So no lease needs a memory allocation
 /// of its own. A copy shares the blocks with the original, and a later change copies only the changed block.
 ///

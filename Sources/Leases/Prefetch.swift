@@ -1,0 +1,21 @@
+// These functions are not in `Utilities`, because the engine and its plugins must not need a C module.
+
+import CPrefetch
+import Utilities
+
+/// Starts to load memory into the processor's cache, and returns without waiting for it.
+@usableFromInline func startLoading(_ address: UnsafeRawPointer?) { holdfast_prefetch(address) }
+
+extension ContiguousArray {
+    /// Starts to load an element into the processor's cache. Has no other effect, even if `index` is out of range.
+    @inlinable @inline(__always)
+    package func prefetch(at index: Int) {
+        self.withUnsafeBufferPointer { startLoading($0.baseAddress?.advanced(by: index)) }
+    }
+}
+
+extension HashIndex {
+    /// Starts to load the slot at which a lookup of this hash begins into the processor's cache.
+    @inline(__always)
+    func prefetch(_ hash: UInt64) { self.withFirstSlot(for: hash) { startLoading($0) } }
+}
