@@ -169,8 +169,13 @@ import Testing
     func claimWindow() async throws {
         let test = try await ManagerUnderTest(leader: 1)
         func isRejected() -> Bool { test.manager.rejectClaims { 100 } != nil }
-        func start(claims count: Int) -> ArraySlice<Submission> {
-            let operations = (0..<count).map { operation(claim("lease-\($0)"), id: UInt64($0)) }
+        func start(claims count: Int, in namespace: String = "lease") -> ArraySlice<Submission> {
+            let operations = (0..<count).map {
+                operation(
+                    .claim(key("lease-\($0)", namespace: namespace), holder: "a", milliseconds: 30_000),
+                    id: UInt64($0)
+                )
+            }
             test.manager.perform(LeaseCall(operations: operations, timeout: .seconds(60)) { _, _ in })
             return test.operations.submissions.suffix(count)
         }
@@ -180,7 +185,8 @@ import Testing
         #expect(!isRejected())
         first.reply(overloaded)
         #expect(isRejected())
-        // Smaller calls in progress do not keep a bulk call from starting.
+        // Smaller calls and claims of the controllers' own leases do not keep a bulk call from starting.
+        _ = start(claims: ClaimWindow.bulkClaims, in: LeaseNamespace.singularController)
         _ = start(claims: ClaimWindow.bulkClaims - 1)
         second.reply(overloaded)
         #expect(!isRejected())
