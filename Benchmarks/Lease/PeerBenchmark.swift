@@ -25,8 +25,8 @@ struct PeerBenchmark {
         Work(name: "extensions", etcd: "extend:256", holdfast: "--mix extend=1 --in-flight 256"),
         Work(name: "bulk", etcd: "batch128:32", holdfast: "--mix extend=1 --in-flight 4096 --bulk 128"),
         Work(name: "one-claim", etcd: "claim:1", holdfast: "--mix claim=1 --in-flight 1", isLatency: true),
-        // Both answer from memory. Controllers first replicate one heartbeat of each session. With few sessions, and with a time
-        // limit that is too short for delaying extensions, this ends before the measurement begins.
+        // etcd and Holdfast both answer these heartbeats from memory. Holdfast first replicates one heartbeat of each session.
+        // The small number of sessions and the short time-out let it finish that before the measurement begins.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",

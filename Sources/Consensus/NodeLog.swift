@@ -17,7 +17,7 @@ package struct NodeLog: Sendable {
     /// The index of the last entry. If no entry follows the snapshot, this is the index of the snapshot.
     package var lastIndex: LogIndex { self.firstIndex + LogIndex(self.entries.count) - 1 }
 
-    /// The total size in bytes of the payloads that have not been released.
+    /// The total size in bytes of the payloads that are still in memory. Released payloads are only on the disk.
     private(set) var payloadBytes: Int
     /// The total size of all payloads, including released ones. This reads all entries.
     var storedBytes: Int { self.entries.indices.reduce(0) { $0 + self.size(at: self.firstIndex + LogIndex($1)) } }

@@ -105,12 +105,12 @@ package protocol LeaseService: Sendable {
     /// has an outcome. Shortly after the time-out, operations that still have none get the outcome `rejected` or
     /// `unknown`.
     ///
-    /// An operation that is sent twice with the same id and time limit (`notAfter`) is applied only once. An extension of a
-    /// session that would change nothing can be granted without the leader.
+    /// An operation that is sent twice with the same id and time limit (`notAfter`) is applied only once. If a session already
+    /// lasts longer than its extension requests, this controller may grant the extension without asking the leader.
     func perform(_ call: LeaseCall)
 
     /// Rejects claims that the caller has not parsed, if the leader is too busy for claims, or if this controller
-    /// has too many in progress during an overload. Returns `nil` otherwise.
+    /// already has too many claims in progress during an overload. Returns `nil` if the claims may proceed.
     ///
     /// - Parameter count: called only during an overload. Returns the number of claims, or `nil` if they must not be rejected.
     func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)?

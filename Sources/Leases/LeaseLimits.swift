@@ -101,7 +101,8 @@ package enum LeaseLimits {
 extension UnsafeRawBufferPointer {
     /// Whether this UTF-8 text contains a control character (C0, DEL or C1). Such names would break terminals and logs.
     var hasControlCharacter: Bool {
-        // First check eight bytes at a time, which is fast. The last word can overlap the one before it.
+        // First check eight bytes at a time, which is fast. The last eight bytes are checked separately, in case
+        // the length is not a multiple of eight.
         func isPlain(at offset: Int) -> Bool {
             Self.isPlain(self.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
         }

@@ -14,8 +14,8 @@ package enum OperationClass: Int, Hashable, Comparable, CaseIterable, Sendable {
     package static func < (left: OperationClass, right: OperationClass) -> Bool { left.rawValue < right.rawValue }
 }
 
-/// The properties of a command that each step on its way to the log needs. They are computed once, because reading a command
-/// changes the reference counts of its texts.
+/// The properties of a command that the lease manager and the queue read often. They are computed once, because each read of
+/// the command itself retains and releases its strings.
 struct CommandSummary: Hashable, Sendable {
     let approximateBytes: Int32
     let kind: OperationKind

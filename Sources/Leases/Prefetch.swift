@@ -15,7 +15,7 @@ extension ContiguousArray {
 }
 
 extension HashIndex {
-    /// Starts to load the slot at which a lookup of this hash begins into the processor's cache.
+    /// Prepares a lookup of this hash: starts to load its first slot into the processor's cache.
     @inline(__always)
     func prefetch(_ hash: UInt64) { self.withFirstSlot(for: hash) { startLoading($0) } }
 }

@@ -12,8 +12,8 @@ import Testing
         .extend(self.session, holder: holder, milliseconds: milliseconds)
     }
 
-    /// Returns a follower with a session that ends at the global time 34,000. The follower has requested a read when its own clock
-    /// showed the current time, and the leader has answered it at the global time 500.
+    /// Returns a follower with a session that ends at the global time 34,000. The follower has just completed a
+    /// linearizable read at the global time 500, so it can answer heartbeats.
     private func followerAfterRead() async throws -> ManagerUnderTest {
         let test = try await ManagerUnderTest(leader: 2)
         test.raft.apply([operation(.claim(Self.session, holder: "a", milliseconds: 34_000), id: 100)])
@@ -128,7 +128,7 @@ import Testing
 }
 
 extension ManagerUnderTest {
-    /// Starts one call whose commands have a token.
+    /// Sends the commands as one call. Each operation gets the fencing token `token`.
     @discardableResult
     fileprivate func beating(_ commands: LeaseCommand..., token: UInt64? = 1) -> Outcomes {
         let outcomes = Outcomes()

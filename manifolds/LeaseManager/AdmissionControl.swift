@@ -67,7 +67,7 @@ enum AdmissionControl {
 struct ClaimWindow: Sendable {
     /// A call with at least this many claims is a bulk call.
     static let bulkClaims = 16
-    /// The limit ends after this many calls of `tick` in which no call that had started was rejected.
+    /// The limit ends when `tick` has run this many times since `ended` last received a rejected claim.
     static let quietTicks = 8
     /// The delay that clients should wait after a rejection, in milliseconds.
     static let retryAfterMilliseconds: UInt32 = 250

@@ -26,7 +26,7 @@ struct FrequentHeartbeat: Sendable {
         (self.session, self.requested) = (session, requested)
     }
 
-    /// Returns the answer, if the session already lasts long enough.
+    /// Returns the grant for the client, or `nil` unless the session certainly lasts for the requested time.
     func grant(_ bound: GlobalTimeBound, now: Uptime) -> Grant? {
         let replicaTime = GlobalTime(milliseconds: self.session.end.milliseconds - self.session.remainingMilliseconds)
         guard let latest = bound.latest(replicaTime: replicaTime, now: now) else { return nil }
@@ -35,7 +35,7 @@ struct FrequentHeartbeat: Sendable {
         return grant.remainingMilliseconds >= self.requested ? grant : nil
     }
 
-    /// The command for the leader, which includes the reserve.
+    /// Returns the extension to send to the leader. It requests 1/16 more time than the client did.
     func command(for key: LeaseKey) -> LeaseCommand {
         let milliseconds = min(self.requested + self.requested / 16, LeaseLimits.longest)
         return .extend(key, holder: self.session.holder, milliseconds: milliseconds)
@@ -48,8 +48,8 @@ struct FrequentHeartbeat: Sendable {
 /// The leader answers a linearizable read with a log entry that it proposes after the read was requested. So when the read was
 /// requested, the leader's clock showed at most the global time that the replica has after the read.
 struct GlobalTimeBound: Sendable {
-    /// How long a read can be used after it was requested. So a controller that loses contact with the leader stops
-    /// answering heartbeats after this time.
+    /// How long the bound is valid, counted from when the controller requested the read. A controller that cannot reach the
+    /// leader stops answering heartbeats after this time.
     static let validity = Duration.seconds(1)
 
     private var read: (requested: Uptime, globalTime: GlobalTime)?
