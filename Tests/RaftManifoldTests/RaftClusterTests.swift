@@ -1,3 +1,4 @@
+import ClusterIdentity
 import Consensus
 import HoldfastResources
 import Leases
@@ -81,6 +82,18 @@ import Utilities
         #expect(refused.token == before.token)
         let after = try #require(try await cluster.claim("new", "b"))
         #expect(after.token > before.token)
+        try await cluster.close()
+    }
+
+    @Test("before it replies, the leader records that the follower has the entry, whichever of them has written first")
+    func recordsStoredEntries() async throws {
+        let cluster = try await TestCluster.start(3)
+        try await cluster.controllers[2].stop()
+        let records = cluster.controllers.compactMap(\.identity.starts)
+        for round in 0..<200 {
+            let index = try await cluster.apply(.claim(key("lease-\(round)"), holder: "h", milliseconds: 60_000)).index
+            try #require(max(records[0].acknowledged(by: 2), records[1].acknowledged(by: 1)) >= index)
+        }
         try await cluster.close()
     }
 

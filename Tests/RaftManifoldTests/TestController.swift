@@ -47,7 +47,9 @@ final class TestController: Sendable {
     init(_ controllers: TestControllers, _ position: Int, options: RaftOptions) throws {
         let path = FileManager.default.temporaryDirectory.path + "/holdfast-\(UUID().uuidString)"
         try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
-        self.identity = controllers.identities[position]
+        var identity = controllers.identities[position]
+        identity.starts = try StartHistory(path: path + "/starts.json")
+        self.identity = identity
         self.server = controllers.servers[position]
         self.links = controllers.links(position)
         self.directory = DataDirectory(path: path)

@@ -150,10 +150,16 @@ final class RaftShell {
         self.parts.meter.received(from: peer.rawValue, now: .sinceBoot())
         let now = self.now
         for message in messages { self.queue(self.node.handle(.received(message, from: peer), now: now)) }
-        for id in [peer, self.node.server.id] {
-            self.parts.starts?.record(self.node.lastCommitted(storedBy: id), acknowledgedBy: id.rawValue)
-        }
         self.perform()
+    }
+
+    /// Records the last committed entry that each controller has stored. Any event can commit an entry, including the end of this
+    /// controller's own write.
+    private func recordStoredEntries() {
+        guard let starts = self.parts.starts else { return }
+        for server in self.node.configuration.servers {
+            starts.record(self.node.lastCommitted(storedBy: server.id), acknowledgedBy: server.id.rawValue)
+        }
     }
 
     private func diskCompleted(_ completion: DiskQueue.Completion) {
@@ -202,6 +208,7 @@ final class RaftShell {
         guard !self.isPerforming else { return }
         self.isPerforming = true
         repeat {
+            self.recordStoredEntries()
             while !self.isSaving, let action = self.actions.popFirst() { self.perform(action) }
             // Proposing a batch can add new actions, which the next iteration performs.
             self.proposeNextBatch()
