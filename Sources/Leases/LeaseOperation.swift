@@ -9,6 +9,10 @@ package struct OperationID: Hashable, Sendable {
         self.low = low
     }
 
+    /// The position of this id in its *group*. A group consists of the eight ids that differ only in their lowest three bits.
+    var offsetInGroup: Int { Int(self.low & 7) }
+    var firstInGroup: OperationID { OperationID(high: self.high, low: self.low & ~7) }
+
     /// Compares the ids as 128-bit numbers.
     static func < (left: OperationID, right: OperationID) -> Bool {
         (left.high, left.low) < (right.high, right.low)

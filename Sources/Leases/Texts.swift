@@ -114,16 +114,14 @@ struct KeyedHash: Sendable {
 
     /// Returns the hash of an operation's id.
     ///
-    /// The operations of one call can have consecutive ids. Up to four such ids get hashes that differ only in the
-    /// lowest two bits, so their entries are near each other in a hash table. After the lookup of the first id, the
-    /// entries of the others are usually already in the processor's cache. Up to 1,024 such ids get the same upper half, so
-    /// they are in the same part of a `HashIndex`.
+    /// The hash of an id is that of the first id of its group plus its `offsetInGroup`. So the ids of a group are near each other
+    /// in a hash table. Up to 1,024 consecutive ids get the same upper half, so they are in the same part of a `HashIndex`.
     @inline(__always)
     func callAsFunction(_ id: OperationID) -> UInt64 {
         let client = self.mix(self.first ^ id.high, self.second)
-        let group = self.mix(client ^ id.low >> 2, self.second)
+        let group = self.mix(client ^ id.low >> 3, self.second)
         let run = self.mix(client ^ id.low >> 10, self.second)
-        return run & 0xffff_ffff_0000_0000 | group & 0xffff_fffc | id.low & 3
+        return run & 0xffff_ffff_0000_0000 | group & 0xffff_fff8 | id.low & 7
     }
 
     func callAsFunction(_ key: LeaseKey) -> UInt64 { key.name.withBytes { self.hash($0, in: self.prefix(key)) } }

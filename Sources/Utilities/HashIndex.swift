@@ -42,11 +42,6 @@ package struct HashIndex: Sendable {
         self.parts[self.part(of: hash)].remove(Part.slot(hash, number))
     }
 
-    /// Replaces a number that was inserted with this hash.
-    package mutating func replace(_ number: Int, with new: Int, hash: UInt64) {
-        self.parts[self.part(of: hash)].replace(Part.slot(hash, number), with: Part.slot(hash, new))
-    }
-
     /// Returns the position in `parts` of the part that contains this hash. It depends on the upper half of the hash,
     /// because the lower half selects the slot within the part.
     @inlinable
@@ -85,10 +80,6 @@ extension HashIndex {
             self.count += 1
             if 4 * self.count > 3 * self.slots.count { self.grow() }
             self.place(slot)
-        }
-
-        mutating func replace(_ slot: UInt64, with new: UInt64) {
-            if let index = self.index(of: slot) { self.slots[index] = new }
         }
 
         mutating func remove(_ slot: UInt64) {

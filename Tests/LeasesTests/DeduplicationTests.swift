@@ -1,4 +1,5 @@
 import Testing
+import Utilities
 
 @testable import Leases
 
@@ -26,6 +27,32 @@ import Testing
         #expect(scene.state.count == 0)
         scene.claim(by: "x", for: 9_000)
         #expect(scene.apply(claim).0 == granted("x", 1, 0), "the time left belongs to another grant")
+    }
+
+    @Test(
+        "stored outcomes are found until they expire, however their ids are ordered",
+        arguments: 0..<8 as Range<UInt64>
+    )
+    func consecutiveIDs(seed: UInt64) {
+        var (table, random) = (DeduplicationTable(), SeededGenerator(seed: seed))
+        var lastIntervals: [OperationID: UInt64] = [:]
+        let ids = (0..<1_200).map { OperationID(high: $0 / 600, low: $0 % 600 &- 20) }
+        for now in stride(from: 0 as UInt64, to: 200_000, by: 2_000) {
+            table.removeExpired(now: now)
+            lastIntervals = lastIntervals.filter { $0.value >= DeduplicationTable.interval(now) }
+            let notAfter = now + UInt64.random(in: 0...2, using: &random) * 2_000
+            let run = ids.dropFirst(.random(in: 0..<1_200, using: &random)).prefix(.random(in: 1...300, using: &random))
+            for id in run where Int.random(in: 0..<20, using: &random) > 0 {
+                if lastIntervals[id] == nil {
+                    table.insert(.init(id: id, outcome: StoredOutcome(.notHeld), fingerprint: 0, notAfter: notAfter))
+                } else {
+                    table.prolong(id, to: notAfter)
+                }
+                lastIntervals[id] = max(lastIntervals[id] ?? 0, DeduplicationTable.lastInterval(notAfter))
+            }
+            #expect(ids.allSatisfy { table[$0]?.id == (lastIntervals[$0] == nil ? nil : $0) })
+            #expect(table.count == lastIntervals.count)
+        }
     }
 
     @Test("guarantee 3: two copies in one batch are applied once")

@@ -10,6 +10,9 @@ import Utilities
 /// Global time is divided into intervals of 64 ms. Outcomes that expire in the same interval are stored together, in
 /// blocks of 8 KiB. So the table finds expired outcomes without searching for them. A copy of the table shares the
 /// blocks with the original, and a later change copies only the changed block.
+///
+/// The operations of one call often have consecutive ids. If the entries of a group of ids (see `OperationID.offsetInGroup`) follow
+/// each other in a block, the hash table contains only the first one. The positions of the others are computed from its position.
 struct DeduplicationTable: Sendable {
     /// The stored outcome of one operation. It has only 32 bytes, because the table can contain millions of entries.
     struct Entry: Hashable, Sendable {
@@ -87,7 +90,7 @@ struct DeduplicationTable: Sendable {
     mutating func insert(_ entry: Entry) { self.insert(entry, hash: KeyedHash.process(entry.id)) }
 
     mutating func insert(_ entry: Entry, hash: UInt64) {
-        self.positions.insert(self.store(entry), hash: hash)
+        self.store(entry, hash: hash)
         self.count += 1
     }
 
@@ -119,12 +122,13 @@ struct DeduplicationTable: Sendable {
         self.blocks[block] = []
         for entry in entries { self.prefetch(entry.id) }
         for (offset, entry) in entries.enumerated() {
-            let position = block << Self.blockBits + offset
             let hash = KeyedHash.process(entry.id)
+            if Self.isIndexed(offset, in: entries) {
+                self.positions.remove(block << Self.blockBits + offset, hash: hash)
+            }
             if self.lastInterval(of: entry) >= self.firstInterval {
-                self.positions.replace(position, with: self.store(entry), hash: hash)
+                self.store(entry, hash: hash)
             } else {
-                self.positions.remove(position, hash: hash)
                 self.count -= 1
             }
         }
@@ -134,7 +138,21 @@ struct DeduplicationTable: Sendable {
     // MARK: Positions
 
     private func position(of id: OperationID, hash: UInt64) -> Int? {
-        self.positions.find(hash) { self[$0].id == id }
+        let (offset, firstID) = (id.offsetInGroup, id.firstInGroup)
+        if offset > 0, let first = self.positions.find(hash - UInt64(offset), where: { self[$0].id == firstID }),
+            first & (1 << Self.blockBits - 1) + offset < self.blocks[first >> Self.blockBits].count,
+            self[first + offset].id == id
+        {
+            return first + offset
+        }
+        return self.positions.find(hash) { self[$0].id == id }
+    }
+
+    /// Whether an entry of a block must be in the hash table, because it cannot be found from the first entry of its group.
+    private static func isIndexed(_ index: Int, in block: ContiguousArray<Entry>) -> Bool {
+        let id = block[index].id
+        return id.offsetInGroup == 0 || index < id.offsetInGroup
+            || block[index - id.offsetInGroup].id != id.firstInGroup
     }
 
     private subscript(_ position: Int) -> Entry {
@@ -149,9 +167,9 @@ struct DeduplicationTable: Sendable {
         return self.firstInterval &+ UInt64(bitPattern: Int64(distance))
     }
 
-    /// Stores an entry in a block of the interval in which it expires. Returns the position of the entry, which
-    /// consists of the index of the block and the index within the block.
-    private mutating func store(_ entry: Entry) -> Int {
+    /// Stores an entry in a block of the interval in which it expires. The position of the entry consists of the index of
+    /// the block and the index within the block.
+    private mutating func store(_ entry: Entry, hash: UInt64) {
         let lastInterval = self.lastInterval(of: entry)
         // This loop adds at most about 2,000 intervals, because the caller has checked that `notAfter` is not far ahead
         // of global time.
@@ -165,7 +183,10 @@ struct DeduplicationTable: Sendable {
             self.intervals[index].append(block)
         }
         self.blocks[block].append(entry)
-        return block << Self.blockBits + self.blocks[block].count - 1
+        let last = self.blocks[block].count - 1
+        if Self.isIndexed(last, in: self.blocks[block]) {
+            self.positions.insert(block << Self.blockBits + last, hash: hash)
+        }
     }
 
     private mutating func newBlock() -> Int {
