@@ -136,28 +136,12 @@ struct RPCMessageError: Error, Sendable, Hashable, CustomStringConvertible {
 // MARK: Reading
 
 extension RPCMessage {
-    /// A closure that reads the parameters of a call directly from their JSON bytes. If it returns false, `parse` reads
-    /// the parameters as a `JSONValue` instead.
-    typealias ParameterReader = (_ facade: String, _ version: Int, _ method: String, UnsafeBufferPointer<UInt8>) -> Bool
-
     /// Reads one message. Members with unknown names are ignored, but they must be valid JSON.
-    ///
-    /// - Parameter readParameters: a closure that can read the parameters faster, because it does not create a
-    ///   `JSONValue`. It is called only if the id, facade, version and method come before the parameters in the
-    ///   message. If it returns true, `params` is empty in the returned request.
-    ///
-    ///   The closure receives the rest of the message, from the start of the parameters up to the closing brace of the
-    ///   message. It must return false if there are further members after the parameters, or if the parameters are not
-    ///   a valid JSON object.
-    static func parse(
-        _ buffer: ByteBuffer,
-        limits: JSONLimits,
-        readParameters: ParameterReader? = nil
-    ) throws(RPCMessageError) -> RPCMessage {
+    static func parse(_ buffer: ByteBuffer, limits: JSONLimits) throws(RPCMessageError) -> RPCMessage {
         let result: Result<RPCMessage, RPCMessageError> = buffer.withUnsafeReadableBytes { bytes in
             var parser = MessageParser()
             do throws(JSONError) {
-                try parser.read(bytes.assumingMemoryBound(to: UInt8.self), limits: limits, readParameters)
+                try parser.read(bytes.assumingMemoryBound(to: UInt8.self), limits: limits)
                 return .success(parser.message)
             } catch {
                 let (id, spelling) = (parser.message.request.id, parser.message.spelling)
@@ -165,6 +149,43 @@ extension RPCMessage {
             }
         }
         return try result.get()
+    }
+}
+
+/// A request in its usual form, which can be read without creating a `JSONValue`: it has the members `request-id`, `type`, `version`
+/// and `request` in any order, and then `params`.
+struct PlainRequest {
+    let id: UInt64
+    let name: RPCCallName
+    /// The text from the start of the parameters up to the closing brace of the message. It is not checked, so it can be invalid
+    /// or contain further members.
+    let parameters: UnsafeBufferPointer<UInt8>
+
+    /// Returns `nil` if the message has another form. The result is valid only as long as `bytes`.
+    init?(_ bytes: UnsafeBufferPointer<UInt8>) {
+        var reader = JSONReader(bytes)
+        var (id, version): (Int64?, Int64?)
+        var (facade, method): (UnsafeBufferPointer<UInt8>?, UnsafeBufferPointer<UInt8>?)
+        guard reader.skip(UInt8(ascii: "{")) else { return nil }
+        // If a member is repeated or unknown, one of the four values remains `nil`.
+        for _ in 0..<4 {
+            guard let key = reader.plainKey() else { return nil }
+            if key.equals("request-id") { id = reader.wholeNumber() }
+            if key.equals("type") { facade = reader.plainString() }
+            if key.equals("version") { version = reader.wholeNumber() }
+            if key.equals("request") { method = reader.plainString() }
+            guard reader.skip(UInt8(ascii: ",")) else { return nil }
+        }
+        guard let id, id > 0, let version, let facade, let method, reader.plainKey()?.equals("params") == true,
+            let parameters = reader.restBeforeLastBrace
+        else { return nil }
+        self.id = UInt64(id)
+        self.name = RPCCallName(
+            facade: String(decoding: facade, as: UTF8.self),
+            version: Int(clamping: version),
+            method: String(decoding: method, as: UTF8.self)
+        )
+        self.parameters = parameters
     }
 }
 
@@ -202,17 +223,11 @@ private struct MessageParser {
     /// this id.
     private var wrongKind: JSONError?
 
-    mutating func read(
-        _ bytes: UnsafeBufferPointer<UInt8>,
-        limits: JSONLimits,
-        _ readParameters: RPCMessage.ParameterReader?
-    ) throws(JSONError) {
+    mutating func read(_ bytes: UnsafeBufferPointer<UInt8>, limits: JSONLimits) throws(JSONError) {
         var reader = try JSONReader(bytes, limits: limits)
         if try reader.enterObject() {
             repeat {
-                if self.readPlainMember(from: &reader) { continue }
                 let (key, offset) = try reader.key()
-                if let readParameters, self.reads(key, from: &reader, with: readParameters) { continue }
                 try self.readMember(key, at: offset, from: &reader)
             } while try reader.moveToNextMember()
         }
@@ -222,51 +237,6 @@ private struct MessageParser {
             throw JSONError(.wrongKind(member: "request-id", expected: "an integer of at least 1"), at: 0)
         }
         if !self.failure.message.isEmpty || !self.failure.code.isEmpty { self.message.result = .failure(self.failure) }
-    }
-
-    /// Reads one of the members with which most requests begin, without creating a `JSONValue`. Returns false and reads nothing
-    /// if the member is another one, is repeated, or has an unusual value.
-    private mutating func readPlainMember(from original: inout JSONReader) -> Bool {
-        var reader = original
-        guard let key = reader.plainKey() else { return false }
-        let field: Field? =
-            key.equals("request-id")
-            ? .id
-            : key.equals("type") ? .facade : key.equals("version") ? .version : key.equals("request") ? .method : nil
-        guard let field, self.fields & field.bit == 0 else { return false }
-        if field == .id || field == .version {
-            guard let number = reader.wholeNumber(), number <= Int32.max else { return false }
-            if field == .id {
-                self.message.request.id = UInt64(number)
-            } else {
-                self.message.request.version = Int(number)
-            }
-        } else {
-            guard let text = reader.plainString().map({ String(decoding: $0, as: UTF8.self) }) else { return false }
-            if field == .facade { self.message.request.facade = text } else { self.message.request.method = text }
-        }
-        self.fields |= field.bit
-        original = reader
-        return true
-    }
-
-    private static let neededForParameters = Field.id.bit | Field.facade.bit | Field.version.bit | Field.method.bit
-
-    private mutating func reads(
-        _ key: String,
-        from reader: inout JSONReader,
-        with readParameters: RPCMessage.ParameterReader
-    ) -> Bool {
-        guard key == "params" || key == "Params", self.fields & Field.params.bit == 0,
-            self.fields & Self.neededForParameters == Self.neededForParameters, self.wrongKind == nil
-        else { return false }
-        let request = self.message.request
-        guard request.id > 0, let parameters = reader.restOfOutermostObject,
-            readParameters(request.facade, request.version, request.method, parameters)
-        else { return false }
-        self.fields |= Field.params.bit
-        reader.skip(count: parameters.count)
-        return true
     }
 
     private mutating func readMember(

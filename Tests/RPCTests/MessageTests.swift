@@ -25,6 +25,30 @@ struct MessageTests {
         #expect(message == RPCMessage(request: expected))
     }
 
+    @Test(
+        "only requests in the usual form are read as plain requests",
+        arguments: [
+            (#"{"request-id":7,"type":"F","version":2,"request":"M","params":{"a":1}}"#, #"{"a":1}"#),
+            (#" { "request":"M", "version": 2, "type":"F", "request-id":7, "params":{} } "#, "{} "),
+            (#"{"request-id":7,"type":"F","version":2,"request":"M","params":{},"a":1}"#, #"{},"a":1"#),
+            (#"{"request-id":7,"type":"F","version":2,"params":{},"request":"M"}"#, nil),
+            (#"{"request-id":7,"type":"F","version":2,"id":"e","request":"M","params":{}}"#, nil),
+            (#"{"request-id":7,"request-id":7,"version":2,"request":"M","params":{}}"#, nil),
+            (#"{"request-id":0,"type":"F","version":2,"request":"M","params":{}}"#, nil),
+            (#"{"request-id":7.5,"type":"F","version":2,"request":"M","params":{}}"#, nil),
+            (#"{"request-id":1000000000000000000,"type":"F","version":2,"request":"M","params":{}}"#, nil),
+            (#"{"request-id":7,"type":"F","version":2,"request":"M","params":{"#, nil),
+        ] as [(String, String?)]
+    )
+    func plainRequest(text: String, parameters: String?) {
+        Array(text.utf8).withUnsafeBufferPointer { bytes in
+            let request = PlainRequest(bytes)
+            #expect(request.map { String(decoding: $0.parameters, as: UTF8.self) } == parameters)
+            guard let request else { return }
+            #expect(request.id == 7 && request.name == RPCCallName(facade: "F", version: 2, method: "M"))
+        }
+    }
+
     @Test("missing and null parameters are an empty object")
     func noParams() throws {
         let expected = RPCMessage(request: RPCRequest(id: 1, facade: "P", version: 1, method: "Ping"))
@@ -114,55 +138,6 @@ struct MessageTests {
         buffer.writeJSON { $0.writeMessage(answering: 1, with: .success(answer), spelling: .camel) }
         #expect(String(buffer: buffer) == #"{"RequestId":1,"Response":{"a":1}}"#)
         #expect(try answer.value == ["a": 1])
-    }
-
-    @Test("parameters that come last can be read from their bytes instead of becoming a value")
-    func directParameters() throws {
-        let text = #"{"request-id":1,"type":"F","version":2,"request":"M","params": {"a":[1,{}]} } "#
-        var read: [String] = []
-        let message = try RPCMessage.parse(ByteBuffer(string: text), limits: .init()) {
-            facade,
-            version,
-            method,
-            bytes in
-            read = [facade, "\(version)", method, String(decoding: bytes, as: UTF8.self)]
-            return true
-        }
-        #expect(read == ["F", "2", "M", #" {"a":[1,{}]} "#])
-        #expect(message.request == RPCRequest(id: 1, facade: "F", version: 2, method: "M"))
-        let declined = try RPCMessage.parse(ByteBuffer(string: text), limits: .init()) { _, _, _, _ in false }
-        let request = RPCRequest(id: 1, facade: "F", version: 2, method: "M", params: ["a": [1, [:]]])
-        #expect(declined.request == request)
-    }
-
-    @Test(
-        "parameters are not read from their bytes before the id, facade, version and method are known",
-        arguments: [
-            #"{"params":{},"request-id":1,"type":"F","version":2,"request":"M"}"#,
-            #"{"request-id":1,"type":"F","request":"M","params":{}}"#,
-            #"{"request-id":0,"type":"F","version":2,"request":"M","params":{}}"#,
-        ]
-    )
-    func notOffered(text: String) {
-        var isOffered = false
-        _ = try? RPCMessage.parse(ByteBuffer(string: text), limits: .init()) { _, _, _, _ in
-            isOffered = true
-            return true
-        }
-        #expect(!isOffered)
-    }
-
-    @Test("the bytes of parameters include members that follow, so that they can be rejected")
-    func notLast() throws {
-        let text = #"{"request-id":1,"type":"F","version":2,"request":"M","params":{},"params":{}}"#
-        var seen = ""
-        #expect(throws: RPCMessageError.self) {
-            try RPCMessage.parse(ByteBuffer(string: text), limits: .init()) { _, _, _, bytes in
-                seen = String(decoding: bytes, as: UTF8.self)
-                return false
-            }
-        }
-        #expect(seen == #"{},"params":{}"#)
     }
 
     @Test("a reply that is released without a response sends an error")

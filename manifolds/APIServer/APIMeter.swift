@@ -36,6 +36,8 @@ final class APIMeter: Sendable {
     }
 
     private let methods: [RPCCallName: Method]
+    /// The methods of most calls. Comparing a name with theirs is faster than hashing it.
+    private let frequent: [Method]
     private let other = Method(RPCCallName(facade: "other", version: 0, method: "other"))
     private let controller = Endpoint()
     private let model = Endpoint()
@@ -47,6 +49,7 @@ final class APIMeter: Sendable {
             facade.methods.keys.map { RPCCallName(facade: facade.name, version: facade.version, method: $0) }
         }
         self.methods = Dictionary(uniqueKeysWithValues: names.map { ($0, Method($0)) })
+        self.frequent = self.methods.values.filter { BulkFastPath.Method($0.name) != nil }
     }
 
     // MARK: Connections
@@ -72,7 +75,7 @@ final class APIMeter: Sendable {
     /// Counts a new call. The method must send its result to the returned `RPCReply`, which counts the result and
     /// passes it on to `reply`.
     func counting(_ name: RPCCallName, _ reply: RPCReply) -> RPCReply {
-        let method = self.methods[name] ?? self.other
+        let method = self.frequent.first { $0.name == name } ?? self.methods[name] ?? self.other
         self.inFlight.wrappingAdd(1, ordering: .relaxed)
         let begun = Uptime.sinceBoot()
         return RPCReply { result in

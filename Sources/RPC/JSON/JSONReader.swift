@@ -7,10 +7,10 @@
 ///   whole text again with the methods of the first group.
 ///
 /// The reader does not copy the bytes. So use it only while the buffer that contains them is valid.
-package struct JSONReader {
-    private let bytes: UnsafeBufferPointer<UInt8>
+@usableFromInline package struct JSONReader {
+    @usableFromInline let bytes: UnsafeBufferPointer<UInt8>
     private let maximumDepth: Int
-    private var index = 0
+    @usableFromInline var index = 0
     /// The number of objects and arrays that contain the current position.
     private var depth = 0
 
@@ -30,8 +30,9 @@ package struct JSONReader {
     // MARK: Simple values
 
     /// Skips white space, and then `byte` if it comes next. Returns whether `byte` was skipped.
+    @inlinable @inline(__always)
     package mutating func skip(_ byte: UInt8) -> Bool {
-        self.skipWhiteSpace()
+        if !self.isNext(byte) { self.skipWhiteSpace() }
         guard self.isNext(byte) else { return false }
         self.index += 1
         return true
@@ -45,6 +46,7 @@ package struct JSONReader {
 
     /// Reads a string of printable ASCII characters without escapes, and returns its bytes. Returns `nil` for
     /// everything else.
+    @inlinable @inline(__always)
     package mutating func plainString() -> UnsafeBufferPointer<UInt8>? {
         guard self.skip(UInt8(ascii: "\"")) else { return nil }
         let first = self.index
@@ -56,6 +58,7 @@ package struct JSONReader {
 
     /// Reads a key of printable ASCII characters without escapes, and the colon after it. Returns the bytes of the key,
     /// or `nil` for everything else.
+    @inlinable @inline(__always)
     package mutating func plainKey() -> UnsafeBufferPointer<UInt8>? {
         guard let key = self.plainString(), self.skip(UInt8(ascii: ":")) else { return nil }
         return key
@@ -65,14 +68,14 @@ package struct JSONReader {
     package mutating func wholeNumber() -> Int64? {
         self.skipWhiteSpace()
         let first = self.index
-        var value: Int64 = 0
-        while self.index < self.bytes.count, case let digit = self.bytes[self.index] &- UInt8(ascii: "0"), digit < 10 {
-            guard self.index - first < 18 else { return nil }
-            value = value &* 10 &+ Int64(digit)
-            self.index += 1
+        var (value, count): (Int64, Int) = (0, 0)
+        for byte in self.bytes[first...] {
+            let digit = byte &- UInt8(ascii: "0")
+            guard digit < 10 else { break }
+            (value, count) = (value &* 10 &+ Int64(digit), count &+ 1)
         }
-        let count = self.index - first
-        guard count > 0, count == 1 || self.bytes[first] != UInt8(ascii: "0") else { return nil }
+        self.index += count
+        guard (1...18).contains(count), count == 1 || self.bytes[first] != UInt8(ascii: "0") else { return nil }
         let isFraction =
             self.isNext(UInt8(ascii: ".")) || self.isNext(UInt8(ascii: "e")) || self.isNext(UInt8(ascii: "E"))
         return isFraction ? nil : value
@@ -167,11 +170,9 @@ package struct JSONReader {
     /// object and returns false.
     package mutating func moveToNextMember() throws(JSONError) -> Bool { try self.hasMore(closing: UInt8(ascii: "}")) }
 
-    /// The unread part of the outermost object, without its closing brace. `nil` if the reader is not directly inside
-    /// this object, or if the text does not end with a closing brace.
-    package var restOfOutermostObject: UnsafeBufferPointer<UInt8>? {
-        guard self.depth == 1,
-            let end = self.bytes.lastIndex(where: { !Self.isWhiteSpace($0) }),
+    /// The unread part of the text, without the closing brace at its end. `nil` if the text does not end with one.
+    var restBeforeLastBrace: UnsafeBufferPointer<UInt8>? {
+        guard let end = self.bytes.lastIndex(where: { !Self.isWhiteSpace($0) }),
             end >= self.index, self.bytes[end] == UInt8(ascii: "}")
         else { return nil }
         return UnsafeBufferPointer(rebasing: self.bytes[self.index..<end])
@@ -179,9 +180,6 @@ package struct JSONReader {
 
     /// The number of bytes that have not been read yet.
     package var remainingCount: Int { self.bytes.count - self.index }
-
-    /// Skips bytes that the caller has read itself, for example from `restOfOutermostObject`.
-    package mutating func skip(count: Int) { self.index += count }
 
     /// Moves to the first element of an array or the first member of an object, and returns true. If the array or
     /// object is empty, moves to the position after it and returns false. `closing` is `]` for an array and `}` for an
@@ -323,7 +321,8 @@ package struct JSONReader {
 
     // MARK: Bytes
 
-    private func isNext(_ byte: UInt8) -> Bool { self.index < self.bytes.count && self.bytes[self.index] == byte }
+    @inlinable @inline(__always)
+    func isNext(_ byte: UInt8) -> Bool { self.index < self.bytes.count && self.bytes[self.index] == byte }
 
     /// The byte at the current position.
     private func byte() throws(JSONError) -> UInt8 {
@@ -337,7 +336,7 @@ package struct JSONReader {
         return try self.byte()
     }
 
-    private mutating func skipWhiteSpace() {
+    @usableFromInline mutating func skipWhiteSpace() {
         while self.index < self.bytes.count, Self.isWhiteSpace(self.bytes[self.index]) { self.index += 1 }
     }
 
@@ -374,7 +373,7 @@ extension UnsafeBufferPointer<UInt8> {
     /// Returns the index of the first quotation mark, backslash or byte that is not printable ASCII, or `count` if there is none.
     ///
     /// Checks eight bytes at a time; see "Determine if a word has a byte less than n" in Anderson's Bit Twiddling Hacks.
-    func endOfPlainText(from start: Int) -> Int {
+    @inlinable func endOfPlainText(from start: Int) -> Int {
         let ones: UInt64 = 0x0101_0101_0101_0101
         var index = start
         while self.count - index >= 8 {

@@ -135,11 +135,15 @@ package import NIOCore
         }
         var (count, limit) = (1, 10 as UInt64)
         while count < 20, number >= limit { (count, limit) = (count + 1, limit &* 10) }
-        var rest = number
-        for index in (self.pendingCount..<self.pendingCount + count).reversed() {
-            self.pending[index] = UInt8(ascii: "0") &+ UInt8(truncatingIfNeeded: rest % 10)
-            rest /= 10
+        let digits = UnsafeMutableRawBufferPointer(rebasing: self.pending[self.pendingCount...])
+        var (rest, end) = (number, count)
+        // Each division must wait for the previous one, so compute two digits from each.
+        while end >= 2 {
+            let pair = UInt8(truncatingIfNeeded: rest % 100)
+            (digits[end &- 2], digits[end &- 1]) = (UInt8(ascii: "0") &+ pair / 10, UInt8(ascii: "0") &+ pair % 10)
+            (rest, end) = (rest / 100, end &- 2)
         }
+        if end == 1 { digits[0] = UInt8(ascii: "0") &+ UInt8(truncatingIfNeeded: rest) }
         self.pendingCount += count
     }
 }

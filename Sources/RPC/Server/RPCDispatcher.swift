@@ -10,7 +10,7 @@ final class RPCDispatcher: Sendable {
         /// The message cannot be answered. The caller must close the connection.
         case invalid(WebSocketViolation)
         /// The request is a wait or a scan. The caller must check its limits, and then call `start`.
-        case notStarted(RPCMessage, RPCCallKind)
+        indirect case notStarted(RPCMessage, RPCCallKind)
     }
 
     let connection: UInt64
@@ -31,31 +31,42 @@ final class RPCDispatcher: Sendable {
     }
 
     struct ParsedMessage: Sendable {
-        var message: Result<RPCMessage, RPCMessageError>
-        /// The result of `RPCHandler.readFrequentCall`.
-        var execute: (@Sendable (RPCReply) -> Void)?
+        enum Content: Sendable {
+            /// `execute` is the result of `RPCHandler.readFrequentCall`.
+            case frequentCall(id: UInt64, execute: @Sendable (RPCReply) -> Void)
+            indirect case other(Result<RPCMessage, RPCMessageError>)
+        }
+
+        var content: Content
         var bytes: Int
     }
 
     func parse(_ text: ByteBuffer) -> ParsedMessage {
-        var execute: (@Sendable (RPCReply) -> Void)?
-        let message = Result { () throws(RPCMessageError) in
-            try RPCMessage.parse(text, limits: self.limits) { facade, version, method, parameters in
-                execute = self.handler.readFrequentCall(
-                    RPCCallName(facade: facade, version: version, method: method),
-                    parameters
-                )
-                return execute != nil
-            }
+        let frequent = text.withUnsafeReadableBytes { bytes -> ParsedMessage.Content? in
+            guard let request = PlainRequest(bytes.assumingMemoryBound(to: UInt8.self)),
+                let execute = self.handler.readFrequentCall(request.name, request.parameters)
+            else { return nil }
+            return .frequentCall(id: request.id, execute: execute)
         }
-        return ParsedMessage(message: message, execute: execute, bytes: text.readableBytes)
+        let content =
+            frequent ?? .other(Result { () throws(RPCMessageError) in try RPCMessage.parse(text, limits: self.limits) })
+        return ParsedMessage(content: content, bytes: text.readableBytes)
     }
 
     /// Starts a message if it is an ordinary request. If `isDraining` is true, rejects it instead.
     func handle(_ parsed: ParsedMessage, isDraining: Bool) -> Outcome {
-        let bytes = parsed.bytes
+        switch parsed.content {
+        case .frequentCall(let id, let execute):
+            let reply = self.reply(to: id, .kebab, bytes: parsed.bytes)
+            if isDraining { reply.fail(.shuttingDown) } else { execute(reply) }
+            return .started
+        case .other(let message): return self.handle(message, bytes: parsed.bytes, isDraining: isDraining)
+        }
+    }
+
+    private func handle(_ parsed: Result<RPCMessage, RPCMessageError>, bytes: Int, isDraining: Bool) -> Outcome {
         let message: RPCMessage
-        do { message = try parsed.message.get() } catch {
+        do { message = try parsed.get() } catch {
             guard let id = error.id else { return .invalid(WebSocketViolation(.invalidMessage, error.description)) }
             self.reply(to: id, error.spelling, bytes: bytes).fail(.notValid(error.description))
             return .answeredWithError
@@ -65,15 +76,12 @@ final class RPCDispatcher: Sendable {
                 WebSocketViolation(.protocolError, "expected a request, but the message has neither type nor request")
             )
         }
-        if isDraining {
+        guard !isDraining else {
             self.reply(to: message.request.id, message.spelling, bytes: bytes).fail(.shuttingDown)
-        } else if let execute = parsed.execute {
-            execute(self.reply(to: message.request.id, message.spelling, bytes: bytes))
-        } else {
-            let kind = self.handler.kind(of: message.request)
-            return kind == .ordinary ? self.start(message, as: kind, bytes: bytes) : .notStarted(message, kind)
+            return .started
         }
-        return .started
+        let kind = self.handler.kind(of: message.request)
+        return kind == .ordinary ? self.start(message, as: kind, bytes: bytes) : .notStarted(message, kind)
     }
 
     func start(_ message: RPCMessage, as kind: RPCCallKind, bytes: Int) -> Outcome {

@@ -9,14 +9,15 @@ import RPC
 /// (`BulkParameters` and `LeaseItem`) then reads the whole call again, and reports an error for each invalid item. A
 /// test checks that both parsers read the same operations.
 struct BulkFastPath {
-    enum Method: String {
-        case claim = "Claim"
-        case extend = "Extend"
+    enum Method {
+        case claim, extend
 
-        /// This is faster than the generated initializer, which searches an array.
-        init?(rawValue: String) {
-            guard rawValue == "Extend" || rawValue == "Claim" else { return nil }
-            self = rawValue == "Extend" ? .extend : .claim
+        /// Returns `nil` for all other calls.
+        init?(_ call: RPCCallName) {
+            guard call.facade == "Lease", call.version == 1, call.method == "Extend" || call.method == "Claim" else {
+                return nil
+            }
+            self = call.method == "Extend" ? .extend : .claim
         }
     }
 

@@ -102,9 +102,8 @@ final class APISession: RPCHandler {
     func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> (
         @Sendable (RPCReply) -> Void
     )? {
-        guard call.facade == Facade.lease.name, call.version == Facade.lease.version,
-            let method = BulkFastPath.Method(rawValue: call.method),
-            self.services.gate.isOpen, let client = self.client, Facade.lease.admits(client)
+        guard let method = BulkFastPath.Method(call), self.services.gate.isOpen, let client = self.client,
+            Facade.lease.admits(client)
         else { return nil }
         if method == .claim, parameters.count > BulkFastPath.largeCallBytes,
             let (rejection, count) = self.services.leases.current?.rejectClaims(count: {
