@@ -314,10 +314,21 @@ extension LeaseClient {
             return .object(item)
         }
         do {
-            let response = try await connection.callLeases(method, ["leases": .array(items)], wait: wait)
+            let mayWait = operations.allSatisfy { ($0.request as? ClaimRequest)?.mayWait == true }
+            let response = try await connection.callLeases(
+                method,
+                ["leases": .array(items)],
+                wait: wait,
+                mayWait: mayWait
+            )
             for (index, json) in zip(open, try response.results(count: open.count)) {
                 let request = operations[index].request
-                operations[index].record(try LeaseResult(json, of: request.lease, request.operation))
+                var result = try LeaseResult(json, of: request.lease, request.operation)
+                // A brief result does not repeat the holder.
+                if result.outcome == .applied, result.holder == nil, let claim = request as? ClaimRequest {
+                    (result.holder, result.instance) = (claim.holder, claim.instance)
+                }
+                operations[index].record(result)
             }
         } catch let error as LeaseClientError where !error.isRejection {
             // The controller may have received the operations, so their outcome is unknown.

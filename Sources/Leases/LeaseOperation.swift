@@ -86,16 +86,6 @@ package indirect enum LeaseCommand: Hashable, Sendable {
         }
     }
 
-    /// Whether the command is a claim, a candidacy or an extension. Such a command is successful only if the lease is
-    /// granted.
-    package var requestsLease: Bool { self.milliseconds != nil }
-
-    /// Whether the requested lease lasts as long as the session of its holder.
-    package var isInSession: Bool { self.milliseconds == 0 }
-
-    /// Whether the command only asks about the outcome of another operation.
-    package var isQuery: Bool { if case .resolve = self { true } else { false } }
-
     /// The duration of a claim, a candidacy or an extension, or nil for all other commands.
     var milliseconds: UInt64? {
         switch self {

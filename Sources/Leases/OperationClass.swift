@@ -21,6 +21,7 @@ struct CommandSummary: Hashable, Sendable {
     let kind: OperationKind
     let isSingularController: Bool
     let isSession: Bool
+    let isInSession: Bool
 
     init(_ command: LeaseCommand) {
         let (kind, key, otherBytes): (OperationKind, LeaseKey, Int) =
@@ -39,6 +40,7 @@ struct CommandSummary: Hashable, Sendable {
         self.kind = kind
         self.isSingularController = key.isSingularController
         self.isSession = key.isSession
+        self.isInSession = command.milliseconds == 0
     }
 }
 
@@ -68,6 +70,9 @@ extension LeaseOperation {
 
     /// Whether the operation extends a session. It can then wait for a moment before it is written to the log.
     package var extendsSession: Bool { self.kind == .extend && self.summary.isSession }
+
+    /// Whether the requested lease lasts as long as the session of its holder.
+    package var isInSession: Bool { self.summary.isInSession }
 
     /// The approximate size of the operation in memory, in bytes. In a log entry, the encoded operation usually needs a
     /// third of this size, and never more than this size.

@@ -42,6 +42,35 @@ import Testing
         #expect(timeout <= .seconds(1))
     }
 
+    @Test("after a log-in with brief-results, a grant does not repeat the request", arguments: ["Claim", "Extend"])
+    func brief(method: String) async throws {
+        let agent = try TestServices(leases: FakeLeases())
+        let session = agent.session()
+        let login: JSONValue = ["auth-tag": "user-admin", "credentials": .string(agent.token), "brief-results": true]
+        _ = try await session.call("Admin", 3, "Login", login)
+        let result: JSONValue = [
+            "outcome": "applied", "token": 7, "expires-in-ms": 30_000, "next-renewal-in-ms": 15_000,
+        ]
+        #expect(try await session.lease(method, self.bulk(self.claim())) == ["results": [result]])
+    }
+
+    @Test(
+        "all other results are complete even with brief-results",
+        arguments: [.applied(.held(by: Self.grant), index: 1), .unknown(Rejection(.tryAgain))] as [OperationOutcome]
+    )
+    func notBrief(outcome: OperationOutcome) {
+        let command = LeaseCommand.claim(
+            LeaseKey(namespace: "lease", model: "m", name: "db"),
+            holder: "a",
+            milliseconds: 2_000
+        )
+        let operation = LeaseOperation(id: .random(), notAfter: .zero, command: command)
+        let texts = [true, false].map { isBrief in
+            RPCResult.writing { $0.writeOutcome(outcome, of: operation, isBrief: isBrief) }.text
+        }
+        #expect(texts[0] == texts[1])
+    }
+
     @Test(
         "each outcome is encoded as the expected JSON",
         arguments: [

@@ -1,4 +1,5 @@
 import ClusterIdentity
+import HoldfastClient
 import RPC
 import TestSupport
 import Testing
@@ -19,6 +20,16 @@ import Testing
             #expect(refused.holder == "a")
             #expect(refused.token == granted.token)
             await client.close()
+        }
+    }
+
+    @Test("the client library reports the holder of a grant, although the controller does not repeat it")
+    func holderOfGrant() async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            let granted = try await client.claim("db", holder: "a", instance: "one", for: .seconds(600))
+            let denied = try await client.claim("db", holder: "b", for: .seconds(600))
+            #expect(granted.outcome == .applied && granted.holder == "a" && granted.instance == "one")
+            #expect(denied.outcome == .held && denied.holder == "a" && denied.instance == "one")
         }
     }
 

@@ -106,7 +106,7 @@ final class LoadConnection {
         self.state = .loggingIn
         let parameters: JSONValue = [
             "auth-tag": .string(self.account), "credentials": .string(self.loop.target.token), "nonce": "",
-            "macaroons": [],
+            "macaroons": [], "brief-results": true,
         ]
         self.send(.login, "Admin", version: 3, "Login", parameters, timeout: TimeAmount(Self.connectTimeout), now: now)
         self.loop.flush(now)

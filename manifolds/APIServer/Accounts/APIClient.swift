@@ -18,13 +18,16 @@ final class APIClient: Sendable {
     let backup = NIOLockedValueBox<[UInt8]>([])
     /// Whether the client has logged in with a join token.
     let isJoining: Bool
+    /// Whether the results of granted claims and extensions leave out the fields that repeat the request.
+    let wantsBriefResults: Bool
 
-    init(tag: EntityTag, account: APIAccount?, quota: AccountQuota?, address: String) {
+    init(tag: EntityTag, account: APIAccount?, quota: AccountQuota?, address: String, wantsBriefResults: Bool = false) {
         self.tag = tag
         self.account = account
         self.isJoining = account?.joiningID != nil
         self.quota = quota
         self.address = address
+        self.wantsBriefResults = wantsBriefResults
     }
 
     var role: Role { self.account?.role ?? .admin }
@@ -43,7 +46,7 @@ final class APIClient: Sendable {
         guard let quota = self.quota else { return }
         // An operation costs more than its request, because each controller keeps it in its log, its history and its state.
         _ = quota.requests.charge(4 * operations.reduce(0) { $0 + $1.approximateBytes })
-        for operation in operations { try self.authorize(operation.command) }
+        for operation in operations { try self.authorize(operation) }
         guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return }
         // Without the replica, the checks below are impossible.
         guard let raft = raft() else { throw .tryAgain(Rejection(.tryAgain)) }
@@ -78,14 +81,14 @@ final class APIClient: Sendable {
         }
     }
 
-    private func authorize(_ command: LeaseCommand) throws(RPCFailure) {
-        let namespace = command.key.namespace
+    private func authorize(_ operation: LeaseOperation) throws(RPCFailure) {
+        let namespace = operation.command.key.namespace
         let isReserved = [LeaseNamespace.singularController, LeaseNamespace.applicationLeadership].contains(namespace)
-        guard !isReserved || self.role == .operator && !command.requestsLease else {
+        guard !isReserved || self.role == .operator && !operation.kind.requestsLease else {
             throw .permissionDenied("the namespace \(namespace) is reserved for Juju's agents")
         }
         guard self.role == .user else { return }
-        switch command {
+        switch operation.command {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _),
             .revoke(_, let holder?, _):
             guard !self.owns(holder.text) else { return }

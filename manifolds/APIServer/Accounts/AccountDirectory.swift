@@ -74,7 +74,13 @@ final class AccountDirectory: Sendable {
                     return .failure(.tooManyConnections(self.limits.accountConnections))
                 }
             }
-            let client = APIClient(tag: tag, account: account, quota: quota, address: connection.address)
+            let client = APIClient(
+                tag: tag,
+                account: account,
+                quota: quota,
+                address: connection.address,
+                wantsBriefResults: login.wantsBriefResults
+            )
             state.clients[connection.id] = (client, end)
             return .success(client)
         }

@@ -19,6 +19,8 @@ extension Facade {
 struct Login: Sendable {
     let tag: String
     let token: String
+    /// See `APIClient.wantsBriefResults`.
+    private(set) var wantsBriefResults = false
     /// The version of Juju's client. Clients for Juju 2.9 send none.
     private var clientVersion: String?
 
@@ -33,6 +35,7 @@ struct Login: Sendable {
         self.tag = try fields.text("auth-tag", bytes: 0...1_024) ?? ""
         self.token = try fields.text("credentials", bytes: 0...1_024) ?? ""
         self.clientVersion = try fields.text("client-version", bytes: 0...64)
+        self.wantsBriefResults = try fields.flag("brief-results") ?? false
     }
 
     /// Reads the value of an HTTP header `Authorization` with the scheme `Basic`. The prefix `user-` of the name is optional.

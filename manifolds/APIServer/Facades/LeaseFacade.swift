@@ -101,7 +101,7 @@ extension APIServices {
         _ reply: RPCReply
     ) throws(RPCFailure) {
         try client.authorize(operations, raft: self.raft.current)
-        let isAudited = operations.contains(where: AuditLog.includes)
+        let (isAudited, isBrief) = (operations.contains(where: AuditLog.includes), client.wantsBriefResults)
         let call = LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) {
             operations,
             outcomes in
@@ -114,7 +114,7 @@ extension APIServices {
                     globalTime: self.globalTime,
                     lastID: self.currentIdentity.lastID
                 ) {
-                    $0.writeOutcome(outcomes[$1], of: operations[$1])
+                    $0.writeOutcome(outcomes[$1], of: operations[$1], isBrief: isBrief)
                 }
             }
             guard isAudited else { return reply.complete(.success(result)) }

@@ -103,6 +103,10 @@ extension JSONWriter {
 
     mutating func writeGrant(_ grant: Grant) {
         self.writeHolder(grant.holder)
+        self.writeTerms(of: grant)
+    }
+
+    private mutating func writeTerms(of grant: borrowing Grant) {
         self.writeMember(",\"token\":", grant.token.rawValue)
         self.writeMember(",\"expires-in-ms\":", grant.remainingMilliseconds)
         if grant.sessionVersion > 0 { self.writeMember(",\"session-version\":", grant.sessionVersion) }
@@ -111,19 +115,28 @@ extension JSONWriter {
     // MARK: Outcomes of operations
 
     /// Appends the result of one operation, as a JSON object.
-    package mutating func writeOutcome(_ outcome: OperationOutcome, of operation: LeaseOperation) {
+    ///
+    /// - Parameter isBrief: see `APIClient.wantsBriefResults`.
+    package mutating func writeOutcome(_ outcome: OperationOutcome, of operation: LeaseOperation, isBrief: Bool = false)
+    {
+        if isBrief, operation.kind.requestsLease, case .applied(.granted(let grant), _) = outcome {
+            self.writeStaticString("{\"outcome\":\"applied\"")
+            self.writeTerms(of: grant)
+            self.writeNextRenewal(of: grant, operation)
+            return self.writeStaticString("}")
+        }
         self.writeMember("{\"lease\":", operation.command.key.name)
         var id = operation.id
         var notAfter: GlobalTime? = operation.notAfter == .zero ? nil : operation.notAfter
         if case .resolve(_, let queried, _) = operation.command { (id, notAfter) = (queried, nil) }
         switch outcome {
         case .applied(let result, _):
-            self.writeResult(result, of: operation.command)
+            self.writeResult(result, of: operation)
         case .rejected(let rejection):
             // If the query `Resolve` was rejected, the outcome of the operation that it asks about is still unknown.
             let rejected: StaticString =
                 rejection.reason == .overloaded ? ",\"outcome\":\"refused\"" : ",\"outcome\":\"never\""
-            self.writeStaticString(operation.command.isQuery ? ",\"outcome\":\"unknown\"" : rejected)
+            self.writeStaticString(operation.kind == .resolve ? ",\"outcome\":\"unknown\"" : rejected)
             self.writeRejection(rejection)
         case .unknown(let rejection):
             self.writeStaticString(",\"outcome\":\"unknown\"")
@@ -150,16 +163,19 @@ extension JSONWriter {
         if let retry = rejection.retryAfterMilliseconds { self.writeMember(",\"retry-after-ms\":", retry) }
     }
 
-    private mutating func writeResult(_ result: OperationResult?, of command: LeaseCommand) {
+    /// Recommends that the holder renews the lease after half of the remaining time. During an overload, leases last longer than
+    /// requested, so their holders then renew less often.
+    private mutating func writeNextRenewal(of grant: borrowing Grant, _ operation: borrowing LeaseOperation) {
+        guard operation.kind.requestsLease, !operation.isInSession else { return }
+        self.writeMember(",\"next-renewal-in-ms\":", grant.remainingMilliseconds / 2)
+    }
+
+    private mutating func writeResult(_ result: OperationResult?, of operation: LeaseOperation) {
         switch result {
         case .granted(let grant):
             self.writeStaticString(",\"outcome\":\"applied\"")
             self.writeGrant(grant)
-            // Recommend that the holder renews the lease after half of the remaining time. During an overload, leases
-            // last longer than requested, so their holders then renew less often.
-            if command.requestsLease, !command.isInSession {
-                self.writeMember(",\"next-renewal-in-ms\":", grant.remainingMilliseconds / 2)
-            }
+            self.writeNextRenewal(of: grant, operation)
         case .held(let grant):
             self.writeStaticString(",\"outcome\":\"held\"")
             self.writeGrant(grant)
@@ -167,11 +183,11 @@ extension JSONWriter {
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"no-session\"")
         case .notHeld:
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-held\"")
-        case .revoked where command.requestsLease:
+        case .revoked where operation.kind.requestsLease:
             // The claim or extension was denied, because an operator had revoked the lease. The lease has now ended, so
             // report `not-held` and not `revoking`.
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-held\"")
-        case .revoking(let remaining) where command.requestsLease:
+        case .revoking(let remaining) where operation.kind.requestsLease:
             self.writeMember(",\"outcome\":\"never\",\"reason\":\"revoking\",\"expires-in-ms\":", remaining)
         case .revoked, .accountChanged, nil:
             self.writeStaticString(",\"outcome\":\"applied\"")
@@ -182,7 +198,8 @@ extension JSONWriter {
         case .pinned(let isPinned):
             self.writeMember(",\"outcome\":\"applied\",\"pinned\":", isPinned)
         // If the query `Resolve` itself failed, the outcome of the operation that it asks about is still unknown.
-        case .expired where command.isQuery, .invalid where command.isQuery, .refused where command.isQuery:
+        case .expired where operation.kind == .resolve, .invalid where operation.kind == .resolve,
+            .refused where operation.kind == .resolve:
             self.writeStaticString(",\"outcome\":\"unknown\",\"reason\":\"try-again\"")
         case .expired:
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"expired\"")
@@ -198,7 +215,7 @@ extension JSONWriter {
         case .resolved(.applied(.revoked)):
             self.writeStaticString(",\"outcome\":\"applied\",\"reason\":\"revoked\"")
         case .resolved(.applied(let result)):
-            self.writeResult(result, of: command)
+            self.writeResult(result, of: operation)
         case .resolved(.never):
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-applied\"")
         case .resolved(.forgotten):

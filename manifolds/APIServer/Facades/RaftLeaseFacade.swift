@@ -77,7 +77,12 @@ private enum RaftLease {
                     // Continue on the connection's event loop, because this closure must not block the current thread.
                     // A direct call of `applyNext` would also use more of the stack with each command.
                     call.eventLoop.execute {
-                        Self.applyNext(remaining, results: earlier + [Self.failure(outcome, of: command)], call, reply)
+                        Self.applyNext(
+                            remaining,
+                            results: earlier + [Self.failure(outcome, of: operation.kind)],
+                            call,
+                            reply
+                        )
                     }
                 }
                 return operations.submit([submission], expiriesFrom: raft, now: now)
@@ -119,12 +124,12 @@ private enum RaftLease {
     }
 
     /// The error that Juju's controllers expect for an outcome, or `nil` for success.
-    private static func failure(_ outcome: OperationOutcome, of command: LeaseCommand) -> RPCFailure? {
+    private static func failure(_ outcome: OperationOutcome, of kind: OperationKind) -> RPCFailure? {
         switch outcome {
         case .applied(let result, _):
             switch result {
             // The claim or extension was denied, because an operator has revoked the lease.
-            case .revoked where command.requestsLease, .revoking where command.requestsLease:
+            case .revoked where kind.requestsLease, .revoking where kind.requestsLease:
                 return .leaseError("invalid lease operation", type: "lease-invalid")
             case .granted, .revoked, .revoking, .pinned, .accountChanged, nil: return nil
             case .refused: return .leaseDropped
