@@ -7,7 +7,12 @@ package struct Submission: Sendable {
     ///
     /// A read is not written to the log. Its outcome contains the index of a log entry. A controller can answer the
     /// read as soon as it has applied this entry.
-    package var operation: LeaseOperation?
+    package let operation: LeaseOperation?
+    /// The class of the operation. It determines which submissions are rejected first during an overload.
+    package let operationClass: OperationClass
+    /// The approximate size of the submission in memory, in bytes. The operation never needs more space than this in a
+    /// log entry.
+    package let approximateBytes: Int
     /// The submission is rejected if it is not proposed before this time.
     package var deadline: Uptime
     /// For an extension, the time at which the lease expires. If the client does not hold the lease, this is the same
@@ -19,6 +24,9 @@ package struct Submission: Sendable {
     package var address: ReplyAddress
 
     package init(operation: LeaseOperation?, deadline: Uptime, leaseExpiry: Uptime? = nil, address: ReplyAddress) {
+        // Store these two values, because each read through the optional would copy the operation.
+        (self.operationClass, self.approximateBytes) =
+            operation.map { ($0.operationClass, $0.approximateBytes) } ?? (.read, 64)
         self.operation = operation
         self.deadline = deadline
         self.leaseExpiry = leaseExpiry
@@ -41,14 +49,7 @@ package struct Submission: Sendable {
 
     package func reply(_ outcome: OperationOutcome) { self.address.reply(outcome) }
 
-    package var isRead: Bool { if case .none = self.operation { true } else { false } }
-
-    /// The class of the operation. It determines which submissions are rejected first during an overload.
-    package var operationClass: OperationClass { self.operation?.operationClass ?? .read }
-
-    /// The approximate size of the submission in memory, in bytes. The operation never needs more space than this in a
-    /// log entry.
-    package var approximateBytes: Int { self.operation?.approximateBytes ?? 64 }
+    package var isRead: Bool { self.operationClass == .read }
 }
 
 /// The outcome of a submission.

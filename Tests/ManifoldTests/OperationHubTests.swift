@@ -179,9 +179,9 @@ private final class Consumer: OperationConsumer {
         let outcomes = [Outcomes(), Outcomes(), Outcomes()]
         for (number, milliseconds) in [30_000, 60_000, 20_000].enumerated() {
             let command = LeaseCommand.extend(key("db"), holder: "app/0", milliseconds: UInt64(milliseconds))
-            var submission = self.submission(outcomes[number], command)
-            submission.operation = operation(command, id: UInt64(number + 1))
-            hub.submit([submission])
+            let other = self.submission(outcomes[number], command)
+            let operation = operation(command, id: UInt64(number + 1))
+            hub.submit([Submission(operation: operation, deadline: other.deadline, address: other.address)])
         }
         let batch = hub.nextBatch(limit: 10, byteLimit: 1 << 20, now: self.clock.now).submissions
         #expect(batch.count == 1)

@@ -105,7 +105,7 @@ final class OperationHubWorker: Worker, OperationHub {
         if self.shedsExtensions.load(ordering: .relaxed) { return true }
         let count = self.count.load(ordering: .relaxed) + more.count
         if count > self.operationsPerEntry.load(ordering: .relaxed) { return true }
-        let bytes = more.reduce(self.bytes.load(ordering: .relaxed)) { $0 + $1.approximateBytes }
+        let bytes = more.indices.reduce(self.bytes.load(ordering: .relaxed)) { $0 + more[$1].approximateBytes }
         return bytes > self.bytesPerEntry.load(ordering: .relaxed)
     }
 
@@ -141,8 +141,10 @@ final class OperationHubWorker: Worker, OperationHub {
         guard self.count.load(ordering: .acquiring) > 0 else { return batch }
         let dropped = self.change { state in
             batch.submissions.reserveCapacity(min(state.queue.count, limit))
-            state.queue.nextBatch(limit: limit, byteLimit: byteLimit, now: now) { submission, merged in
-                batch.submissions.append(merged.isEmpty ? submission : submission.merging(merged))
+            state.queue.nextBatch(limit: limit, byteLimit: byteLimit, now: now) {
+                (submission: consuming Submission, merged) in
+                if !merged.isEmpty { submission = submission.merging(merged) }
+                batch.submissions.append(submission)
             }
             batch.durationPercent = state.queue.durationPercent
             return state.queue.takeRejected()
@@ -205,10 +207,12 @@ extension Submission: QueuedPayload {
     /// Combines this extension with older ones of the same lease by the same holder. The combined submission requests
     /// the longest of their durations, and sends its outcome to the callers of all of them.
     fileprivate func merging(_ older: [Submission]) -> Submission {
-        var merged = self
-        merged.operation = self.operation?.merged(with: older.lazy.compactMap(\.operation))
-        merged.address = ReplyAddress([self.address] + older.map(\.address))
-        return merged
+        Submission(
+            operation: self.operation?.merged(with: older.lazy.compactMap(\.operation)),
+            deadline: self.deadline,
+            leaseExpiry: self.leaseExpiry,
+            address: ReplyAddress([self.address] + older.map(\.address))
+        )
     }
 }
 

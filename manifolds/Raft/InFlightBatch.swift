@@ -17,7 +17,11 @@ struct InFlightBatch {
         self.operations.reserveCapacity(submissions.count)
         for index in submissions.indices {
             let address = submissions[index].address
-            if submissions[index].isRead { self.reads.append(address) } else { self.operations.append(address) }
+            if submissions[index].operationClass == .read {
+                self.reads.append(address)
+            } else {
+                self.operations.append(address)
+            }
         }
     }
 

@@ -63,8 +63,8 @@ extension RaftShell {
             durationPercent: batch.durationPercent,
             count: operationCount
         )
-        for submission in batch.submissions {
-            if let operation = submission.operation { writer.write(operation) }
+        for index in batch.submissions.indices {
+            if let operation = batch.submissions[index].operation { writer.write(operation) }
         }
         let entry = writer.bytes
         self.parts.meter.proposed(

@@ -69,7 +69,7 @@ package struct OperationWriter {
         let command = operation.command
         let notAfter = operation.notAfter.milliseconds
         let duration = command.milliseconds
-        let hasCovers = command.kind == .extend && !operation.covers.isEmpty
+        let hasCovers = operation.kind == .extend && !operation.covers.isEmpty
         let hasNextID = operation.id == self.previous.nextID
         let hasSameNotAfter = notAfter == self.previous.notAfter
         let hasSameDuration = duration != nil && duration == self.previous.duration
