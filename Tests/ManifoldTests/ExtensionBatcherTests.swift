@@ -25,13 +25,21 @@ import Utilities
         #expect(ready == (waits ? [] : [0]) && timer == (waits ? self.time(next + 100) : nil))
     }
 
-    @Test("a full batch starts at once, and the rest at the end of the period")
-    func fullBatch() {
+    @Test("a burst of calls starts at once, and the rest at the end of the period")
+    func burst() {
         var batcher = self.batcher(after: 64)
-        let started = (0..<130).map { batcher.add($0, now: self.time(100 + $0 / 2)).ready }.filter { !$0.isEmpty }
+        let started = (0..<130).map { batcher.add($0, now: self.time(100 + $0 / 6)).ready }.filter { !$0.isEmpty }
         #expect(started == [Array(0..<128)])
-        #expect(batcher.takeWaiting(now: self.time(200)) == [128, 129])
+        #expect(batcher.add(130, now: self.time(160)).ready.isEmpty)
+        #expect(batcher.takeWaiting(now: self.time(200)) == [128, 129, 130])
         #expect(batcher.add(0, now: self.time(200)).ready.isEmpty)
+    }
+
+    @Test("calls that arrive slowly wait even if they are many, until a burst follows")
+    func steadyLoad() {
+        var batcher = self.batcher(after: 64)
+        for call in 0..<255 { #expect(batcher.add(call, now: self.time(100 + min(call / 2, 70))).ready.isEmpty) }
+        #expect(batcher.add(255, now: self.time(170)).ready == Array(0..<256))
     }
 
     @Test("calls no longer wait if clients have stopped sending while they waited")

@@ -8,14 +8,17 @@ struct ExtensionBatcher<Call: Sendable>: Sendable {
     static var period: Duration { .milliseconds(100) }
     /// Calls wait only if the previous period had at least this many.
     static var fewestCalls: Int { 64 }
-    /// The largest size of a batch. A full batch starts without waiting for the timer.
-    static var mostCalls: Int { 128 }
+    /// If this many calls arrive within a quarter of a period, all waiting calls start immediately. They fill a log entry well
+    /// enough, and their clients may be waiting for responses before they send more.
+    static var burst: Int { 128 }
 
     private var waiting: [Call] = []
     private var end = Uptime.zero
     private var count = 0
     private var isDelaying = false
     private var lastArrival = Uptime.zero
+    /// When the first call of the latest group of `burst` waiting calls arrived.
+    private var groupStart = Uptime.zero
     private var suspendedUntil = Uptime.zero
 
     /// Adds a call.
@@ -31,8 +34,10 @@ struct ExtensionBatcher<Call: Sendable>: Sendable {
         }
         self.count += 1
         self.lastArrival = now
+        if self.waiting.count.isMultiple(of: Self.burst) { self.groupStart = now }
         self.waiting.append(call)
-        return (self.isDelaying && self.waiting.count < Self.mostCalls ? [] : exchange(&self.waiting, with: []), timer)
+        let isBurst = self.waiting.count.isMultiple(of: Self.burst) && now < self.groupStart + Self.period / 4
+        return (self.isDelaying && !isBurst ? [] : exchange(&self.waiting, with: []), timer)
     }
 
     /// Removes and returns the calls that wait.
