@@ -286,9 +286,19 @@ import Utilities
             let token = number.isMultiple(of: 10) ? disconnected : CancellationToken()
             _ = queue.add(key("lease-\(number)"), condition: .free, deadline: nil, cancellation: token) { _ in }
         }
+        #expect(queue.removeAbandoned(limit: 10).isEmpty && !queue.isSearching)
         disconnected.cancel()
         let removed = (0..<10).map { _ in queue.removeAbandoned(limit: 10).count }
         #expect(removed.reduce(0, +) == 10 && removed.allSatisfy { $0 <= 10 })
         #expect(queue.count == 90)
+        #expect(queue.removeAbandoned(limit: 10).isEmpty && !queue.isSearching)
+    }
+
+    @Test(
+        "only long waits end later than requested, by less than a quarter of a second",
+        arguments: [(9_999, 10_009), (10_000, 10_250), (10_240, 10_250), (10_241, 10_500)]
+    )
+    func roundedDeadline(timeout: Int, expected: Int) {
+        #expect(LeaseWaiters.deadline(after: .milliseconds(timeout), now: .milliseconds(10)) == .milliseconds(expected))
     }
 }

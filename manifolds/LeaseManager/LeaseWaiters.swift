@@ -47,7 +47,7 @@ final class LeaseWaiters: Sendable {
         cancellation: CancellationToken?,
         _ completion: @escaping WaitQueue.Completion
     ) -> UInt64? {
-        let deadline = timeout.map { self.timers.clock.now + max($0, .zero) }
+        let deadline = timeout.map { Self.deadline(after: $0, now: self.timers.clock.now) }
         var rejection = Rejection(.overloaded, retryAfterMilliseconds: 5_000)
         let number = self.state.withLockedValue { state -> UInt64? in
             guard !state.isClosed else {
@@ -64,6 +64,15 @@ final class LeaseWaiters: Sendable {
         }
         if number == nil { completion(.failure(LeaseServiceError(rejection))) } else { self.armTimer() }
         return number
+    }
+
+    /// Returns when a wait ends. If its time-out is at least 10 s, it ends at the next quarter of a second after that. Thousands of
+    /// such waits then need few timers, and their responses share writes.
+    static func deadline(after timeout: Duration, now: Uptime) -> Uptime {
+        let exact = now + max(timeout, .zero)
+        guard timeout >= .seconds(10) else { return exact }
+        let rounded = Duration.milliseconds(exact.wholeMilliseconds / 250 * 250)
+        return rounded == exact ? exact : rounded + .milliseconds(250)
     }
 
     /// Wakes clients after a lookup of their leases. A lease without a grant is free.

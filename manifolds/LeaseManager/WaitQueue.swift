@@ -62,6 +62,8 @@ struct WaitQueue: Sendable {
 
     private var queues: [LeaseKey: Queue] = [:]
     private var deadlines: Heap<Deadline> = []
+    /// The cancellation tokens of the waiters, and how many waiters have each of them. Waiters of one connection share a token.
+    private var tokens: [ObjectIdentifier: (token: CancellationToken, waiters: Int)] = [:]
     /// The leases that `removeAbandoned` still has to check.
     private var uncheckedKeys: [LeaseKey] = []
     private(set) var lastNumber: UInt64 = 0
@@ -71,6 +73,8 @@ struct WaitQueue: Sendable {
     /// The leases that clients wait for.
     var keys: [LeaseKey] { Array(self.queues.keys) }
     var leaseCount: Int { self.queues.count }
+    /// Whether `removeAbandoned` has begun a search that is not complete.
+    var isSearching: Bool { !self.uncheckedKeys.isEmpty }
 
     func contains(_ key: LeaseKey) -> Bool { self.queues[key] != nil }
 
@@ -93,15 +97,24 @@ struct WaitQueue: Sendable {
         )
         self.queues[key, default: Queue()].waiters.append(waiter)
         self.queues[key]?.count += 1
+        self.changeWaiters(of: cancellation, by: 1)
         if let deadline { self.deadlines.insert(Deadline(instant: deadline, key: key, number: self.lastNumber)) }
         return self.lastNumber
     }
 
     private mutating func remove(_ key: LeaseKey, at index: Int) -> Completion? {
+        let cancellation = self.queues[key]?.waiters[index].cancellation
         guard let completion = self.queues[key]?.takeCompletion(at: index) else { return nil }
         self.count -= 1
+        self.changeWaiters(of: cancellation, by: -1)
         if self.queues[key]?.count == 0 { self.queues[key] = nil }
         return completion
+    }
+
+    private mutating func changeWaiters(of token: CancellationToken?, by difference: Int) {
+        guard let token else { return }
+        let waiters = (self.tokens[ObjectIdentifier(token)]?.waiters ?? 0) + difference
+        self.tokens[ObjectIdentifier(token)] = waiters > 0 ? (token, waiters) : nil
     }
 
     // MARK: Waking
@@ -156,9 +169,11 @@ struct WaitQueue: Sendable {
     /// Removes clients that have disconnected.
     ///
     /// Each call checks one lease after another, until it has checked at least `limit` clients. The next call continues
-    /// with the remaining leases.
+    /// with the remaining leases. Such a search begins only if the token of a waiter is cancelled.
     mutating func removeAbandoned(limit: Int = 16_384) -> [Delivery] {
-        if self.uncheckedKeys.isEmpty { self.uncheckedKeys = self.keys }
+        if !self.isSearching, self.tokens.values.contains(where: \.token.isCancelled) {
+            self.uncheckedKeys = self.keys
+        }
         var deliveries: [Delivery] = []
         var checked = 0
         while checked < limit, let key = self.uncheckedKeys.popLast() {
@@ -183,6 +198,7 @@ struct WaitQueue: Sendable {
     mutating func removeAll() -> [Delivery] {
         defer {
             self.queues = [:]
+            self.tokens = [:]
             self.count = 0
         }
         return self.queues.values.flatMap { $0.waiters }.compactMap(\.completion).map {
