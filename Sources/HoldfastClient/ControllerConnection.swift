@@ -110,7 +110,8 @@ public final class ControllerConnection: Sendable {
         version: Int,
         method: String,
         params: JSONValue = [:],
-        timeout: Duration = .seconds(30)
+        timeout: Duration = .seconds(30),
+        mayWait: Bool = false
     ) async throws -> JSONValue {
         // Releasing the connection would close it.
         defer { withExtendedLifetime(self) {} }
@@ -120,7 +121,8 @@ public final class ControllerConnection: Sendable {
                 version: version,
                 method: method,
                 params: params,
-                timeout: timeout
+                timeout: timeout,
+                mayWait: mayWait
             )
             if facade == "Lease", let time = response["global-time-ms"]?.int { self.globalTime.update(time) }
             if facade == "Lease", let id = response["last-id"]?.int { self.foundLastID(id, self) }
@@ -137,8 +139,12 @@ public final class ControllerConnection: Sendable {
 
     /// Calls a method of the `Lease` facade.
     ///
-    /// - Parameter wait: the time limit that is sent to the controller, for processing the call or for waiting for an event.
-    func callLeases(_ method: String, _ params: JSONObject, wait: Duration) async throws -> JSONValue {
+    /// - Parameters:
+    ///   - wait: the time limit that is sent to the controller, for processing the call or for waiting for an event.
+    ///   - mayWait: see `RPCClient.call`.
+    func callLeases(_ method: String, _ params: JSONObject, wait: Duration, mayWait: Bool = false) async throws
+        -> JSONValue
+    {
         var params = params
         // Send only time limits that every method accepts: 1 ms to 60 s.
         params.append("timeout-ms", .int(min(max(wait.clampedMilliseconds, 1), 60_000)))
@@ -147,7 +153,8 @@ public final class ControllerConnection: Sendable {
             version: 1,
             method: method,
             params: .object(params),
-            timeout: wait + Self.responseSlack
+            timeout: wait + Self.responseSlack,
+            mayWait: mayWait
         )
     }
 

@@ -167,7 +167,7 @@ actor HoldingRunner {
             if !isCandidate { (request.priority, request.requestsHandover) = (nil, false) }
             return try await self.operations.claim(request, timeout: attempt.timeout)
         case .extend(let token):
-            (request.token, request.operation) = (token, .forOneAttempt())
+            (request.token, request.operation, request.mayWait) = (token, .forOneAttempt(), attempt.mayWait)
             return try await self.operations.extend(request, timeout: attempt.timeout)
         case .revoke:
             return try await self.operations.revoke(

@@ -29,6 +29,8 @@ public struct ClaimRequest: Sendable, Hashable {
     public var value: String?
     /// Whether the lease lasts as long as the session of `instance`. `duration` is then the duration of the session.
     var isInSession = false
+    /// See `LeaseHolding.Attempt.mayWait`.
+    var mayWait = false
     /// The id of the operation. All attempts of the same operation must use the same id.
     public var operation: OperationID
 

@@ -19,6 +19,9 @@ package struct LeaseHolding: Sendable {
         /// Whether the client must stop using the controller of the previous attempt.
         package let needsAnotherController: Bool
         package let timeout: Duration
+        /// Whether the request can wait for a moment, to be sent together with those for other leases. This is true only for an
+        /// extension after which there is time for at least two more attempts.
+        package let mayWait: Bool
         package let sent: Uptime
         let number: Int
     }
@@ -150,6 +153,7 @@ package struct LeaseHolding: Sendable {
     private mutating func makeAttempt(now: Uptime) -> Attempt? {
         let request: Request
         var (interval, timeout) = (Self.interval, Self.answerTimeout)
+        var mayWait = false
         switch self.phase {
         case .claiming:
             // If the cluster is too slow for short claims, request the whole duration.
@@ -163,6 +167,7 @@ package struct LeaseHolding: Sendable {
         case .holding(let token):
             request = .extend(token: token)
             (interval, timeout) = (self.terms.attemptInterval, self.terms.attemptInterval * 4)
+            mayWait = interval >= .milliseconds(500) && now + interval * 3 <= self.safeUntil - self.terms.grace
         case .releasing: request = .revoke
         case .ended: return nil
         }
@@ -173,6 +178,7 @@ package struct LeaseHolding: Sendable {
             request: request,
             needsAnotherController: self.lacksAnswer,
             timeout: timeout,
+            mayWait: mayWait,
             sent: now,
             number: self.attempts
         )

@@ -61,6 +61,16 @@ struct LeaseHoldingTests {
         #expect(client.mayUseLease)
     }
 
+    @Test("only an extension with enough time left may wait for others", arguments: [(3, false), (10, true)])
+    func mayWait(seconds: Int, expected: Bool) {
+        var client = Client(seconds: seconds)
+        client.grant(seconds: min(seconds, 4))
+        #expect(client.attempts.allSatisfy { !$0.mayWait })
+        client = Client.holding(seconds: seconds)
+        client.advance(toSecond: Double(seconds) * 0.8)
+        #expect(client.attempts.first?.mayWait == expected && client.attempts.last?.mayWait == false)
+    }
+
     @Test("the whole duration is claimed if three short claims have expired before their extension")
     func slowCluster() {
         var client = Client(seconds: 600)

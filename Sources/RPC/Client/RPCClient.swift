@@ -97,6 +97,9 @@ package final class RPCClient: Sendable {
 
     /// Sends a call and waits for the response.
     ///
+    /// With `mayWait`, the call is delayed for up to 50 ms if another such call was sent just before. The delayed calls share one
+    /// write, so the server wakes up only once for them. Any other call ends the delay.
+    ///
     /// - Throws: `RPCFailure` if the controller answers with an error. `RPCCallError` if the connection is closed or
     ///   the time limit passes before a response arrives. `CancellationError` if the task is cancelled. After an
     ///   `RPCCallError` or a `CancellationError`, the controller may still have executed the call.
@@ -105,13 +108,14 @@ package final class RPCClient: Sendable {
         version: Int,
         method: String,
         params: JSONValue = [:],
-        timeout: Duration = .seconds(30)
+        timeout: Duration = .seconds(30),
+        mayWait: Bool = false
     ) async throws -> JSONValue {
         try Task.checkCancellation()
         let request = RPCRequest(id: self.nextID(), facade: facade, version: version, method: method, params: params)
         let result = FirstResult<JSONValue>()
         return try await withTaskCancellationHandler {
-            self.begin(request, timeout: timeout) { result.complete($0) }
+            self.begin(request, timeout: timeout, mayWait: mayWait) { result.complete($0) }
             return try await result.value()
         } onCancel: {
             if result.complete(.failure(CancellationError())) { self.commands.append(.forget(request.id)) }
@@ -132,7 +136,7 @@ package final class RPCClient: Sendable {
         completion: @escaping @Sendable (Result<JSONValue, any Error>) -> Void
     ) {
         let request = RPCRequest(id: self.nextID(), facade: facade, version: version, method: method, params: params)
-        self.begin(request, timeout: timeout, completion: completion)
+        self.begin(request, timeout: timeout, mayWait: false, completion: completion)
     }
 
     private func nextID() -> UInt64 { self.lastID.add(1, ordering: .relaxed).newValue }
@@ -140,13 +144,20 @@ package final class RPCClient: Sendable {
     private func begin(
         _ request: RPCRequest,
         timeout: Duration,
+        mayWait: Bool,
         completion: @escaping @Sendable (Result<JSONValue, any Error>) -> Void
     ) {
         var message = ByteBuffer()
         message.reserveCapacity(256)
         message.writeJSON { $0.writeMessage(request) }
         let deadline = NIODeadline.now() + TimeAmount(timeout)
-        let call = RPCClientHandler.Call(id: request.id, message: message, deadline: deadline, completion: completion)
+        let call = RPCClientHandler.Call(
+            id: request.id,
+            message: message,
+            deadline: deadline,
+            mayWait: mayWait,
+            completion: completion
+        )
         if !self.commands.append(.call(call)) { completion(.failure(RPCCallError.connectionClosed)) }
     }
 
@@ -167,7 +178,7 @@ package final class RPCClient: Sendable {
 /// The client's end of a WebSocket. It sends calls, matches responses to them, and enforces their time limits.
 ///
 /// All its state is used only on the channel's event loop. One timer is used for the deadlines of all calls.
-private final class RPCClientHandler: ChannelInboundHandler {
+final class RPCClientHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
@@ -175,6 +186,7 @@ private final class RPCClientHandler: ChannelInboundHandler {
         var id: UInt64
         var message: ByteBuffer
         var deadline: NIODeadline
+        var mayWait: Bool
         /// Receives the result of the call, on any thread. Called exactly once, unless the call is cancelled.
         var completion: @Sendable (Result<JSONValue, any Error>) -> Void
 
@@ -190,6 +202,8 @@ private final class RPCClientHandler: ChannelInboundHandler {
 
     /// The maximum size of a response, in bytes. Lists of leases can be long.
     private static let maximumBytes = 16 << 20
+    /// The shortest time between two writes that contain only calls with `mayWait`.
+    static let batchInterval = TimeAmount.milliseconds(50)
 
     private var reader = WebSocketReader(
         role: .client,
@@ -200,6 +214,11 @@ private final class RPCClientHandler: ChannelInboundHandler {
     private var timer: Scheduled<Void>?
     private var timerDeadline = NIODeadline.distantFuture
     private var isClosing = false
+    /// The frames that the next `flush` sends.
+    private var unsent = ByteBuffer()
+    /// The earliest time at which calls with `mayWait` are sent on their own.
+    private var nextBatch = NIODeadline.distantPast
+    private var isBatchScheduled = false
     private let eventLoop: any EventLoop
     /// Passes commands from other threads to the event loop. The queue retains this handler until the connection is
     /// closed.
@@ -269,18 +288,32 @@ private final class RPCClientHandler: ChannelInboundHandler {
             for case .call(let call) in commands { call.fail() }
             return
         }
-        self.write { buffer in
-            for command in commands {
-                switch command {
-                case .call(let call) where self.isClosing: call.fail()
-                case .call(let call):
-                    self.calls[call.id] = call
-                    buffer.writeWebSocketFrame(.text, call.message, mask: Self.mask())
-                    self.startTimer(call.deadline, context: context)
-                case .forget(let id): self.calls[id] = nil
-                case .close: self.close(.normal, "")
-                }
+        var isUrgent = false
+        for command in commands {
+            switch command {
+            case .call(let call) where self.isClosing: call.fail()
+            case .call(let call):
+                self.calls[call.id] = call
+                self.unsent.writeWebSocketFrame(.text, call.message, mask: Self.mask())
+                self.startTimer(call.deadline, context: context)
+                if !call.mayWait { isUrgent = true }
+            case .forget(let id): self.calls[id] = nil
+            case .close: self.close(.normal, "")
             }
+        }
+        if isUrgent { self.flush() } else { self.sendBatchWhenDue() }
+    }
+
+    private func sendBatchWhenDue() {
+        guard self.unsent.readableBytes > 0, !self.isBatchScheduled else { return }
+        guard self.eventLoop.now < self.nextBatch else {
+            self.nextBatch = self.eventLoop.now + Self.batchInterval
+            return self.flush()
+        }
+        self.isBatchScheduled = true
+        self.eventLoop.assumeIsolated().scheduleTask(deadline: self.nextBatch) {
+            self.isBatchScheduled = false
+            self.sendBatchWhenDue()
         }
     }
 
@@ -300,12 +333,16 @@ private final class RPCClientHandler: ChannelInboundHandler {
         }
     }
 
-    /// Sends the bytes that `body` appends to an empty buffer. Does nothing if the connection is closed.
+    /// Sends the frame that `body` appends, after all delayed calls.
     private func write(_ body: (inout ByteBuffer) -> Void) {
-        guard let context = self.context else { return }
-        var buffer = context.channel.allocator.buffer(capacity: 256)
-        body(&buffer)
-        if buffer.readableBytes > 0 { context.writeAndFlush(Self.wrapOutboundOut(buffer), promise: nil) }
+        body(&self.unsent)
+        self.flush()
+    }
+
+    /// Sends `unsent`, unless the connection is closed.
+    private func flush() {
+        let bytes = exchange(&self.unsent, with: ByteBuffer())
+        if bytes.readableBytes > 0 { self.context?.writeAndFlush(Self.wrapOutboundOut(bytes), promise: nil) }
     }
 
     /// A random key that masks the payload of one frame. The WebSocket protocol requires this of clients.

@@ -1,0 +1,65 @@
+import NIOCore
+import NIOEmbedded
+import Testing
+
+@testable import RPC
+
+@Suite("Calls that may wait for others")
+struct DelayedCallTests {
+    /// The client's end of a connection, with a virtual clock.
+    private struct Connection {
+        let channel = EmbeddedChannel()
+        let handler: RPCClientHandler
+
+        init() throws {
+            self.handler = RPCClientHandler(eventLoop: self.channel.eventLoop)
+            try self.channel.pipeline.syncOperations.addHandler(self.handler)
+        }
+
+        /// Starts a call whose message is its id.
+        func call(_ id: UInt64, mayWait: Bool) {
+            let message = ByteBuffer(string: "\(id)")
+            self.handler.commands.append(
+                .call(.init(id: id, message: message, deadline: .distantFuture, mayWait: mayWait) { _ in })
+            )
+            self.channel.embeddedEventLoop.run()
+        }
+
+        /// Advances the clock, and returns the messages of each write since the last call.
+        func writes(afterMilliseconds milliseconds: Int64 = 0) throws -> [[String]] {
+            self.channel.embeddedEventLoop.advanceTime(by: .milliseconds(milliseconds))
+            var reader = WebSocketReader(
+                role: .server,
+                limits: .init(frameBytes: 9, messageBytes: 9, framesPerMessage: 1)
+            )
+            var writes: [[String]] = []
+            while let bytes = try self.channel.readOutbound(as: ByteBuffer.self) {
+                reader.append(bytes)
+                writes.append([])
+                while case .text(let text) = try reader.next() { writes[writes.count - 1].append(String(buffer: text)) }
+            }
+            return writes
+        }
+    }
+
+    @Test("the first call is sent at once, and those of the next 50 ms share one write")
+    func batch() throws {
+        let connection = try Connection()
+        for id in 1...3 as ClosedRange<UInt64> { connection.call(id, mayWait: true) }
+        #expect(try connection.writes(afterMilliseconds: 49) == [["1"]])
+        #expect(try connection.writes(afterMilliseconds: 1) == [["2", "3"]])
+        #expect(try connection.writes(afterMilliseconds: 50).isEmpty)
+        connection.call(4, mayWait: true)
+        #expect(try connection.writes() == [["4"]])
+        _ = try connection.channel.finish()
+    }
+
+    @Test("an ordinary call never waits, and is sent after the delayed ones")
+    func urgent() throws {
+        let connection = try Connection()
+        for id in 1...4 as ClosedRange<UInt64> { connection.call(id, mayWait: id < 3) }
+        #expect(try connection.writes() == [["1"], ["2", "3"], ["4"]])
+        #expect(try connection.writes(afterMilliseconds: 50).isEmpty)
+        _ = try connection.channel.finish()
+    }
+}
