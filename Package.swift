@@ -49,8 +49,23 @@ let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift
 
 // MARK: Kinds of targets
 
+/// Returns the settings of a module or of a manifold's folder. Some have other compiler options in release builds.
+func settings(of name: String) -> [SwiftSetting] {
+    // This code runs for each lease operation. Swift's checks for overlapping accesses would take 5 % of its time. Debug builds,
+    // and so the tests, still have these checks.
+    let frequent = ["RPC", "PeerLink", "APIServer", "LeaseManager", "OperationHub", "Raft", "leaseclaimer"]
+    // This code runs rarely. If it is smaller, the agent needs less memory.
+    let rare = [
+        "ClusterIdentity", "HoldfastAgent", "Prometheus", "Systemd", "DataDirectory", "HealthMonitor", "Identity",
+        "Metrics",
+        "Overview", "ServiceNotifier", "holdfastd",
+    ]
+    let flag = frequent.contains(name) ? "-enforce-exclusivity=unchecked" : rare.contains(name) ? "-Osize" : nil
+    return settings + (flag.map { [.unsafeFlags([$0], .when(configuration: .release))] } ?? [])
+}
+
 func library(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target {
-    .target(name: name, dependencies: dependencies, swiftSettings: settings)
+    .target(name: name, dependencies: dependencies, swiftSettings: settings(of: name))
 }
 
 /// One worker: its manifold and its worker, in a folder of its own.
@@ -59,7 +74,7 @@ func manifold(_ folder: String, _ dependencies: [Target.Dependency] = []) -> Tar
         name: "\(folder)Manifold",
         dependencies: ["HoldfastResources", "DependencyEngine", "Utilities", logging] + dependencies,
         path: "manifolds/\(folder)",
-        swiftSettings: settings
+        swiftSettings: settings(of: folder)
     )
 }
 
@@ -75,7 +90,7 @@ func executable(
         dependencies: dependencies,
         path: path,
         exclude: exclude,
-        swiftSettings: settings,
+        swiftSettings: settings(of: name),
         linkerSettings: linking
     )
 }
