@@ -24,7 +24,7 @@ struct MeasureCommand: AsyncParsableCommand {
         abstract: "Measure single figures.",
         discussion: """
             Prints a line for each figure: its name, unit, median and range, and the number of runs. Also writes the figures to \
-            run/bench.json. leases600k, sessions, faults, overload, renewals and peers take minutes, so they are measured only if --only names them.
+            run/bench.json. leases600k, sessions, faults, overload, renewals, holding and peers take minutes, so they are measured only if --only names them.
             """
     )
 
@@ -66,12 +66,12 @@ struct MeasureCommand: AsyncParsableCommand {
 /// The benchmarks, in their default order. Those that take minutes run only if `--only` selects them.
 enum BenchmarkPart: String, Sendable, CaseIterable {
     case engine, queue, codec, raft, lease, failover, rejection, leases600k, sessions, candidates, faults, overload
-    case renewals, connections, peers
+    case renewals, holding, connections, peers
 
     static var names: String { Self.allCases.map(\.rawValue).joined(separator: ", ") }
 
     var takesMinutes: Bool {
-        [.leases600k, .sessions, .candidates, .faults, .overload, .renewals, .peers].contains(self)
+        [.leases600k, .sessions, .candidates, .faults, .overload, .renewals, .holding, .peers].contains(self)
     }
 
     func measure(runs: Int, _ children: ChildProcesses) async throws -> [Figure] {
@@ -95,6 +95,7 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
         case .candidates: return try await CandidateBenchmark(children: children).measure()
         case .faults: return try await SessionFaultBenchmark(children: children).measure()
         case .renewals: return try await RenewalBenchmark(minutes: runs, children: children).measure()
+        case .holding: return try await HoldingBenchmark(minutes: runs, children: children).measure()
         case .connections: return try await ConnectionBenchmark(children: children).measure()
         case .peers: return try await PeerBenchmark(runs: runs, children: children).measure()
         case .overload: return try await OverloadBenchmark(children: children).measure()

@@ -1,4 +1,6 @@
+import HoldfastClient
 import LoadReport
+import MetricsClient
 
 /// Measures the processor time for 20,000 leases that are extended every 4 s with single calls, and the latency of claims with and
 /// without this load.
@@ -29,6 +31,69 @@ struct RenewalBenchmark {
                 Figure("renewals.claim-p99", unit: "ms", [busy.p99]),
             ]
         }
+    }
+}
+
+/// Measures the processor time for leases that the client library holds, with one call for each extension. Thirty clients hold 25,000 leases
+/// of 10 s, so they send 5,000 extensions a second.
+struct HoldingBenchmark {
+    let minutes: Int
+    let children: ChildProcesses
+
+    private static let leases = 25_000
+
+    func measure() async throws -> [Figure] {
+        try await LocalCluster.with(self.children) { cluster in
+            let clients = try (0..<30).map { try cluster.client(of: [$0 % 3 + 1]) }
+            let idle = try await self.claimLatencies("idle", clients)
+            let held = try await self.hold(on: clients)
+            let (start, before) = (ContinuousClock.now, try await self.totals(cluster))
+            let busy = try await self.claimLatencies("busy", clients)
+            try await Task.sleep(until: start + .seconds(60 * self.minutes))
+            let (after, seconds) = (try await self.totals(cluster), (ContinuousClock.now - start) / .seconds(1))
+            return [
+                Figure("holding.cores", unit: "cores", [(after.cpuSeconds - before.cpuSeconds) / seconds]),
+                Figure("holding.granted", unit: "1/s", [(after.extensions - before.extensions) / seconds]),
+                Figure("holding.late", unit: "", [Double(held.count { !$0.isSafe })]),
+                Figure("holding.claim-idle", unit: "ms", idle), Figure("holding.claim", unit: "ms", busy),
+            ]
+        }
+    }
+
+    /// Claims the leases at a steady rate, so that their extensions are spread evenly.
+    private func hold(on clients: [LeaseClient]) async throws -> [HeldLease] {
+        try await withThrowingTaskGroup(of: HeldLease.self) { group in
+            let start = ContinuousClock.now
+            for number in 0..<Self.leases {
+                try await Task.sleep(until: start + .seconds(20) * number / Self.leases)
+                let client = clients[number % clients.count]
+                group.addTask { try await client.hold(Lease("held-\(number)"), as: Contender(for: .seconds(10))) }
+            }
+            return try await group.reduce(into: []) { $0.append($1) }
+        }
+    }
+
+    /// Sends claims on the same connections as the extensions, and returns their latencies in milliseconds.
+    private func claimLatencies(_ name: String, _ clients: [LeaseClient]) async throws -> [Double] {
+        var latencies: [Double] = []
+        for number in 0..<400 {
+            try await Task.sleep(for: .milliseconds(50))
+            let request = ClaimRequest(Lease("\(name)-\(number)"), holder: "bench", for: .seconds(3_600))
+            let time = try await ContinuousClock().measure {
+                _ = try await clients[number % clients.count].claim([request])
+            }
+            latencies.append(time.inMilliseconds)
+        }
+        return latencies
+    }
+
+    private func totals(_ cluster: LocalCluster) async throws -> (cpuSeconds: Double, extensions: Double) {
+        var extensions = 0.0
+        for id in 1...3 {
+            let labels = ["operation": "extend", "result": "applied"]
+            extensions += try await cluster.metrics(of: id).sum(of: "holdfast_operations_total", labels) ?? 0
+        }
+        return (try await cluster.usage().values.reduce(0) { $0 + $1.cpuSeconds }, extensions)
     }
 }
 
