@@ -31,6 +31,18 @@ import Testing
         try await test.stop()
     }
 
+    @Test("a follower denies no claim while its replica lacks a revoke that it has confirmed")
+    func afterRevoke() async throws {
+        let test = try await self.withHeldLease()
+        _ = test.performing(.revoke(key("db"), holder: "a", force: false))
+        test.transport.submitted[0].submission.reply(.applied(.revoked, index: test.raft.status.appliedIndex + 1))
+        _ = test.performing(claim("db", by: "b"))
+        #expect(test.transport.count == 2 && test.manager.statistics.heldLocally == 0)
+        test.raft.apply([], clock: 10_000)
+        #expect(self.isHeld(test.performing(claim("db", by: "b")).all.first, by: "a", for: 30_000))
+        try await test.stop()
+    }
+
     @Test("claims by the holder, claims for overdue leases, and all other commands are forwarded to the leader")
     func notHere() async throws {
         let test = try await self.withHeldLease()

@@ -314,7 +314,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     /// is left to send.
     ///
     /// The replica may be behind the leader, so the lease may already be free. This does no harm, because the client
-    /// can claim it again.
+    /// can claim it again. But nothing is denied while the replica lacks a revoke that this controller has confirmed to a client.
     private func denyHeldClaims(_ pending: inout PendingOperations, raft: any RaftService) -> Bool {
         let round = pending.round
         let appliedIndex = raft.status.appliedIndex
@@ -330,7 +330,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
                 held.append((index, lease.grant))
             }
         }
-        guard !held.isEmpty else { return false }
+        guard !held.isEmpty, appliedIndex >= self.calls.revokeIndex else { return false }
         self.calls.count { $0.heldLocally += UInt64(held.count) }
         return held.reduce(false) {
             pending.receive(.applied(.held(by: $1.grant), index: appliedIndex), for: $1.index, round: round) || $0

@@ -32,6 +32,7 @@ final class OpenCalls: Sendable {
         var calls: [ObjectIdentifier: PendingCall] = [:]
         var statistics = LeaseStatistics()
         var claims = ClaimWindow()
+        var revokeIndex: UInt64 = 0
         var isClosed = false
     }
 
@@ -39,6 +40,8 @@ final class OpenCalls: Sendable {
 
     var count: Int { self.state.withLockedValue { $0.calls.count } }
     var isClosed: Bool { self.state.withLockedValue { $0.isClosed } }
+    /// The index of the last log entry with a revoke that a finished call has sent, or 0.
+    var revokeIndex: UInt64 { self.state.withLockedValue { $0.revokeIndex } }
     var all: [PendingCall] { self.state.withLockedValue { Array($0.calls.values) } }
 
     var statistics: LeaseStatistics {
@@ -85,6 +88,7 @@ final class OpenCalls: Sendable {
             }
             // After an overload, release the memory that the empty dictionary still uses.
             if state.calls.isEmpty, state.calls.capacity > 4_096 { state.calls = [:] }
+            state.revokeIndex = max(state.revokeIndex, results.revokeIndex)
             state.statistics.retries += UInt64(results.retries)
             for (kind, outcome) in results.counted { state.statistics[kind, outcome] += 1 }
         }

@@ -65,6 +65,8 @@ struct PendingOperations: Sendable {
         /// What the statistics count for each operation.
         var counted: [(kind: OperationKind, outcome: LeaseStatistics.Outcome)] = []
         var retries: Int
+        /// The index of the last log entry that contains a revoke of this call, or 0.
+        var revokeIndex: UInt64 = 0
     }
 
     enum Phase: Sendable, Hashable {
@@ -333,6 +335,9 @@ struct PendingOperations: Sendable {
             if let operation = self.entries[index].operation.take() { results.operations.append(operation) }
             guard let outcome = self.entries[index].outcome.take() else { continue }
             if let kind = self.entries[index].kind { results.counted.append((kind, .init(outcome, of: kind))) }
+            if self.entries[index].kind == .revoke, case .applied(_, let logIndex) = outcome {
+                results.revokeIndex = max(results.revokeIndex, logIndex)
+            }
             results.outcomes.append(outcome)
         }
         self.entries = []
