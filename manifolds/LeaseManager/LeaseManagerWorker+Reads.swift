@@ -87,7 +87,11 @@ extension LeaseManagerWorker {
             let reads = self.reads.endRequest()
             self.requestReadIndex()
             switch outcomes.first {
-            case .applied(_, let index): self.finish(.init(index: index, reads: reads))
+            case .applied(_, let index):
+                self.finish(.init(index: index, reads: reads))
+                // In an idle cluster, a follower would learn only from the next heartbeat that this entry is committed.
+                let (routing, raft) = self.routing.state()
+                if let route = routing.route, let raft, raft.status.appliedIndex < index { self.pingLeader(by: route) }
             case .rejected(let rejection), .unknown(let rejection):
                 for read in reads { read.completion(.failure(LeaseServiceError(rejection))) }
             case nil: for read in reads { read.fail(.tryAgain) }

@@ -64,7 +64,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let eventRequests = Atomic<UInt64>(0)
     /// The value of `eventRequests` when `check` last found no wait and no watch, or `.max` if it found some.
     let quietRequests = Atomic<UInt64>(0)
-    private let isRefreshingLoad = Atomic(false)
+    private let isPingingLeader = Atomic(false)
     private let extensions = NIOLockedValueBox(ExtensionBatcher<PendingCall>())
 
     init(
@@ -279,7 +279,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
         }
         guard rejected > 0 else { return false }
         self.calls.count { $0.rejectedLocally += rejected }
-        self.refreshLoad(of: route)
+        self.pingLeader(by: route)
         return isRoundOver
     }
 
@@ -293,18 +293,18 @@ final class LeaseManagerWorker: Worker, LeaseService {
             statistics.rejectedLocally += UInt64(count)
             statistics[.claim, .shed] += UInt64(count)
         }
-        self.refreshLoad(of: route)
+        self.pingLeader(by: route)
         let seed = UInt64(truncatingIfNeeded: self.now.attoseconds)
         return (AdmissionControl.rejection(retryAfter: UInt64(retryAfter), seed: seed), count)
     }
 
     /// On a follower, sends a read to the leader unless the previous one is unanswered. The response contains a new report, which
-    /// shows whether the overload has ended.
-    private func refreshLoad(of route: Route) {
-        guard route != .here, !self.isRefreshingLoad.exchange(true, ordering: .relaxed) else { return }
+    /// shows whether an overload has ended. The leader's log entry for the read also tells this controller which entries are committed.
+    func pingLeader(by route: Route) {
+        guard route != .here, !self.isPingingLeader.exchange(true, ordering: .relaxed) else { return }
         let read = PendingOperations([nil], deadline: self.now + .seconds(1), notAfterMargin: .zero)
         let call = PendingCall(read, manager: self, cancellation: nil, isCounted: false) { _, _ in
-            self.isRefreshingLoad.store(false, ordering: .relaxed)
+            self.isPingingLeader.store(false, ordering: .relaxed)
         }
         // Start it later, because the caller may hold the lock of another call.
         self.timers.schedule(at: self.now) { call.start() }
