@@ -42,6 +42,14 @@ import Utilities
         #expect(batcher.add(255, now: self.time(170)).ready == Array(0..<256))
     }
 
+    @Test("calls continue to wait if a client sends them every 50 ms, as the client library does")
+    func clientBatches() {
+        var batcher = self.batcher(after: 64)
+        for call in 0..<80 { _ = batcher.add(call, now: self.time(call < 40 ? 100 : 150)) }
+        #expect(batcher.takeWaiting(now: self.time(201)).count == 80)
+        #expect(batcher.add(0, now: self.time(202)).ready.isEmpty)
+    }
+
     @Test("calls no longer wait if clients have stopped sending while they waited")
     func closedLoop() {
         var batcher = self.batcher(after: 64)

@@ -8,8 +8,8 @@ struct ExtensionBatcher<Call: Sendable>: Sendable {
     static var period: Duration { .milliseconds(100) }
     /// Calls wait only if the previous period had at least this many.
     static var fewestCalls: Int { 64 }
-    /// If this many calls arrive within a quarter of a period, all waiting calls start immediately. They fill a log entry well
-    /// enough, and their clients may be waiting for responses before they send more.
+    /// The waiting calls are counted in groups of this size. If a whole group arrives within a quarter of a period, all waiting calls
+    /// start immediately. They fill a log entry well enough, and their clients may be waiting for responses before they send more.
     static var burst: Int { 128 }
 
     private var waiting: [Call] = []
@@ -42,10 +42,13 @@ struct ExtensionBatcher<Call: Sendable>: Sendable {
 
     /// Removes and returns the calls that wait.
     ///
-    /// If no call has arrived for half a period, the clients probably wait for their responses before they send more. A delay only
-    /// slows such clients down, so there is none for the next second.
+    /// If no call has arrived for three quarters of a period, the clients probably wait for their responses before they send more. A
+    /// delay only slows such clients down, so there is none for the next second. The client library pauses for up to half a period
+    /// between its writes, which must not count as waiting.
     mutating func takeWaiting(now: Uptime) -> [Call] {
-        if !self.waiting.isEmpty, now >= self.lastArrival + Self.period / 2 { self.suspendedUntil = now + .seconds(1) }
+        if !self.waiting.isEmpty, now >= self.lastArrival + Self.period * 0.75 {
+            self.suspendedUntil = now + .seconds(1)
+        }
         return exchange(&self.waiting, with: [])
     }
 }
