@@ -58,7 +58,9 @@ struct LeaseOptions: ParsableArguments {
         let status: Int32
         switch result.outcome {
         case .applied:
-            text = done + (result.holder.map { " \($0)" } ?? "") + token + remaining
+            // If a claim is repeated after its lease has ended, the result is still its first grant.
+            let time = result.token != nil && result.expiresIn == .zero ? ", no time left" : remaining
+            text = done + (result.holder.map { " \($0)" } ?? "") + token + time
             status = ExitStatus.success
         case .held:
             text = "held by \(result.holder ?? "another holder")\(token)\(remaining)"
