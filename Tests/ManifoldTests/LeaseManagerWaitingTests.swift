@@ -294,6 +294,20 @@ import Utilities
         #expect(queue.removeAbandoned(limit: 10).isEmpty && !queue.isSearching)
     }
 
+    @Test("there is no search for disconnected clients whose waits have ended")
+    func noSearch() {
+        var queue = WaitQueue()
+        let token = CancellationToken()
+        for name in ["a", "b"] { _ = queue.add(key(name), condition: .free, deadline: nil, cancellation: nil) { _ in } }
+        for name in ["expires", "free"] {
+            _ = queue.add(key(name), condition: .free, deadline: .seconds(1), cancellation: token) { _ in }
+        }
+        #expect(queue.leaseIsFree(key("free"), confirmedUpTo: .max).count == 1)
+        #expect(queue.expire(now: .seconds(1)).count == 1)
+        token.cancel()
+        #expect(queue.removeAbandoned(limit: 1).isEmpty && !queue.isSearching)
+    }
+
     @Test(
         "only long waits end later than requested, by less than a quarter of a second",
         arguments: [(9_999, 10_009), (10_000, 10_250), (10_240, 10_250), (10_241, 10_500)]

@@ -17,10 +17,10 @@ struct DelayedCallTests {
         }
 
         /// Starts a call whose message is its id.
-        func call(_ id: UInt64, mayWait: Bool) {
+        func call(_ id: UInt64, mayWait: Bool, ended: @escaping @Sendable () -> Void = {}) {
             let message = ByteBuffer(string: "\(id)")
             self.handler.commands.append(
-                .call(.init(id: id, message: message, deadline: .distantFuture, mayWait: mayWait) { _ in })
+                .call(.init(id: id, message: message, deadline: .distantFuture, mayWait: mayWait) { _ in ended() })
             )
             self.channel.embeddedEventLoop.run()
         }
@@ -52,6 +52,16 @@ struct DelayedCallTests {
         connection.call(4, mayWait: true)
         #expect(try connection.writes() == [["4"]])
         _ = try connection.channel.finish()
+    }
+
+    @Test("a delayed call fails if the connection is lost")
+    func lost() async throws {
+        try await confirmation { failed in
+            let connection = try Connection()
+            connection.call(1, mayWait: true)
+            connection.call(2, mayWait: true) { failed() }
+            _ = try connection.channel.finish()
+        }
     }
 
     @Test("an ordinary call never waits, and is sent after the delayed ones")

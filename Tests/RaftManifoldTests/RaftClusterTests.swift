@@ -97,6 +97,24 @@ import Utilities
         try await cluster.close()
     }
 
+    @Test("controllers that are restarted in turn, and miss entries, are not mistaken for old copies")
+    func noFalseRefusal() async throws {
+        let cluster = try await TestCluster.start(3)
+        for controller in cluster.controllers {
+            try await controller.stop()
+            let index = try await cluster.apply(.claim(key("\(controller.id)"), holder: "h", milliseconds: 60_000))
+                .index
+            try await controller.start()
+            for other in cluster.controllers where other.id != controller.id {
+                controller.identity.starts?.require(other.identity.starts?.acknowledged(by: controller.id) ?? 0)
+            }
+            try await controller.raft.applied(index, deadline: .sinceBoot() + .seconds(60))
+        }
+        // This throws if the controller must not run.
+        for controller in cluster.controllers { try controller.identity.starts?.save() }
+        try await cluster.close()
+    }
+
     @Test("a leader transfers its leadership before it stops")
     func handover() async throws {
         let cluster = try await TestCluster.start(3)

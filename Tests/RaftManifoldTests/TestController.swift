@@ -51,7 +51,7 @@ final class TestController: Sendable {
         identity.starts = try StartHistory(path: path + "/starts.json")
         self.identity = identity
         self.server = controllers.servers[position]
-        self.links = controllers.links(position)
+        self.links = controllers.links(position, starts: identity.starts)
         self.directory = DataDirectory(path: path)
         self.options = options
         try RaftLogFile.create(

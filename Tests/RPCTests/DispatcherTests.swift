@@ -1,0 +1,48 @@
+import NIOConcurrencyHelpers
+import NIOCore
+import NIOEmbedded
+import Testing
+
+@testable import RPC
+
+@Suite("Passing requests to a handler")
+struct DispatcherTests {
+    /// Reads only empty parameters as a frequent call. Each response names the method of the handler that has answered.
+    private struct Handler: RPCHandler {
+        func handle(_ request: RPCRequest, reply: RPCReply) { reply.succeed(["by": "handle"]) }
+
+        func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> (
+            @Sendable (RPCReply) -> Void
+        )? {
+            guard parameters.equals("{}") else { return nil }
+            return { $0.succeed(["by": "readFrequentCall"]) }
+        }
+
+        func connectionClosed() {}
+    }
+
+    @Test(
+        "a request that is not a frequent call is parsed completely, and none is started while the connection drains",
+        arguments: [
+            ("{}", false, "readFrequentCall"), (#"{"a":1}"#, false, "handle"), (#"{},"params":{}"#, false, "not valid"),
+            ("{}", true, "try again"), (#"{"a":1}"#, true, "try again"),
+        ]
+    )
+    func dispatch(parameters: String, isDraining: Bool, expected: String) throws {
+        let loop = EmbeddedEventLoop()
+        let responses = NIOLockedValueBox<[RPCSession.Response]>([])
+        let queue = EventLoopQueue<RPCSession.Response>(eventLoop: loop) { new in
+            responses.withLockedValue { $0 += new }
+        }
+        let dispatcher = RPCDispatcher(connection: 1, handler: Handler(), responses: queue, limits: JSONLimits())
+        let text = #"{"request-id":7,"type":"F","version":2,"request":"M","params":\#(parameters)}"#
+        _ = dispatcher.handle(dispatcher.parse(ByteBuffer(string: text)), isDraining: isDraining)
+        loop.run()
+        let response = try #require(responses.withLockedValue { $0.first })
+        #expect(response.id == 7)
+        switch response.result {
+        case .success(let result): #expect(try result.value["by"]?.string == expected)
+        case .failure(let failure): #expect(failure.code == expected)
+        }
+    }
+}
