@@ -57,8 +57,7 @@ func settings(of name: String) -> [SwiftSetting] {
     // This code runs rarely. If it is smaller, the agent needs less memory.
     let rare = [
         "ClusterIdentity", "HoldfastAgent", "Prometheus", "Systemd", "DataDirectory", "HealthMonitor", "Identity",
-        "Metrics",
-        "Overview", "ServiceNotifier", "holdfastd",
+        "Metrics", "Overview", "ServiceNotifier", "holdfastd",
     ]
     let flag = frequent.contains(name) ? "-enforce-exclusivity=unchecked" : rare.contains(name) ? "-Osize" : nil
     return settings + (flag.map { [.unsafeFlags([$0], .when(configuration: .release))] } ?? [])

@@ -54,7 +54,7 @@ struct HoldingBenchmark {
             return [
                 Figure("holding.cores", unit: "cores", [(after.cpuSeconds - before.cpuSeconds) / seconds]),
                 Figure("holding.granted", unit: "1/s", [(after.extensions - before.extensions) / seconds]),
-                Figure("holding.late", unit: "", [Double(held.count { !$0.isSafe })]),
+                Figure("holding.lost", unit: "", [Double(held.count { !$0.isSafe })]),
                 Figure("holding.claim-idle", unit: "ms", idle), Figure("holding.claim", unit: "ms", busy),
             ]
         }

@@ -53,7 +53,7 @@ package struct SubmissionBatch: Sendable {
     package init(submissions: [Submission] = []) { self.submissions = submissions }
 
     /// The number of submissions that are not reads.
-    package var operationCount: Int { self.submissions.indices.count { self.submissions[$0].operationClass != .read } }
+    package var operationCount: Int { self.submissions.indices.count { !self.submissions[$0].isRead } }
 }
 
 extension OperationHub {

@@ -2,6 +2,8 @@ package import Leases
 package import Utilities
 
 /// One operation or linearizable read that is passed to the leader's operation queue (`OperationHub`).
+///
+/// Frequent loops over submissions use their indices, because a loop over the elements would copy each of them.
 package struct Submission: Sendable {
     /// The operation to apply, or `nil` for a linearizable read.
     ///
@@ -24,7 +26,7 @@ package struct Submission: Sendable {
     package var address: ReplyAddress
 
     package init(operation: LeaseOperation?, deadline: Uptime, leaseExpiry: Uptime? = nil, address: ReplyAddress) {
-        // Store these two values, because each read through the optional would copy the operation.
+        // Store these two values, because each access to the optional `operation` would copy it.
         (self.operationClass, self.approximateBytes) =
             operation.map { ($0.operationClass, $0.approximateBytes) } ?? (.read, 64)
         self.operation = operation

@@ -17,7 +17,7 @@ struct InFlightBatch {
         self.operations.reserveCapacity(submissions.count)
         for index in submissions.indices {
             let address = submissions[index].address
-            if submissions[index].operationClass == .read {
+            if submissions[index].isRead {
                 self.reads.append(address)
             } else {
                 self.operations.append(address)

@@ -11,8 +11,8 @@ import Utilities
 /// blocks of 8 KiB. So the table finds expired outcomes without searching for them. A copy of the table shares the
 /// blocks with the original, and a later change copies only the changed block.
 ///
-/// The operations of one call often have consecutive ids. If the entries of a group of ids (see `OperationID.offsetInGroup`) follow
-/// each other in a block, the hash table contains only the first one. The positions of the others are computed from its position.
+/// The operations of one call often have consecutive ids. If an entry is stored exactly `OperationID.offsetInGroup` places after
+/// the entry for the first id of its group, it is found from there. The hash table contains only the other entries.
 struct DeduplicationTable: Sendable {
     /// The stored outcome of one operation. It has only 32 bytes, because the table can contain millions of entries.
     struct Entry: Hashable, Sendable {
@@ -84,7 +84,11 @@ struct DeduplicationTable: Sendable {
     func find(_ id: OperationID, hash: UInt64) -> Entry? { self.position(of: id, hash: hash).map { self[$0] } }
 
     /// Starts to load the part of the hash table for this id into the processor's cache.
-    func prefetch(_ id: OperationID) { self.positions.prefetch(KeyedHash.process(id)) }
+    func prefetch(_ id: OperationID) {
+        let hash = KeyedHash.process(id)
+        self.positions.prefetch(hash - UInt64(id.offsetInGroup))
+        self.positions.prefetch(hash)
+    }
 
     /// Stores the outcome of an operation that is not in the table yet.
     mutating func insert(_ entry: Entry) { self.insert(entry, hash: KeyedHash.process(entry.id)) }

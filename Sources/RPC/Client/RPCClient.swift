@@ -203,7 +203,7 @@ final class RPCClientHandler: ChannelInboundHandler {
     /// The maximum size of a response, in bytes. Lists of leases can be long.
     private static let maximumBytes = 16 << 20
     /// The shortest time between two writes that contain only calls with `mayWait`.
-    static let batchInterval = TimeAmount.milliseconds(50)
+    private static let batchInterval = TimeAmount.milliseconds(50)
 
     private var reader = WebSocketReader(
         role: .client,
