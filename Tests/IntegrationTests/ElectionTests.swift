@@ -41,7 +41,8 @@ import Testing
             try await client.withSession { session in
                 let second = Program(Election("db", session: session, value: "host:2"))
                 try await eventually {
-                    try await client.check("db").candidates == 1 && second.leader?.value == "host:1"
+                    try await client.check("db", timeout: .seconds(60)).candidates == 1
+                        && second.leader?.value == "host:1"
                 }
                 _ = try await client.revoke("db", force: true)
                 try await eventually { second.tokens.count == 1 && first.leader?.value == "host:2" }
@@ -52,7 +53,7 @@ import Testing
             #expect(first.events.withLockedValue { $0.contains(.stoppedLeading(reason: "it was revoked")) })
             first.task.cancel()
             _ = await first.task.result
-            try await eventually { try await client.check("db").holder == nil }
+            try await eventually { try await client.check("db", timeout: .seconds(60)).holder == nil }
         }
     }
 
@@ -116,7 +117,7 @@ import Testing
             engine.shutdown()
             try await running.value
             #expect(steps.withLockedValue { $0 } == ["start", "end", "start", "end with lease"])
-            try await eventually { try await client.check("db").holder == nil }
+            try await eventually { try await client.check("db", timeout: .seconds(60)).holder == nil }
         }
     }
 }

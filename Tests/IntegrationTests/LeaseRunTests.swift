@@ -41,7 +41,7 @@ import Testing
         try await Shell.with { shell throws in
             try shell.start("setsid \(self.run) -- \(self.daemon) & echo $! >run; echo -$! >group; wait")
             let processes = [try await shell.process("daemon"), try await shell.process("main")]
-            let token = try #require(try await shell.client.check("db").token)
+            let token = try #require(try await shell.client.check("db", timeout: .seconds(60)).token)
             kill(try await shell.process(target), SIGKILL)
             let next = try await shell.client.hold("db", as: Contender(holder: "a"))
             #expect(next.token > token && !processes.contains(where: self.exists))
@@ -262,7 +262,7 @@ import Testing
         try await Shell.with { shell throws in
             let held = try await shell.client.hold("db")
             let run = try shell.start("exec \(self.run) -- true")
-            try await eventually { try await shell.client.check("db").candidates == 1 }
+            try await eventually { try await shell.client.check("db", timeout: .seconds(60)).candidates == 1 }
             kill(run.processIdentifier, SIGKILL)
             await held.release()
             try await eventually { try await shell.holder() == nil }
@@ -278,7 +278,7 @@ import Testing
                 "for t in $HOLDFAST_TOKENS; do holdfast lease check $1 --token $t || exit; shift; done; exit $#"
             )
             let runs = try ["x y", "y x"].map { try shell.start("exec holdfast lease run \($0) -- check \($0)") }
-            try await eventually { try await shell.client.check("x").candidates == 2 }
+            try await eventually { try await shell.client.check("x", timeout: .seconds(60)).candidates == 2 }
             for lease in held { await lease.release() }
             for run in runs { #expect(try await run.status() == 0) }
             #expect(

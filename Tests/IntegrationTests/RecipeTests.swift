@@ -79,7 +79,7 @@ func runScheduler(client: LeaseClient, address: String) async throws {
             let recipe = try shell.codeBlock("A Swift program that leads", in: "recipes")
             #expect(try String(contentsOfFile: #filePath, encoding: .utf8).contains(recipe))
             let program = Task { [client = shell.client] in try await runScheduler(client: client, address: "host:1") }
-            try await eventually { try await shell.client.check("scheduler").value == "host:1" }
+            try await eventually { try await shell.client.check("scheduler", timeout: .seconds(60)).value == "host:1" }
             program.cancel()
             try await eventually { try await shell.holder("scheduler") == nil }
         }

@@ -62,7 +62,7 @@ import Testing
             let contender = Contender(for: .seconds(3_600))
             let first = try await client.hold("db", as: contender)
             async let candidate = client.hold("db", as: contender)
-            try await eventually { try await client.check("db").candidates == 1 }
+            try await eventually { try await client.check("db", timeout: .seconds(60)).candidates == 1 }
             _ = try await client.revoke("db", force: true)
             #expect(try await first.untilLost() == "it was revoked")
             let second = try await candidate
@@ -77,12 +77,13 @@ import Testing
             let first = try await client.hold("db")
             try await client.withSession { session in
                 let waiting = Task { try await session.hold("db") }
-                try await eventually { try await client.check("db").candidates == 1 }
+                try await eventually { try await client.check("db", timeout: .seconds(60)).candidates == 1 }
                 waiting.cancel()
                 await #expect(throws: CancellationError.self) { try await waiting.value }
-                try await eventually { try await client.check("db").candidates == 0 }
+                try await eventually { try await client.check("db", timeout: .seconds(60)).candidates == 0 }
                 await first.release()
-                let value = try await session.withLease("db", value: "host:1") { _ in try await client.check("db").value
+                let value = try await session.withLease("db", value: "host:1") { _ in
+                    try await client.check("db", timeout: .seconds(60)).value
                 }
                 #expect(value == "host:1")
             }
@@ -118,7 +119,9 @@ import Testing
                         }
                     }
                 }
-                try await eventually("four clients wait") { try await client.check("db").candidates == 4 }
+                try await eventually("four clients wait") {
+                    try await client.check("db", timeout: .seconds(60)).candidates == 4
+                }
                 await first.release()
                 try await group.waitForAll()
             }
