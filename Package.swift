@@ -51,10 +51,10 @@ let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift
 
 /// Returns the settings of a module or of a manifold's folder. Some have other compiler options in release builds.
 func settings(of name: String) -> [SwiftSetting] {
-    // This code runs for each lease operation. Swift's checks for overlapping accesses would take 5 % of its time. Debug builds,
-    // and so the tests, still have these checks.
+    // These modules run for each lease operation. Swift's run-time checks for exclusive access to memory would take 5 % of their
+    // time, so release builds omit them. The tests use debug builds, which keep the checks.
     let frequent = ["RPC", "PeerLink", "APIServer", "LeaseManager", "OperationHub", "Raft", "leaseclaimer"]
-    // This code runs rarely. If it is smaller, the agent needs less memory.
+    // These modules run rarely. They are optimized for size, so that the agent needs less memory.
     let rare = [
         "ClusterIdentity", "HoldfastAgent", "Prometheus", "Systemd", "DataDirectory", "HealthMonitor", "Identity",
         "Metrics", "Overview", "ServiceNotifier", "holdfastd",

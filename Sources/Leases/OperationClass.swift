@@ -14,8 +14,8 @@ package enum OperationClass: Int, Hashable, Comparable, CaseIterable, Sendable {
     package static func < (left: OperationClass, right: OperationClass) -> Bool { left.rawValue < right.rawValue }
 }
 
-/// The properties of a command that the lease manager and the queue read often. They are computed once, because each read of
-/// the command itself retains and releases its strings.
+/// The properties of a command that the lease manager and the queue read often. They are computed once, because
+/// each access to the command itself changes the reference counts of its strings, which is slow.
 struct CommandSummary: Hashable, Sendable {
     let approximateBytes: Int32
     let kind: OperationKind

@@ -58,7 +58,8 @@ struct LeaseOptions: ParsableArguments {
         let status: Int32
         switch result.outcome {
         case .applied:
-            // If a claim is repeated after its lease has ended, the result is still its first grant.
+            // A claim that is repeated with the same operation id gets its original grant, even if the lease has ended since then.
+            // Tell the user that this grant has no time left.
             let time = result.token != nil && result.expiresIn == .zero ? ", no time left" : remaining
             text = done + (result.holder.map { " \($0)" } ?? "") + token + time
             status = ExitStatus.success

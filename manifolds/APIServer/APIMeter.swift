@@ -36,7 +36,7 @@ final class APIMeter: Sendable {
     }
 
     private let methods: [RPCCallName: Method]
-    /// The methods of most calls. Comparing a name with theirs is faster than hashing it.
+    /// The counters for `Claim` and `Extend`, the most frequent calls. Searching this array is faster than a lookup in `methods`.
     private let frequent: [Method]
     private let other = Method(RPCCallName(facade: "other", version: 0, method: "other"))
     private let controller = Endpoint()

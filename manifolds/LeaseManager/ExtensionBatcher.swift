@@ -8,8 +8,9 @@ struct ExtensionBatcher<Call: Sendable>: Sendable {
     static var period: Duration { .milliseconds(100) }
     /// Calls wait only if the previous period had at least this many.
     static var fewestCalls: Int { 64 }
-    /// The waiting calls are counted in groups of this size. If a whole group arrives within a quarter of a period, all waiting calls
-    /// start immediately. They fill a log entry well enough, and their clients may be waiting for responses before they send more.
+    /// The number of calls that form a burst if they arrive within a quarter of a period. After a burst, all waiting calls start
+    /// immediately, because their clients may need the responses before they send more. `add` checks for a burst each time the
+    /// number of waiting calls reaches a multiple of this number.
     static var burst: Int { 128 }
 
     private var waiting: [Call] = []

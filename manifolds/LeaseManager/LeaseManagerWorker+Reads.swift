@@ -89,7 +89,8 @@ extension LeaseManagerWorker {
             switch outcomes.first {
             case .applied(_, let index):
                 self.finish(.init(index: index, reads: reads))
-                // In an idle cluster, a follower would learn only from the next heartbeat that this entry is committed.
+                // Make the leader send another entry, which tells this follower that the entry at `index` is committed. In an idle
+                // cluster, the follower would otherwise have to wait for the next heartbeat.
                 let (routing, raft) = self.routing.state()
                 if let route = routing.route, let raft, raft.status.appliedIndex < index { self.pingLeader(by: route) }
             case .rejected(let rejection), .unknown(let rejection):

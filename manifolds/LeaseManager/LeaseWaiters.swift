@@ -66,8 +66,8 @@ final class LeaseWaiters: Sendable {
         return number
     }
 
-    /// Returns when a wait ends. If its time-out is at least 10 s, it ends at the next quarter of a second after that. Thousands of
-    /// such waits then need few timers, and their responses share writes.
+    /// Returns the time at which a wait ends. If the time-out is at least 10 s, this time is rounded up to a multiple of 250 ms.
+    /// Many waits then end together, so they need only one timer and their responses are sent together.
     static func deadline(after timeout: Duration, now: Uptime) -> Uptime {
         let exact = now + max(timeout, .zero)
         guard timeout >= .seconds(10) else { return exact }

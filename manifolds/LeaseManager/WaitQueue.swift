@@ -73,7 +73,7 @@ struct WaitQueue: Sendable {
     /// The leases that clients wait for.
     var keys: [LeaseKey] { Array(self.queues.keys) }
     var leaseCount: Int { self.queues.count }
-    /// Whether `removeAbandoned` has begun a search that is not complete.
+    /// Whether `removeAbandoned` has begun to look for disconnected clients, and has not checked all leases yet.
     var isSearching: Bool { !self.uncheckedKeys.isEmpty }
 
     func contains(_ key: LeaseKey) -> Bool { self.queues[key] != nil }

@@ -137,7 +137,7 @@ package import NIOCore
         while count < 20, number >= limit { (count, limit) = (count + 1, limit &* 10) }
         let digits = UnsafeMutableRawBufferPointer(rebasing: self.pending[self.pendingCount...])
         var (rest, end) = (number, count)
-        // Each division must wait for the previous one, so compute two digits from each.
+        // Write two digits in each step, from right to left. This is faster than one digit in each step.
         while end >= 2 {
             let pair = UInt8(truncatingIfNeeded: rest % 100)
             (digits[end &- 2], digits[end &- 1]) = (UInt8(ascii: "0") &+ pair / 10, UInt8(ascii: "0") &+ pair % 10)

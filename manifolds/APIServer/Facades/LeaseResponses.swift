@@ -119,7 +119,7 @@ extension JSONWriter {
     /// - Parameter isBrief: see `APIClient.wantsBriefResults`.
     package mutating func writeOutcome(_ outcome: OperationOutcome, of operation: LeaseOperation, isBrief: Bool = false)
     {
-        if isBrief, operation.kind.requestsLease, case .applied(.granted(let grant), _) = outcome {
+        if isBrief, case .applied(.granted(let grant), _) = outcome {
             self.writeStaticString("{\"outcome\":\"applied\"")
             self.writeTerms(of: grant)
             self.writeNextRenewal(of: grant, operation)
