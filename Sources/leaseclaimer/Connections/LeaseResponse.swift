@@ -25,6 +25,21 @@ struct Answer: Sendable, Hashable {
     var nextRenewal: TimeAmount?
 }
 
+extension [Answer] {
+    /// Calls `body` once for each series of answers with the same outcome and reason, with the first answer and the length of the series.
+    ///
+    /// The answers of a bulk call usually form one series, and counting them together is much faster.
+    func forEachSeries(_ body: (Answer, _ count: Int) -> Void) {
+        var start = 0
+        while start < self.count {
+            let first = self[start]
+            let count = self[start...].prefix { $0.outcome == first.outcome && $0.reason == first.reason }.count
+            body(first, count)
+            start += count
+        }
+    }
+}
+
 /// Why a whole call failed. In this case, there are no answers to its operations.
 struct CallFailure: Sendable, Hashable {
     /// Whether a controller responded, but with an error or an invalid response. If this is false, no response arrived,

@@ -24,20 +24,18 @@ struct OperationCounts: Sendable {
     ///   because its duration depends on the lease's holder.
     mutating func record(_ answers: [Answer], latency: TimeAmount?) {
         self.answered += answers.count
-        // Record all grants together. They have the same latency, and this is faster than recording each one.
-        self.record(.granted, latency, count: answers.count { $0.outcome == .applied || $0.outcome == .free })
-        for answer in answers {
+        answers.forEachSeries { answer, count in
             switch answer.outcome {
-            case .applied, .free: break
+            case .applied, .free: self.record(.granted, latency, count: count)
             case .held:
-                self.totals.denied += 1
-                self.record(.held, latency)
+                self.totals.denied += count
+                self.record(.held, latency, count: count)
             case .refused, .never, .error:
-                self.totals.rejected.add(answer.reason ?? "refused")
-                self.record(answer.outcome == .never ? .never : .refused, latency)
+                self.totals.rejected.add(answer.reason ?? "refused", count: count)
+                self.record(answer.outcome == .never ? .never : .refused, latency, count: count)
             case .unknown:
-                self.totals.unknown += 1
-                self.record(.unknown, latency)
+                self.totals.unknown += count
+                self.record(.unknown, latency, count: count)
             }
         }
     }
@@ -53,7 +51,7 @@ struct OperationCounts: Sendable {
         self.record(failure.isRejected ? .refused : .failed, latency, count: count)
     }
 
-    private mutating func record(_ outcome: Outcome, _ latency: TimeAmount?, count: Int = 1) {
+    private mutating func record(_ outcome: Outcome, _ latency: TimeAmount?, count: Int) {
         guard count > 0, let latency else { return }
         let microseconds = UInt64(clamping: latency.nanoseconds / 1_000)
         self.latencies[outcome, default: Self.emptyHistogram]

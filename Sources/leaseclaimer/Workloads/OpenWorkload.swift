@@ -246,13 +246,12 @@ final class OpenWorkload: Workload {
         }
         let duration = call.operation == .critical ? self.plan.claimTime : self.plan.newLeaseDuration
         let isUseful = now < call.sent + SafeTime.of(duration)
-        for answer in answers {
+        answers.forEachSeries { answer, count in
             guard answer.outcome == .applied else {
-                self.countFailure(call.operation, answer.reasonText)
-                continue
+                return self.countFailure(call.operation, answer.reasonText, count: count)
             }
-            self.counted.claimsGranted += 1
-            if isUseful { self.loop.counts[call.operation].totals.granted += 1 }
+            self.counted.claimsGranted += count
+            if isUseful { self.loop.counts[call.operation].totals.granted += count }
         }
     }
 
