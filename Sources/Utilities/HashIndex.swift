@@ -7,7 +7,7 @@
 /// The table uses open addressing without tombstones. It can consist of several smaller tables, its parts, which grow
 /// at different times. A single table with several million slots would block the caller for many milliseconds while it
 /// grows.
-package struct HashIndex: Sendable {
+@usableFromInline package struct HashIndex: Sendable {
     @usableFromInline var parts: ContiguousArray<Part>
 
     /// Creates an empty index.

@@ -83,11 +83,11 @@ struct DeduplicationTable: Sendable {
 
     func find(_ id: OperationID, hash: UInt64) -> Entry? { self.position(of: id, hash: hash).map { self[$0] } }
 
-    /// Starts to load the part of the hash table for this id into the processor's cache.
-    func prefetch(_ id: OperationID) {
-        let hash = KeyedHash.process(id)
-        self.positions.prefetch(hash - UInt64(id.offsetInGroup))
+    /// Starts to load the part of the hash table for the group of this id into the processor's cache.
+    func prefetch(groupOf id: OperationID) {
+        let hash = KeyedHash.process(id.firstInGroup)
         self.positions.prefetch(hash)
+        self.positions.prefetch(hash + 7)
     }
 
     /// Stores the outcome of an operation that is not in the table yet.
@@ -124,9 +124,11 @@ struct DeduplicationTable: Sendable {
     private mutating func removeExpired(in block: Int) {
         let entries = self.blocks[block]
         self.blocks[block] = []
-        for entry in entries { self.prefetch(entry.id) }
+        for offset in entries.indices where Self.isIndexed(offset, in: entries) {
+            self.prefetch(groupOf: entries[offset].id)
+        }
         for (offset, entry) in entries.enumerated() {
-            let hash = KeyedHash.process(entry.id)
+            var hash: UInt64 { KeyedHash.process(entry.id) }
             if Self.isIndexed(offset, in: entries) {
                 self.positions.remove(block << Self.blockBits + offset, hash: hash)
             }
