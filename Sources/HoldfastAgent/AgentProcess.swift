@@ -98,7 +98,7 @@ package enum AgentProcess {
         // Without "fast bins", small blocks are merged when they are freed, while they are still in the processor's cache.
         _ = mallopt(largestFastBin, 0)
         _ = mallopt(mmapThreshold, 32 << 20)
-        _ = mallopt(trimThreshold, 1 << 20)
+        _ = mallopt(trimThreshold, 4 << 20)
     }
 
     /// Writes an error message to standard error.
