@@ -22,7 +22,8 @@ struct SlotStorage: Sendable {
     private var deadlines: ContiguousArray<Double> = []
 
     subscript(slot: Int32) -> Slot {
-        _read { yield self.slots[Int(slot)] }
+        // Do not use `_read`. With it, a debug build by Swift 6.3.1 read a field of the slot after freeing the yielded copy.
+        get { self.slots[Int(slot)] }
         _modify { yield &self.slots[Int(slot)] }
     }
 
