@@ -7,7 +7,7 @@ package import Utilities
 /// The worker of this queue requires no other worker, so the lease manager and Raft can both depend on it. Operations
 /// that are submitted while Raft is not running wait in the queue until Raft runs or their deadline passes.
 package protocol OperationHub: Sendable {
-    /// Queues submissions. Each receives exactly one outcome.
+    /// Queues submissions. Each operation and each read receives exactly one outcome.
     func submit(_ submissions: [Submission])
     /// Whether the caller should set `Submission.leaseExpiry` for the extensions in `more` before it submits them.
     /// Cheap to call.
@@ -52,8 +52,10 @@ package struct SubmissionBatch: Sendable {
 
     package init(submissions: [Submission] = []) { self.submissions = submissions }
 
-    /// The number of submissions that are not reads.
-    package var operationCount: Int { self.submissions.indices.count { !self.submissions[$0].isRead } }
+    package var operationCount: Int {
+        self.submissions.indices.reduce(0) { $0 + self.submissions[$1].operations.count }
+    }
+    package var readCount: Int { self.submissions.indices.count { self.submissions[$0].isRead } }
 }
 
 extension OperationHub {
@@ -66,7 +68,8 @@ extension OperationHub {
 }
 
 private func setLeaseExpiries(of submissions: inout [Submission], from raft: any RaftService, now: Uptime) {
-    guard submissions.contains(where: { $0.operation?.operationClass == .extend }) else { return }
+    guard submissions.contains(where: { $0.operationClass == .extend }) else { return }
+    submissions = submissions.splittingBulk()
     raft.read { state in
         for index in submissions.indices {
             guard let operation = submissions[index].operation, operation.operationClass == .extend else { continue }

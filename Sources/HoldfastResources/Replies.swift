@@ -43,7 +43,9 @@ package struct ReplyAddress: Sendable {
     /// Whether all receivers of the outcome are cancelled.
     package var isCancelled: Bool { self.receiver.isCancelled }
 
-    package func reply(_ outcome: OperationOutcome) {
+    func advanced(by offset: Int) -> ReplyAddress { ReplyAddress(self.receiver, index: self.index + offset) }
+
+    fileprivate func reply(_ outcome: OperationOutcome) {
         self.receiver.receive([IndexedOutcome(index: self.index, outcome: outcome)])
     }
 }
@@ -65,6 +67,15 @@ package struct ReplyBatcher: ~Copyable {
         self.outcomes.append(IndexedOutcome(index: address.index, outcome: outcome))
     }
 
+    /// Adds an outcome for each operation of a submission, in order.
+    package mutating func reply(to submission: Submission, with outcome: () -> OperationOutcome) {
+        self.reply(outcome(), to: submission.address)
+        let first = submission.address.index
+        for index in first + 1..<first + submission.count {
+            self.outcomes.append(IndexedOutcome(index: index, outcome: outcome()))
+        }
+    }
+
     /// Delivers the collected outcomes. Call this after the last `reply`.
     package mutating func flush() {
         self.receiver?.receive(self.outcomes)
@@ -77,7 +88,7 @@ extension Sequence<Submission> {
     /// Gives all submissions the same outcome.
     package func reply(_ outcome: OperationOutcome) {
         var batcher = ReplyBatcher()
-        for submission in self { batcher.reply(outcome, to: submission.address) }
+        for submission in self { batcher.reply(to: submission) { outcome } }
         batcher.flush()
     }
 }

@@ -3,13 +3,19 @@ package import Utilities
 
 /// One operation or linearizable read that is passed to the leader's operation queue (`OperationHub`).
 ///
+/// A *bulk submission* contains several extensions instead. The queue and Raft need far less time for it than for the same extensions
+/// in separate submissions. Each extension still gets its own outcome.
+///
 /// Frequent loops over submissions use their indices, because a loop over the elements would copy each of them.
 package struct Submission: Sendable {
-    /// The operation to apply, or `nil` for a linearizable read.
+    /// Fewer extensions than this do not form a bulk submission, so that the queue can merge them with others.
+    package static let smallestBulk = 16
+
+    /// The operations to apply. Empty for a linearizable read.
     ///
     /// A read is not written to the log. Its outcome contains the index of a log entry. A controller can answer the
     /// read as soon as it has applied this entry.
-    package let operation: LeaseOperation?
+    package let operations: ArraySlice<LeaseOperation>
     /// The class of the operation. It determines which submissions are rejected first during an overload.
     package let operationClass: OperationClass
     /// The approximate size of the submission in memory, in bytes. The operation never needs more space than this in a
@@ -22,17 +28,37 @@ package struct Submission: Sendable {
     ///
     /// The queue proposes extensions in the order of this time. Extensions for which it is `nil` come first.
     package var leaseExpiry: Uptime?
-    /// Receives the outcome of the submission.
+    /// Receives the outcome of the first operation. Further operations have the same receiver and the following indices.
     package var address: ReplyAddress
 
-    package init(operation: LeaseOperation?, deadline: Uptime, leaseExpiry: Uptime? = nil, address: ReplyAddress) {
-        // Store these two values, because each access to the optional `operation` would copy it.
-        (self.operationClass, self.approximateBytes) =
-            operation.map { ($0.operationClass, $0.approximateBytes) } ?? (.read, 64)
-        self.operation = operation
+    private init(_ operations: ArraySlice<LeaseOperation>, deadline: Uptime, address: ReplyAddress) {
+        self.operationClass = operations.isEmpty ? .read : operations[operations.startIndex].operationClass
+        self.approximateBytes = max(operations.indices.reduce(0) { $0 + operations[$1].approximateBytes }, 64)
+        self.operations = operations
         self.deadline = deadline
-        self.leaseExpiry = leaseExpiry
         self.address = address
+    }
+
+    /// Creates a submission for one operation, or for a linearizable read if `operation` is `nil`.
+    package init(operation: LeaseOperation?, deadline: Uptime, leaseExpiry: Uptime? = nil, address: ReplyAddress) {
+        self.init(operation.map { [$0] } ?? [], deadline: deadline, address: address)
+        self.leaseExpiry = leaseExpiry
+    }
+
+    /// Returns one bulk submission if possible, and otherwise one submission for each operation. If there are no operations, returns a
+    /// linearizable read.
+    ///
+    /// - Parameter address: receives the outcome of the first operation.
+    package static func submissions(
+        for operations: ArraySlice<LeaseOperation>,
+        deadline: Uptime,
+        address: ReplyAddress
+    ) -> [Submission] {
+        let all = Submission(operations, deadline: deadline, address: address)
+        let isBulk =
+            operations.count >= Self.smallestBulk
+            && operations.indices.allSatisfy { operations[$0].operationClass == .extend }
+        return isBulk ? [all] : all.singles
     }
 
     /// Creates a submission whose outcome is passed to the closure `reply`.
@@ -49,9 +75,39 @@ package struct Submission: Sendable {
         self.init(operation: operation, deadline: deadline, address: ReplyAddress(cancellation: cancellation, reply))
     }
 
-    package func reply(_ outcome: OperationOutcome) { self.address.reply(outcome) }
+    /// Gives all operations the same outcome.
+    package func reply(_ outcome: OperationOutcome) { CollectionOfOne(self).reply(outcome) }
 
     package var isRead: Bool { self.operationClass == .read }
+    package var isBulk: Bool { self.operations.count > 1 }
+    /// The number of outcomes that the submission gets.
+    package var count: Int { max(self.operations.count, 1) }
+
+    /// The only operation, or `nil` for a read. Do not use this for a bulk submission.
+    package var operation: LeaseOperation? {
+        assert(!self.isBulk)
+        return self.operations.first
+    }
+
+    /// One submission for each operation.
+    package var singles: [Submission] {
+        guard self.isBulk else { return [self] }
+        return self.operations.indices.enumerated().map { offset, index in
+            Submission(
+                self.operations[index...index],
+                deadline: self.deadline,
+                address: self.address.advanced(by: offset)
+            )
+        }
+    }
+}
+
+extension [Submission] {
+    /// Returns the submissions, after replacing each bulk submission with its `singles` unless `isKept` returns true.
+    package func splittingBulk(unless isKept: (Submission) -> Bool = { _ in false }) -> [Submission] {
+        guard self.indices.contains(where: { self[$0].isBulk && !isKept(self[$0]) }) else { return self }
+        return self.flatMap { isKept($0) ? [$0] : $0.singles }
+    }
 }
 
 /// The outcome of a submission.

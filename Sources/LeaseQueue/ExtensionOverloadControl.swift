@@ -85,14 +85,14 @@ struct ExtensionOverloadControl: Sendable {
     /// capacity, and the queued ones can be proposed in time. The queue can still contain many old extensions.
     var isRecovering: Bool { self.shareForClaims > 0.125 }
 
-    /// Call this for each extension that is added to the queue, unless it was merged with an older one.
+    /// Call this when extensions are added to the queue, unless they were merged with older ones.
     ///
     /// - Parameters:
     ///   - allowedWait: the time until the lease expires or the deadline of the extension passes, whichever is first.
     ///   - leaseLeft: the time until the lease expires, or nil if that is unknown.
-    mutating func extensionQueued(allowedWait: Double, leaseLeft: Double?) {
-        self.window.accepted += 1
-        self.interval.accepted += 1
+    mutating func extensionsQueued(_ count: Int, allowedWait: Double, leaseLeft: Double?) {
+        self.window.accepted += count
+        self.interval.accepted += count
         Self.smooth(&self.allowedWait, max(allowedWait, 0))
         if let leaseLeft { Self.smooth(&self.renewalInterval, max(leaseLeft, 0)) }
     }

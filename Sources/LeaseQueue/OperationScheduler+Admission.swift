@@ -18,7 +18,8 @@ extension OperationScheduler {
         }
         if operation.operationClass == .extend, older == nil {
             let leaseExpiry = operation.leaseExpiry ?? .infinity
-            self.extensionControl.extensionQueued(
+            self.extensionControl.extensionsQueued(
+                Int(operation.count),
                 allowedWait: min(leaseExpiry, operation.deadline) - self.now,
                 leaseLeft: operation.leaseExpiry.map { $0 - self.now }
             )
@@ -49,7 +50,7 @@ extension OperationScheduler {
 
     /// Estimates the time until all queued operations of this class have been proposed.
     func drainTime(of operationClass: OperationClass) -> Double {
-        let extensions = operationClass == .extend ? self.extensions.count : 0
+        let extensions = operationClass == .extend ? self.extensionCount : 0
         return operationClass == .claim
             ? self.waitForClaims(self.claims.count)
             : self.throughput.drainTime(self.critical.count + extensions, perBatch: self.throughput.batchSize)

@@ -16,12 +16,12 @@ extension OperationScheduler {
         ///
         /// The first operation of a batch always fits, even if it is larger than `byteLimit`.
         func fits(_ operation: QueuedOperation, leaving reserved: (operations: Int, bytes: Int)) -> Bool {
-            self.count + reserved.operations < self.limit
+            self.count + Int(operation.count) + reserved.operations <= self.limit
                 && (self.count == 0 || self.bytes + Int(operation.bytes) + reserved.bytes <= self.byteLimit)
         }
 
         mutating func add(_ operation: QueuedOperation) {
-            self.count += 1
+            self.count += Int(operation.count)
             self.bytes += Int(operation.bytes)
         }
     }
@@ -56,7 +56,7 @@ extension OperationScheduler {
         self.extensionControl.batchFinished(
             proposed: extensions,
             capacity: 0.95 * max(batchSize - Double(critical), 1),
-            drainTime: self.throughput.drainTime(self.extensions.count, perBatch: 0.95 * batchSize)
+            drainTime: self.throughput.drainTime(self.extensionCount, perBatch: 0.95 * batchSize)
         )
 
         var claims = self.take(.claim, atMost: reserved.operations, &size, isCancelled)
@@ -76,7 +76,7 @@ extension OperationScheduler {
     /// The fraction of the batch that is reserved for claims. It is at least a twentieth, so that free leases get
     /// holders even when there are too many extensions. It can be larger if extensions do not need the whole batch.
     private func claimShare(of size: BatchSize) -> Double {
-        guard self.extensions.count > 0, self.critical.count == 0 else { return 0.05 }
+        guard self.extensionCount > 0, self.critical.count == 0 else { return 0.05 }
         let unused = Double(size.limit - size.count) / Double(size.limit)
         return max(self.extensionControl.shareForClaims * unused, 0.05)
     }
@@ -107,8 +107,9 @@ extension OperationScheduler {
                 self.remove(slot)
                 if operationClass == .claim { self.claims.charge(self.slots[slot].operation) }
                 self.batch.append((slot, isMerged))
-                self.statistics[operationClass].proposed += 1
-                self.statistics[operationClass].waits.record(wait)
+                let count = UInt64(self.slots[slot].operation.count)
+                self.statistics[operationClass].proposed += count
+                self.statistics[operationClass].waits.record(wait, times: count)
                 if !isMerged { size.add(self.slots[slot].operation) }
                 isMerged = true
             }

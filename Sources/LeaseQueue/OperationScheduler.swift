@@ -16,6 +16,8 @@ import Leases
     var critical = ExpiryHeap()
     /// The queued extensions. If several extensions were merged, the heap contains only the newest one.
     var extensions = ExpiryHeap()
+    /// The number of extensions that the elements of `extensions` stand for.
+    private(set) var extensionCount = 0
     var claims = ClaimQueue()
     var reads = SlotList()
     /// Used to find a queued extension that can be merged with a new one. The index is the lowest 16 bits of
@@ -94,18 +96,19 @@ import Leases
                 // to wait for all of them. So sort it as if its lease expired within one second. Then only more urgent
                 // extensions are proposed before it.
                 let skipsBacklog =
-                    self.extensionControl.isRecovering && Double(self.extensions.count) > self.throughput.batchSize
+                    self.extensionControl.isRecovering && Double(self.extensionCount) > self.throughput.batchSize
                 let latest = skipsBacklog ? self.now + 1 : .infinity
                 self.extensions.insert(slot, expiry: min(operation.leaseExpiry ?? -.infinity, latest))
+                self.extensionCount += Int(operation.count)
             }
         }
         self.earliestDeadline = min(self.earliestDeadline, operation.deadline)
         self.throughput.operationQueued(at: self.now)
-        self.count += 1
+        self.count += Int(operation.count)
         self.bytes += Int(operation.bytes)
-        self.statistics[operation.operationClass].queued += 1
+        self.statistics[operation.operationClass].queued += Int(operation.count)
         self.statistics[operation.operationClass].queuedBytes += Int(operation.bytes)
-        self.statistics[operation.operationClass].accepted += 1
+        self.statistics[operation.operationClass].accepted += UInt64(operation.count)
         return slot
     }
 
@@ -118,9 +121,9 @@ import Leases
         case .extend: self.removeExtension(slot)
         }
         self.slots.remove(slot)
-        self.count -= 1
+        self.count -= Int(operation.count)
         self.bytes -= Int(operation.bytes)
-        self.statistics[operation.operationClass].queued -= 1
+        self.statistics[operation.operationClass].queued -= Int(operation.count)
         self.statistics[operation.operationClass].queuedBytes -= Int(operation.bytes)
     }
 
@@ -134,6 +137,7 @@ import Leases
             self.newestExtensions[Int(self.slots[older].operation.leaseAndHolderHash & 0xffff)] = older
         } else {
             self.extensions.remove(slot)
+            self.extensionCount -= Int(self.slots[slot].operation.count)
         }
     }
 
@@ -154,7 +158,7 @@ import Leases
     /// Counts a rejection, and returns it with the delay after which the caller should retry.
     mutating func rejection(_ reason: QueueRejection.Reason, of operation: QueuedOperation) -> QueueRejection {
         let operationClass = operation.operationClass
-        self.statistics[operationClass].countRejection(reason)
+        self.statistics[operationClass].countRejections(reason, count: Int(operation.count))
         guard reason != .expired, reason != .cancelled else {
             return QueueRejection(reason: reason, retryAfterMilliseconds: 0)
         }

@@ -23,7 +23,9 @@ package struct OperationStatistics: Sendable, Hashable {
 
         package func rejected(_ reason: QueueRejection.Reason) -> UInt64 { self.rejections[reason.rawValue] }
 
-        mutating func countRejection(_ reason: QueueRejection.Reason) { self.rejections[reason.rawValue] += 1 }
+        mutating func countRejections(_ reason: QueueRejection.Reason, count: Int) {
+            self.rejections[reason.rawValue] += UInt64(count)
+        }
     }
 
     /// The statistics for each `OperationClass`. The index is the raw value of the class.

@@ -9,6 +9,8 @@ package import Leases
     let operationClass: OperationClass
     /// The approximate size of the operation, in bytes. In a log entry, it never needs more space than this.
     let bytes: Int32
+    /// How many operations this value stands for. It is 1, except for a bulk submission; see `init(extensions:bytes:deadline:)`.
+    private(set) var count: Int32 = 1
     /// The bucket of the lease, 0..<128. When there are too many extensions, only those in the lower buckets are
     /// accepted; see `LeaseKey.sheddingBucket`.
     let sheddingBucket: UInt8
@@ -43,6 +45,18 @@ package import Leases
         self.notAfter = notAfter
         self.deadline = deadline.inSeconds
         self.leaseExpiry = leaseExpiry?.inSeconds
+    }
+
+    /// Creates one value for several extensions, which the queue then proposes or rejects together.
+    ///
+    /// The queue neither sorts nor merges these extensions, and proposes them even if it begins to reject others. So use this only
+    /// if all queued operations fit into the next batch. The extensions must not exceed a quarter of a batch, because other classes can reserve
+    /// the rest.
+    ///
+    /// - Parameter bytes: the total size of the extensions.
+    package init(extensions count: Int, bytes: Int, deadline: Duration) {
+        self.init(.extend, bytes: bytes, deadline: deadline)
+        self.count = Int32(clamping: count)
     }
 
     /// Creates this value from an operation.

@@ -16,14 +16,14 @@ package struct Distribution: Sendable, Hashable {
     /// The number of recorded values.
     package var count: UInt64 { self.counts.reduce(0, &+) }
 
-    package mutating func record(_ value: Double) {
+    package mutating func record(_ value: Double, times: UInt64 = 1) {
         var (low, high) = (0, self.bounds.count)
         while low < high {
             let middle = (low + high) / 2
             if value <= self.bounds[middle] { high = middle } else { low = middle + 1 }
         }
-        self.counts[low] += 1
-        self.sum += value
+        self.counts[low] += times
+        self.sum += value * Double(times)
     }
 }
 

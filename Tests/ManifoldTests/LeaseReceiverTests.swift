@@ -68,6 +68,24 @@ import Utilities
         try await worker.stop()
     }
 
+    @Test("operations with different remaining times keep their own deadlines and indices")
+    func severalCalls() async throws {
+        let worker = try await self.start()
+        let items = (0..<40).map { number in
+            LeaseRequest.Item(
+                operation: number == 20 ? nil : operation(extend("lease-\(number)"), id: UInt64(number)),
+                remainingMilliseconds: number < 18 ? 700 : 900
+            )
+        }
+        _ = self.route.follower.send(LeaseRequest(id: 1, items: items).encoded, 1)
+        let submissions = self.operations.submissions
+        #expect(submissions.map(\.operation) == items.map(\.operation))
+        #expect(submissions.map(\.deadline) == items.map { self.clock.now + .milliseconds($0.remainingMilliseconds) })
+        submissions.reply(.rejected(Rejection(.tryAgain)))
+        #expect(try await self.response().outcomes.map(\.index) == Array(0..<40))
+        try await worker.stop()
+    }
+
     @Test(
         "guarantee 3: a query about a request submits nothing, and gets a response only if that request is not pending"
     )

@@ -70,7 +70,7 @@ private final class Consumer: OperationConsumer {
             (0..<count).map { self.submission(outcomes, claim("\(name)-\($0)")) }
         }
         #expect(hub.needsLeaseExpiries(for: some(1)))
-        _ = hub.nextBatch(limit: 20, byteLimit: 2_000, now: self.clock.now)
+        _ = hub.nextBatch(limit: 15, byteLimit: 1_500, now: self.clock.now)
         #expect(!hub.needsLeaseExpiries(for: some(15)))
         #expect(hub.needsLeaseExpiries(for: some(16)))
         #expect(
@@ -82,7 +82,7 @@ private final class Consumer: OperationConsumer {
         #expect(hub.needsLeaseExpiries(for: some(12)))
         hub.submit([self.submission(outcomes, claim(String(repeating: "x", count: 1_400)))])
         #expect(hub.needsLeaseExpiries(for: some(1)), "the bytes of the queued operations do not fit")
-        _ = hub.nextBatch(limit: 20, byteLimit: 2_000, now: self.clock.now)
+        _ = hub.nextBatch(limit: 15, byteLimit: 2_000, now: self.clock.now)
         #expect(!hub.needsLeaseExpiries(for: some(15)))
     }
 

@@ -39,7 +39,7 @@ import Utilities
     private func outcomesAtDeadline(_ pending: PendingOperations) -> [OperationOutcome?] {
         var pending = pending
         pending.close(.tryAgain)
-        return pending.entries.map(\.outcome)
+        return pending.entries.indices.map(pending.outcome)
     }
 
     @Test(
@@ -71,7 +71,7 @@ import Utilities
         for reason in [Rejection.Reason.deadlineExceeded, .overloaded] {
             var copy = pending
             #expect(self.receive(.rejected(Rejection(reason)), &copy))
-            #expect(copy.entries.map(\.outcome) == [.unknown(Rejection(reason))])
+            #expect(copy.outcome(at: 0) == .unknown(Rejection(reason)))
         }
     }
 
@@ -98,7 +98,7 @@ import Utilities
         var pending = self.sent(claim("a"))
         #expect(self.receive(.rejected(self.overload), &pending))
         #expect(pending.next(now: self.start, routing: self.routing(.here)) == .finish)
-        #expect(pending.entries[0].outcome == .rejected(self.overload))
+        #expect(pending.outcome(at: 0) == .rejected(self.overload))
     }
 
     @Test("an extension that is rejected because of overload is repeated three times, each after the requested delay")
@@ -117,14 +117,14 @@ import Utilities
             now = next
         }
         #expect(self.receive(.rejected(self.overload), &pending))
-        #expect(pending.entries[0].outcome == .rejected(self.overload) && pending.retries == 3)
+        #expect(pending.outcome(at: 0) == .rejected(self.overload) && pending.retries == 3)
     }
 
     @Test("an extension that is rejected because of overload is not repeated if no retry is allowed")
     func retryNotAllowed() {
         var pending = self.sent(extend("a"))
         #expect(self.receive(.rejected(self.overload), &pending, mayRetry: false))
-        #expect(pending.entries[0].outcome == .rejected(self.overload))
+        #expect(pending.outcome(at: 0) == .rejected(self.overload))
     }
 
     @Test("an operation that is rejected because of overload does not delay the others of its call")
@@ -142,12 +142,12 @@ import Utilities
     @Test("if the replica's clock was behind, the operation is sent again with a later notAfter")
     func laggingClock() {
         var pending = self.sent(claim("a"))
-        #expect(pending.entries[0].operation?.notAfter == GlobalTime(milliseconds: 10_010))
+        #expect(pending.operations[0].notAfter == GlobalTime(milliseconds: 10_010))
         #expect(self.receive(.applied(.expired, index: 3), &pending))
         _ = pending.next(now: self.start, routing: self.routing(.here))
         let later = self.routing(.here, globalTime: 190_000)
         #expect(pending.next(now: self.start + .seconds(1), routing: later) == .send(.here))
-        #expect(pending.entries[0].operation?.notAfter == GlobalTime(milliseconds: 200_000))
+        #expect(pending.operations[0].notAfter == GlobalTime(milliseconds: 200_000))
     }
 
     @Test("an operation is not sent while the global time is unknown")

@@ -1,24 +1,11 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Testing
 
 @Suite struct RepliesTests {
-    private final class Receiver: ReplyReceiver {
-        private let received = NIOLockedValueBox<[[IndexedOutcome]]>([])
-        let isCancelled: Bool
-
-        init(isCancelled: Bool = false) { self.isCancelled = isCancelled }
-
-        func receive(_ answers: [IndexedOutcome]) { self.received.withLockedValue { $0.append(answers) } }
-
-        /// The indexes of the received outcomes, with one array for each call of `receive`.
-        var slots: [[Int]] { self.received.withLockedValue { $0.map { $0.map(\.index) } } }
-    }
-
     @Test("consecutive outcomes for one receiver are delivered together, and only once")
     func groups() {
-        let (one, other) = (Receiver(), Receiver())
+        let (one, other) = (RecordingReceiver(), RecordingReceiver())
         var groups = ReplyBatcher()
         for (receiver, slot) in [(one, 0), (one, 1), (other, 0), (one, 2), (one, 3)] {
             groups.reply(.applied(nil, index: 1), to: ReplyAddress(receiver, index: slot))
@@ -31,11 +18,11 @@ import Testing
 
     @Test("a combined address passes the outcome to all receivers, and is cancelled only if all of them are")
     func shared() {
-        let (one, other) = (Receiver(isCancelled: true), Receiver())
+        let (one, other) = (RecordingReceiver(isCancelled: true), RecordingReceiver())
         let address = ReplyAddress([ReplyAddress(one, index: 4), ReplyAddress(other, index: 5)])
         #expect(!address.isCancelled)
         #expect(ReplyAddress([ReplyAddress(one, index: 4)]).isCancelled)
-        address.reply(.rejected(Rejection(.tryAgain)))
+        Submission(operation: nil, deadline: .zero, address: address).reply(.rejected(Rejection(.tryAgain)))
         #expect(one.slots == [[4]] && other.slots == [[5]])
     }
 

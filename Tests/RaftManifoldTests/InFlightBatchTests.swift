@@ -20,9 +20,9 @@ import Testing
             }
         }
         let batch = InFlightBatch(
-            [submission("a"), submission("read", isRead: true), submission("b")],
             tag: 1,
-            now: .zero
+            proposedAt: .zero,
+            submissions: [submission("a"), submission("read", isRead: true), submission("b")]
         )
         batch.reply([.revoked, .notHeld], index: 7)
         #expect(
@@ -30,6 +30,25 @@ import Testing
                 "a": .applied(.revoked, index: 7), "b": .applied(.notHeld, index: 7), "read": .applied(nil, index: 7),
             ]
         )
+    }
+
+    @Test("the operations of a bulk submission receive consecutive results")
+    func bulk() {
+        let outcomes = NIOLockedValueBox<[OperationOutcome]>([])
+        let address = ReplyAddress(cancellation: nil) { outcome in outcomes.withLockedValue { $0.append(outcome) } }
+        let operation = LeaseOperation(
+            id: OperationID(high: 0, low: 0),
+            notAfter: .zero,
+            command: .extend(key("a"), holder: "x", milliseconds: 1_000)
+        )
+        let bulk = Submission.submissions(
+            for: ArraySlice(repeating: operation, count: 16),
+            deadline: .zero,
+            address: address
+        )
+        let results = (0..<32).map { OperationResult.revoking(remainingMilliseconds: $0) }
+        InFlightBatch(tag: 1, proposedAt: .zero, submissions: bulk + bulk).reply(results, index: 7)
+        #expect(outcomes.withLockedValue { $0 } == results.map { .applied($0, index: 7) })
     }
 
     @Test("if the leader's clock is started again in the same term, it continues")

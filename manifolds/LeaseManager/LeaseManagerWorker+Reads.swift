@@ -82,7 +82,7 @@ extension LeaseManagerWorker {
             statistics.readIndexRequests += 1
             statistics.linearizableReads += UInt64(count)
         }
-        let pending = PendingOperations([nil], deadline: deadline, notAfterMargin: .zero)
+        let pending = PendingOperations([], deadline: deadline, notAfterMargin: .zero)
         PendingCall(pending, manager: self, cancellation: nil, isCounted: false) { _, outcomes in
             let reads = self.reads.endRequest()
             self.requestReadIndex()

@@ -177,7 +177,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
         guard handling != .answered else { return }
         let timeout = min(max(call.timeout, .zero), Self.longestTimeout)
         let pending = PendingOperations(
-            call.operations.lazy.map { $0 },
+            call.operations,
             deadline: self.now + timeout,
             notAfterMargin: timeout + Self.retryWindow
         )
@@ -253,7 +253,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
         raft: (any RaftService)?,
         now: Uptime
     ) -> Bool {
-        if let raft, pending.entries.indices.contains(where: { pending.entries[$0].isNewClaim(in: pending.round) }),
+        if let raft, pending.entries.contains(where: { [round = pending.round] in $0.isNewClaim(in: round) }),
             self.denyHeldClaims(&pending, raft: raft)
         {
             return true
@@ -263,8 +263,9 @@ final class LeaseManagerWorker: Worker, LeaseService {
         let (round, deadline) = (pending.round, pending.deadline)
         var isRoundOver = false
         var rejected: UInt64 = 0
-        for index in pending.entries.indices where pending.entries[index].round == round {
-            guard let operation = pending.entries[index].operation,
+        for index in pending.operations.indices where pending.entries[index].round == round {
+            let operation = pending.operations[index]
+            guard
                 let rejection = AdmissionControl.rejection(
                     of: operation,
                     load: load,
@@ -302,7 +303,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     /// shows whether an overload has ended. The leader's log entry for the read also tells this controller which entries are committed.
     func pingLeader(by route: Route) {
         guard route != .here, !self.isPingingLeader.exchange(true, ordering: .relaxed) else { return }
-        let read = PendingOperations([nil], deadline: self.now + .seconds(1), notAfterMargin: .zero)
+        let read = PendingOperations([], deadline: self.now + .seconds(1), notAfterMargin: .zero)
         let call = PendingCall(read, manager: self, cancellation: nil, isCounted: false) { _, _ in
             self.isPingingLeader.store(false, ordering: .relaxed)
         }
@@ -321,8 +322,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
         var held: [(index: Int, grant: Grant)] = []
         raft.read { state in
             for index in pending.entries.indices where pending.entries[index].isNewClaim(in: round) {
-                guard let operation = pending.entries[index].operation,
-                    case .claim(let key, let holder, _) = operation.command,
+                let operation = pending.operations[index]
+                guard case .claim(let key, let holder, _) = operation.command,
                     let lease = state.lease(key), lease.remainingMilliseconds > 0, !lease.isRevoking,
                     lease.holder != holder,
                     state.storedResult(of: operation.id, key: key) == nil

@@ -20,12 +20,7 @@ final class OpenCalls: Sendable {
     /// Calls with claims can use only half of the capacity, so that the other half is left for extensions. For calls
     /// with operations on the controllers' own leases, there is no limit.
     static func limit(for pending: PendingOperations) -> Int {
-        var limit = Self.limit
-        for index in pending.entries.indices {
-            if pending.entries[index].isSingularController { return .max }
-            if pending.entries[index].isClaim { limit = Self.limit / 2 }
-        }
-        return limit
+        pending.isSingularController ? .max : pending.entries.contains { $0.isClaim } ? Self.limit / 2 : Self.limit
     }
 
     private struct State: Sendable {

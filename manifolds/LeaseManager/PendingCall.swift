@@ -49,9 +49,8 @@ final class PendingCall: Sendable {
         self.deadline = pending.deadline
         self.limit = OpenCalls.limit(for: pending)
         self.isCounted = isCounted
-        let claims = pending.entries.indices.count { pending.entries[$0].isClaim }
-        let isCritical = pending.entries.indices.contains { pending.entries[$0].isSingularController }
-        self.bulkClaims = claims >= ClaimWindow.bulkClaims && !isCritical ? claims : 0
+        let claims = pending.entries.count { $0.isClaim }
+        self.bulkClaims = claims >= ClaimWindow.bulkClaims && !pending.isSingularController ? claims : 0
         self.completion = completion
         self.state = .init(State(pending: pending))
     }
@@ -171,15 +170,13 @@ final class PendingCall: Sendable {
     /// Returns submissions for the operations that are sent in the current round; see `PendingOperations`.
     private func submissions(_ pending: PendingOperations) -> [Submission] {
         let round = Round(self, number: pending.round)
-        var submissions: [Submission] = []
-        submissions.reserveCapacity(pending.entries.count)
-        for index in pending.entries.indices where pending.entries[index].round == round.number {
-            let address = ReplyAddress(round, index: index)
-            submissions.append(
-                Submission(operation: pending.entries[index].operation, deadline: self.deadline, address: address)
-            )
+        func submissions(_ operations: ArraySlice<LeaseOperation>) -> [Submission] {
+            let address = ReplyAddress(round, index: operations.startIndex)
+            return Submission.submissions(for: operations, deadline: self.deadline, address: address)
         }
-        return submissions
+        if pending.entries.allSatisfy({ $0.round == round.number }) { return submissions(pending.operations[...]) }
+        return pending.operations.indices.filter { pending.entries[$0].round == round.number }
+            .flatMap { submissions(pending.operations[$0...$0]) }
     }
 
     private func perform(_ effect: Effect) {

@@ -28,40 +28,30 @@ struct PendingOperations: Sendable {
     /// the leader, and the operations are immediately sent to that leader.
     private static let redirects = 3
 
+    /// The progress of one operation, or of the read.
     struct Entry: Sendable {
-        /// The operation to send, or `nil` for a linearizable read. If the client has not chosen a `notAfter`, it is
-        /// zero until the lease manager chooses one.
-        var operation: LeaseOperation?
-        var outcome: OperationOutcome?
+        /// The round in which the operation was sent, or 0 if it is not in flight.
+        var round: UInt32 = 0
+        /// Whether the operation has its final outcome.
+        var isSettled = false
         /// Whether the client has chosen the `notAfter` of the operation. The lease manager never changes it in this
         /// case, because the client may have sent the same operation before. Also true for reads, which have no
         /// `notAfter`.
-        let hasClientNotAfter: Bool
-        /// The round in which the operation was sent, or 0 if it is not in flight.
-        var round: UInt32 = 0
+        var hasClientNotAfter = true
         /// Whether an earlier attempt may be in the Raft log, so that the cluster may still apply the operation.
         var mayBeInLog = false
-        var overloads = 0
-        var expiries = 0
-        var lastRejection: Rejection?
-        /// `nil` for a read.
-        let kind: OperationKind?
-        let isSingularController: Bool
-
-        init(_ operation: consuming LeaseOperation?) {
-            self.hasClientNotAfter = operation?.notAfter != .zero
-            self.kind = operation?.kind
-            self.isSingularController = operation?.isSingularController == true
-            self.operation = operation
-        }
+        var overloads: UInt8 = 0
+        var expiries: UInt8 = 0
+        /// `nil` for the read.
+        var kind: OperationKind?
 
         var isClaim: Bool { self.kind == .claim }
     }
 
     /// What a finished call returns. A read has an outcome, but no operation.
     struct Results: Sendable {
-        var operations: [LeaseOperation] = []
-        var outcomes: [OperationOutcome] = []
+        var operations: [LeaseOperation]
+        var outcomes: [OperationOutcome]
         /// What the statistics count for each operation.
         var counted: [(kind: OperationKind, outcome: LeaseStatistics.Outcome)] = []
         var retries: Int
@@ -103,7 +93,15 @@ struct PendingOperations: Sendable {
     /// The lease manager adds this time to the global time of the local replica when it chooses a `notAfter`. In
     /// milliseconds.
     private let notAfterMargin: UInt64
+    /// The operations to send. Empty for a linearizable read. If the client has not chosen a `notAfter`, it is zero until the lease
+    /// manager chooses one.
+    private(set) var operations: [LeaseOperation]
+    /// One element for each operation, or one for the read.
     private(set) var entries: [Entry]
+    /// The outcome for each entry. It has no meaning until the entry is settled.
+    private var outcomes: [OperationOutcome]
+    /// The latest rejection of each operation that may be sent again, by its index.
+    private var lastRejections: [Int: Rejection] = [:]
     private(set) var phase = Phase.deciding
     /// Identifies the current round or wait. Each new round or wait increases this number. So outcomes of an earlier
     /// round and timers of an earlier wait can be recognized.
@@ -120,15 +118,29 @@ struct PendingOperations: Sendable {
     private(set) var lastRoute: Route?
     private var roundRejections: RoundRejections?
 
-    init(_ operations: some Collection<LeaseOperation?>, deadline: Uptime, notAfterMargin: Duration) {
+    /// Creates the state of a new call. If there are no operations, the call is a linearizable read.
+    init(_ operations: [LeaseOperation], deadline: Uptime, notAfterMargin: Duration) {
         self.deadline = deadline
         self.notAfterMargin = min(
             UInt64(max(notAfterMargin.wholeMilliseconds, 0)),
             LeaseLimits.notAfterHorizonMilliseconds
         )
-        self.entries = operations.map { Entry($0) }
-        self.openCount = operations.count
+        self.operations = operations
+        self.entries =
+            operations.isEmpty
+            ? [Entry()]
+            : operations.indices.map {
+                Entry(hasClientNotAfter: operations[$0].notAfter != .zero, kind: operations[$0].kind)
+            }
+        self.outcomes = Array(repeating: .applied(nil, index: 0), count: self.entries.count)
+        self.openCount = self.entries.count
     }
+
+    /// Returns the final outcome of an operation, or `nil` if it has none yet.
+    func outcome(at index: Int) -> OperationOutcome? { self.entries[index].isSettled ? self.outcomes[index] : nil }
+
+    /// Whether any operation is for a lease of the controllers themselves.
+    var isSingularController: Bool { self.operations.indices.contains { self.operations[$0].isSingularController } }
 
     var isSettled: Bool { self.openCount == 0 }
 
@@ -171,9 +183,9 @@ struct PendingOperations: Sendable {
     /// time is unknown.
     private mutating func chooseNotAfter(_ globalTime: GlobalTime?) -> Bool {
         let notAfter = globalTime?.advanced(byMilliseconds: self.notAfterMargin)
-        for index in self.entries.indices where self.entries[index].operation?.notAfter == .zero {
+        for index in self.operations.indices where self.operations[index].notAfter == .zero {
             guard let notAfter else { return false }
-            self.entries[index].operation?.notAfter = notAfter
+            self.operations[index].notAfter = notAfter
         }
         return true
     }
@@ -183,8 +195,8 @@ struct PendingOperations: Sendable {
         self.lastRoute = route
         self.roundRejections = RoundRejections()
         self.phase = .sent(missing: self.openCount, by: route)
-        for index in self.entries.indices where self.entries[index].outcome == nil {
-            if self.entries[index].mayBeInLog || self.entries[index].lastRejection != nil { self.retries += 1 }
+        for index in self.entries.indices where !self.entries[index].isSettled {
+            if self.entries[index].mayBeInLog || self.lastRejections[index] != nil { self.retries += 1 }
             self.entries[index].round = self.round
         }
     }
@@ -218,7 +230,7 @@ struct PendingOperations: Sendable {
         }
         self.entries[index].round = 0
         self.phase = .sent(missing: missing - 1, by: route)
-        if self.entries[index].outcome == nil { self.receive(outcome, for: index, mayRetry: mayRetry) }
+        if !self.entries[index].isSettled { self.receive(outcome, for: index, mayRetry: mayRetry) }
         guard missing == 1 || self.isSettled else { return false }
         self.phase = .deciding
         return true
@@ -239,7 +251,7 @@ struct PendingOperations: Sendable {
             // The `notAfter` has passed. No earlier attempt can be in the log, so it is safe to send the operation
             // again with a later `notAfter`.
             self.entries[index].expiries += 1
-            self.entries[index].operation?.notAfter = .zero
+            self.operations[index].notAfter = .zero
             self.keepOpen(index, Rejection(.deadlineExceeded))
         case .applied:
             self.settle(index, outcome)
@@ -252,17 +264,17 @@ struct PendingOperations: Sendable {
             case .overloaded:
                 let delay = Duration.milliseconds(Int64(min(rejection.retryAfterMilliseconds ?? 250, 60_000)))
                 guard self.entries.count == 1, !self.entries[index].isClaim,
-                    self.entries[index].overloads < Self.overloadRetries, mayRetry(self.entries[index].operation, delay)
+                    self.entries[index].overloads < Self.overloadRetries, mayRetry(self.operations.first, delay)
                 else { return self.settle(index, rejection) }
                 self.entries[index].overloads += 1
-                self.entries[index].lastRejection = rejection
+                self.lastRejections[index] = rejection
                 self.roundRejections?.retryAfter = delay
             }
         }
     }
 
     private mutating func keepOpen(_ index: Int, _ rejection: Rejection) {
-        self.entries[index].lastRejection = rejection
+        self.lastRejections[index] = rejection
         if let leader = rejection.leader { self.roundRejections?.leader = leader }
         self.roundRejections?.isOnlyOverload = false
     }
@@ -281,9 +293,9 @@ struct PendingOperations: Sendable {
             guard routing.route?.leads(to: route) != true else { return false }
             for index in self.entries.indices where self.entries[index].round == self.round {
                 self.entries[index].round = 0
-                guard self.entries[index].outcome == nil else { continue }
+                guard !self.entries[index].isSettled else { continue }
                 self.entries[index].mayBeInLog = true
-                self.entries[index].lastRejection = nil
+                self.lastRejections[index] = nil
             }
             self.roundRejections = nil
         }
@@ -312,12 +324,12 @@ struct PendingOperations: Sendable {
     mutating func close(_ reason: Rejection.Reason) {
         let isFinal = reason == .stopping || reason == .abandoned
         let retryAfter = reason == .overloaded ? OpenCalls.retryAfterMilliseconds : nil
-        for index in self.entries.indices where self.entries[index].outcome == nil {
+        for index in self.entries.indices where !self.entries[index].isSettled {
             // If the operation is in flight, the leader may already have added it to the log.
             if case .sent = self.phase, self.entries[index].round == self.round {
                 self.entries[index].mayBeInLog = true
             }
-            let earlier = isFinal ? nil : self.entries[index].lastRejection
+            let earlier = isFinal ? nil : self.lastRejections[index]
             self.settle(index, earlier ?? Rejection(reason, retryAfterMilliseconds: retryAfter))
         }
         self.phase = .finished
@@ -327,18 +339,18 @@ struct PendingOperations: Sendable {
     ///
     /// This frees memory early, because other workers keep a reference to the call until they have sent all outcomes.
     mutating func takeResults() -> Results {
-        var results = Results(retries: self.retries)
-        results.operations.reserveCapacity(self.entries.count)
-        results.outcomes.reserveCapacity(self.entries.count)
-        results.counted.reserveCapacity(self.entries.count)
+        var results = Results(
+            operations: exchange(&self.operations, with: []),
+            outcomes: exchange(&self.outcomes, with: []),
+            retries: self.retries
+        )
+        results.counted.reserveCapacity(results.operations.count)
         for index in self.entries.indices {
-            if let operation = self.entries[index].operation.take() { results.operations.append(operation) }
-            guard let outcome = self.entries[index].outcome.take() else { continue }
-            if let kind = self.entries[index].kind { results.counted.append((kind, .init(outcome, of: kind))) }
-            if self.entries[index].kind == .revoke, case .applied(_, let logIndex) = outcome {
+            guard let kind = self.entries[index].kind else { continue }
+            results.counted.append((kind, .init(results.outcomes[index], of: kind)))
+            if kind == .revoke, case .applied(_, let logIndex) = results.outcomes[index] {
                 results.revokeIndex = max(results.revokeIndex, logIndex)
             }
-            results.outcomes.append(outcome)
         }
         self.entries = []
         return results
@@ -350,14 +362,15 @@ struct PendingOperations: Sendable {
 
     /// Sets the final outcome of an operation. Does nothing if the operation already has one.
     private mutating func settle(_ index: Int, _ outcome: OperationOutcome) {
-        guard self.entries[index].outcome == nil else { return }
-        self.entries[index].outcome = outcome
+        guard !self.entries[index].isSettled else { return }
+        self.entries[index].isSettled = true
+        self.outcomes[index] = outcome
         self.openCount -= 1
     }
 
     /// A number in 0...1 that varies the delays before retries, so that not all calls retry at the same time.
     private var jitter: Double {
-        let id = self.entries.first?.operation?.id.low ?? 0
+        let id = self.operations.first?.id.low ?? 0
         return Double((id &+ UInt64(self.round) &* 0x9E37_79B9) % 1_024) / 1_024
     }
 }

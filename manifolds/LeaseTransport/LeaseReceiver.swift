@@ -103,12 +103,16 @@ final class LeaseReceiver: Worker {
             }
         }
         let now = self.clock.now
-        let submissions = request.items.enumerated().map { index, item in
-            Submission(
-                operation: item.operation,
-                deadline: now + min(.milliseconds(Int64(item.remainingMilliseconds)), Self.longestWait),
-                address: ReplyAddress(receiver, index: index)
+        var (submissions, rest) = ([Submission](), request.items[...])
+        while let first = rest.first {
+            // The operations of one call have the same deadline, and may form a bulk submission.
+            let call = rest.prefix { $0.operation != nil && $0.remainingMilliseconds == first.remainingMilliseconds }
+            submissions += Submission.submissions(
+                for: call.compactMap(\.operation)[...],
+                deadline: now + min(.milliseconds(Int64(first.remainingMilliseconds)), Self.longestWait),
+                address: ReplyAddress(receiver, index: rest.startIndex)
             )
+            rest = rest.dropFirst(max(call.count, 1))
         }
         self.operations.submit(submissions, expiriesFrom: self.raft, now: now)
     }

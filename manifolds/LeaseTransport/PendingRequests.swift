@@ -101,6 +101,7 @@ struct PendingRequests: Sendable {
     /// Queues submissions for the next requests. If this returns true, the caller must schedule a call of
     /// `nextRequests`. The result is false if such a call is already scheduled, or if all submissions were rejected.
     mutating func submit(_ submissions: [Submission], to leader: Leader, now: Uptime) -> Bool {
+        let submissions = submissions.splittingBulk()
         if self.isStopped {
             for submission in submissions { self.reject(submission, Rejection(.tryAgain)) }
             return false

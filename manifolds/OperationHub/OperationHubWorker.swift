@@ -36,8 +36,7 @@ final class OperationHubWorker: Worker, OperationHub {
     private let count = Atomic<Int>(0)
     private let bytes = Atomic<Int>(0)
     private let shedsExtensions = Atomic<Bool>(false)
-    /// While the queue has at most this many operations and bytes, all of them fit into the next log entry. Both values
-    /// are zero until `nextBatch` is called for the first time.
+    /// The limits of a log entry. Both values are zero until `nextBatch` is called for the first time.
     private let operationsPerEntry = Atomic<Int>(0)
     private let bytesPerEntry = Atomic<Int>(0)
 
@@ -68,10 +67,15 @@ final class OperationHubWorker: Worker, OperationHub {
 
     func submit(_ submissions: [Submission]) {
         let now = self.timers.clock.now
+        let submissions = submissions.splittingBulk {
+            self.fitsAsWhole($0) && !self.needsLeaseExpiries(for: submissions)
+        }
         // Do this before acquiring the lock, because it hashes the names of the leases. This takes longer than adding
         // the operations to the queue.
         let operations = submissions.map {
-            QueuedOperation($0.operation, leaseExpiry: $0.leaseExpiry, deadline: $0.deadline)
+            $0.isBulk
+                ? QueuedOperation(extensions: $0.count, bytes: $0.approximateBytes, deadline: $0.deadline)
+                : QueuedOperation($0.operation, leaseExpiry: $0.leaseExpiry, deadline: $0.deadline)
         }
         var rejected: [(index: Int, rejection: Rejection)] = []
         var (dropped, deadline): ([(payload: Submission, rejection: QueueRejection)], Uptime?) = ([], nil)
@@ -96,14 +100,20 @@ final class OperationHubWorker: Worker, OperationHub {
         self.deadlineTimer.arm(deadline) { [weak self] in self?.expire() }
         consumer?.operationsAvailable()
         var batcher = ReplyBatcher()
-        for (index, rejection) in rejected { batcher.reply(.rejected(rejection), to: submissions[index].address) }
+        for (index, rejection) in rejected { batcher.reply(to: submissions[index]) { .rejected(rejection) } }
         batcher.flush()
         self.reply(to: dropped)
     }
 
+    /// Whether a bulk submission needs at most a quarter of a log entry.
+    private func fitsAsWhole(_ submission: Submission) -> Bool {
+        4 * submission.count <= self.operationsPerEntry.load(ordering: .relaxed)
+            && 4 * submission.approximateBytes <= self.bytesPerEntry.load(ordering: .relaxed)
+    }
+
     func needsLeaseExpiries(for more: [Submission]) -> Bool {
         if self.shedsExtensions.load(ordering: .relaxed) { return true }
-        let count = self.count.load(ordering: .relaxed) + more.count
+        let count = more.indices.reduce(self.count.load(ordering: .relaxed)) { $0 + more[$1].count }
         if count > self.operationsPerEntry.load(ordering: .relaxed) { return true }
         let bytes = more.indices.reduce(self.bytes.load(ordering: .relaxed)) { $0 + more[$1].approximateBytes }
         return bytes > self.bytesPerEntry.load(ordering: .relaxed)
@@ -134,13 +144,12 @@ final class OperationHubWorker: Worker, OperationHub {
     }
 
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch {
-        self.operationsPerEntry.store(limit - limit / 4, ordering: .relaxed)
-        self.bytesPerEntry.store(byteLimit - byteLimit / 4, ordering: .relaxed)
+        self.operationsPerEntry.store(limit, ordering: .relaxed)
+        self.bytesPerEntry.store(byteLimit, ordering: .relaxed)
         var batch = SubmissionBatch()
         // Return early without acquiring the lock, because Raft usually calls this while the queue is empty.
         guard self.count.load(ordering: .acquiring) > 0 else { return batch }
         let dropped = self.change { state in
-            batch.submissions.reserveCapacity(min(state.queue.count, limit))
             state.queue.nextBatch(limit: limit, byteLimit: byteLimit, now: now) {
                 (submission: consuming Submission, merged) in
                 if !merged.isEmpty { submission = submission.merging(merged) }
@@ -190,7 +199,7 @@ final class OperationHubWorker: Worker, OperationHub {
     ) {
         var batcher = ReplyBatcher()
         for (submission, rejection) in dropped {
-            batcher.reply(.rejected(Rejection(rejection, expired: expired)), to: submission.address)
+            batcher.reply(to: submission) { .rejected(Rejection(rejection, expired: expired)) }
         }
         batcher.flush()
     }

@@ -63,17 +63,15 @@ extension RaftShell {
             durationPercent: batch.durationPercent,
             count: operationCount
         )
-        for index in batch.submissions.indices {
-            if let operation = batch.submissions[index].operation { writer.write(operation) }
-        }
+        for index in batch.submissions.indices { writer.write(batch.submissions[index].operations) }
         let entry = writer.bytes
         self.parts.meter.proposed(
             operations: operationCount,
-            reads: batch.submissions.count - operationCount,
+            reads: batch.readCount,
             bytes: entry.count
         )
         self.lastTag += 1
-        self.inFlight = InFlightBatch(batch.submissions, tag: self.lastTag, now: now)
+        self.inFlight = InFlightBatch(tag: self.lastTag, proposedAt: now, submissions: batch.submissions)
         self.handle(.propose(entry, tag: self.lastTag))
     }
 
@@ -102,7 +100,7 @@ extension RaftShell {
             case .draining: .rejected(Rejection(.stopping))
             case .unknown: .unknown(Rejection(.tryAgain))
             }
-        self.takeInFlight(tag)?.reply(outcome)
+        self.takeInFlight(tag)?.submissions.reply(outcome)
     }
 
     private func takeInFlight(_ tag: UInt64) -> InFlightBatch? {

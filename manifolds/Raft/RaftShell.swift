@@ -125,7 +125,7 @@ final class RaftShell {
         self.timer?.task.cancel()
         self.timer = nil
         self.parts.operations.detach(self.parts.consumer)
-        self.inFlight?.reply(.unknown(Rejection(.stopping)))
+        self.inFlight?.submissions.reply(.unknown(Rejection(.stopping)))
         self.inFlight = nil
         self.waiters.failAll()
         self.failMemberChanges()

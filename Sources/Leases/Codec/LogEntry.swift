@@ -17,7 +17,7 @@ extension LeaseBatch {
             durationPercent: self.durationPercent,
             count: self.operations.count
         )
-        for operation in self.operations { writer.write(operation) }
+        writer.write(self.operations[...])
         return writer.bytes
     }
 
@@ -34,7 +34,7 @@ extension LeaseBatch {
     }
 }
 
-/// Writes the payload of a log entry, one operation at a time.
+/// Writes the payload of a log entry, a few operations at a time.
 package struct LeaseBatchWriter {
     /// The payload. It is complete after `write` has been called for all `count` operations.
     package private(set) var bytes: [UInt8] = []
@@ -51,7 +51,11 @@ package struct LeaseBatchWriter {
         self.bytes.append(varint: UInt64(count))
     }
 
-    package mutating func write(_ operation: LeaseOperation) {
+    package mutating func write(_ operations: ArraySlice<LeaseOperation>) {
+        for operation in operations { self.write(operation) }
+    }
+
+    private mutating func write(_ operation: LeaseOperation) {
         self.writer.write(operation, to: &self.bytes)
         guard operation.kind != .extend else { return }
         switch operation.command {

@@ -5,7 +5,7 @@ import NIOConcurrencyHelpers
 import TestSupport
 import Utilities
 
-/// An operation hub that stores submissions, so that the test can reply to them.
+/// An operation hub that stores submissions, so that the test can reply to them. It splits bulk submissions.
 final class FakeOperations: OperationHub {
     private let submitted = NIOLockedValueBox<[Submission]>([])
     private let currentLoad = NIOLockedValueBox(OperationLoad())
@@ -19,7 +19,7 @@ final class FakeOperations: OperationHub {
         return self.submissions[index]
     }
 
-    func submit(_ submissions: [Submission]) { self.submitted.withLockedValue { $0 += submissions } }
+    func submit(_ submissions: [Submission]) { self.submitted.withLockedValue { $0 += submissions.splittingBulk() } }
     func attach(_ consumer: any OperationConsumer) {}
     func detach(_ consumer: any OperationConsumer) {}
     func needsLeaseExpiries(for more: [Submission]) -> Bool { true }

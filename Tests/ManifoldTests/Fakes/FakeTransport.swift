@@ -25,7 +25,9 @@ final class FakeTransport: LeaseTransport {
     func set(_ load: OperationLoad) { self.currentLoad.withLockedValue { $0 = load } }
 
     func submit(_ submissions: [Submission], to leader: Leader) {
-        self.items.withLockedValue { items in items += submissions.map { Item(leader: leader, submission: $0) } }
+        self.items.withLockedValue { items in
+            items += submissions.splittingBulk().map { Item(leader: leader, submission: $0) }
+        }
     }
 
     var load: OperationLoad { self.currentLoad.withLockedValue { $0 } }

@@ -40,3 +40,17 @@ func operation(_ command: LeaseCommand, id number: UInt64 = 1, notAfter: UInt64 
 let granted = OperationResult.granted(
     Grant(holder: "a", token: FencingToken(1), remainingMilliseconds: 30_000)
 )
+
+/// Stores the outcomes that it receives.
+final class RecordingReceiver: ReplyReceiver {
+    private let received = NIOLockedValueBox<[[IndexedOutcome]]>([])
+    let isCancelled: Bool
+
+    init(isCancelled: Bool = false) { self.isCancelled = isCancelled }
+
+    func receive(_ outcomes: [IndexedOutcome]) { self.received.withLockedValue { $0.append(outcomes) } }
+
+    /// The indexes of the received outcomes, with one array for each call of `receive`.
+    var slots: [[Int]] { self.received.withLockedValue { $0.map { $0.map(\.index) } } }
+    var outcomes: [OperationOutcome] { self.received.withLockedValue { $0.joined().map(\.outcome) } }
+}

@@ -1,0 +1,120 @@
+import HoldfastResources
+import LeaseQueue
+import Leases
+import Testing
+import Utilities
+
+@testable import LeaseTransportManifold
+@testable import OperationHubManifold
+
+@Suite struct BulkSubmissionTests {
+    private let clock = VirtualClock()
+    private let receiver = RecordingReceiver()
+
+    private func extensions(_ count: Int) -> [LeaseCommand] { (0..<count).map { extend("lease-\($0)") } }
+
+    /// Returns submissions whose outcomes have the indices from 100 on.
+    private func submissions(_ commands: [LeaseCommand], to receiver: RecordingReceiver? = nil) -> [Submission] {
+        Submission.submissions(
+            for: commands.enumerated().map { operation($1, id: UInt64($0)) }[...],
+            deadline: self.clock.now + .seconds(5),
+            address: ReplyAddress(receiver ?? self.receiver, index: 100)
+        )
+    }
+
+    /// Returns the number of operations in each submission of the next batch.
+    private func nextCounts(_ hub: OperationHubWorker, bytes: Int = 1 << 20, after time: Duration = .zero) -> [Int] {
+        hub.nextBatch(limit: 80, byteLimit: bytes, now: self.clock.now + time).submissions.map(\.count)
+    }
+
+    /// Returns a hub that knows the limits of a log entry, which has space for 80 operations.
+    private func hub(bytes: Int = 1 << 20) -> OperationHubWorker {
+        let hub = OperationHubWorker(clock: self.clock)
+        _ = self.nextCounts(hub, bytes: bytes)
+        return hub
+    }
+
+    @Test("only sixteen or more extensions form a bulk submission")
+    func forming() {
+        #expect(self.submissions(self.extensions(16)).map(\.count) == [16])
+        #expect(self.submissions(self.extensions(15)).count == 15)
+        #expect(self.submissions(self.extensions(16) + [claim("a")]).count == 17)
+        #expect(self.submissions([]).map(\.isRead) == [true])
+    }
+
+    @Test("each operation of a bulk submission gets one outcome with its own index", arguments: [false, true])
+    func outcomes(isSplit: Bool) {
+        let submissions = self.submissions(self.extensions(16)).splittingBulk { _ in !isSplit }
+        #expect(submissions.flatMap(\.operations).map(\.command) == self.extensions(16))
+        submissions.reply(.rejected(Rejection(.tryAgain)))
+        #expect(self.receiver.slots == [Array(100..<116)])
+    }
+
+    @Test("the queue keeps a bulk submission of up to a quarter of a log entry, and counts each operation")
+    func quarter() {
+        let hub = self.hub()
+        hub.submit(self.submissions(self.extensions(20)))
+        #expect(hub.statistics[.extend].queued == 20)
+        #expect(self.nextCounts(hub) == [20])
+        let statistics = hub.statistics[.extend]
+        #expect([statistics.accepted, statistics.proposed, statistics.waits.count] == [20, 20, 20])
+        #expect(statistics.queued == 0 && statistics.queuedBytes == 0)
+        hub.submit(self.submissions(self.extensions(21)))
+        #expect(self.nextCounts(hub).count == 21)
+    }
+
+    @Test(
+        "the queue splits a bulk submission that has more than a quarter of the bytes of a log entry",
+        arguments: [0, 1]
+    )
+    func bytes(missing: Int) {
+        let submissions = self.submissions(self.extensions(16))
+        let bytes = 4 * submissions[0].approximateBytes - missing
+        let hub = self.hub(bytes: bytes)
+        hub.submit(submissions)
+        #expect(self.nextCounts(hub, bytes: bytes).count == (missing == 0 ? 1 : 16))
+    }
+
+    @Test("the queue splits a bulk submission if the next log entry is full")
+    func full() {
+        let hub = self.hub()
+        for _ in 0..<5 { hub.submit(self.submissions(self.extensions(20))) }
+        #expect(self.nextCounts(hub) == [20, 20, 20, 20])
+        #expect(self.nextCounts(hub).count == 20)
+    }
+
+    @Test("guarantee 5: bulk submissions leave space for critical operations and claims, and never exceed the limit")
+    func otherClasses() {
+        let hub = self.hub()
+        for _ in 0..<4 { hub.submit(self.submissions(self.extensions(20))) }
+        hub.submit(self.submissions([claim("a"), .revoke(key("b"), holder: "a", force: false)]))
+        #expect(self.nextCounts(hub) == [1, 20, 20, 20, 1])
+        #expect(self.nextCounts(hub) == [20])
+    }
+
+    @Test("guarantee 3: all operations of a late or cancelled bulk submission are rejected", arguments: [false, true])
+    func rejected(isCancelled: Bool) {
+        let (hub, receiver) = (self.hub(), RecordingReceiver(isCancelled: isCancelled))
+        hub.submit(self.submissions(self.extensions(16), to: receiver))
+        #expect(self.nextCounts(hub, after: isCancelled ? .zero : .seconds(5)).isEmpty)
+        let rejection = Rejection(isCancelled ? .abandoned : .deadlineExceeded)
+        #expect(receiver.outcomes == Array(repeating: .rejected(rejection), count: 16))
+        #expect(hub.statistics[.extend].rejected(isCancelled ? .cancelled : .expired) == 16)
+    }
+
+    @Test("each extension of a bulk submission gets the expiry of its own lease if the queue needs it")
+    func expiries() {
+        let hub = OperationHubWorker(clock: self.clock)
+        hub.submit(self.submissions(self.extensions(16)), expiriesFrom: FakeRaft(id: 1, leader: 1), now: self.clock.now)
+        let batch = hub.nextBatch(limit: 80, byteLimit: 1 << 20, now: self.clock.now)
+        #expect(batch.submissions.compactMap(\.leaseExpiry).count == 16)
+    }
+
+    @Test("a follower forwards each operation of a bulk submission")
+    func forwarded() {
+        var pending = PendingRequests()
+        _ = pending.submit(self.submissions(self.extensions(16)), to: Leader(id: 1, address: ""), now: self.clock.now)
+        let items = pending.nextRequests(now: self.clock.now).requests.flatMap(\.items)
+        #expect(items.map(\.operation?.command) == self.extensions(16))
+    }
+}
