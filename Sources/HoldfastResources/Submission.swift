@@ -113,7 +113,7 @@ extension [Submission] {
 /// The outcome of a submission.
 package enum OperationOutcome: Sendable, Hashable {
     /// The operation was applied with the log entry at `index`. For a read, the result is `nil`, and any controller
-    /// that has applied this entry can answer the read.
+    /// that has applied this entry can answer the read. A grant may lack its holder; see `OperationResult.completed(with:)`.
     ///
     /// The lease manager also uses this for a claim that it denies itself, because another client holds the lease.
     /// `index` is then the last entry that this controller has applied. For a heartbeat that it answers itself, `index` is 0.

@@ -52,6 +52,20 @@ package enum OperationResult: Hashable, Sendable {
     /// Other commands can also get this result, but only as `resolved(.forgotten)`. Their outcome is then unknown.
     case resolved(Resolution)
 
+    /// Returns this result with the holder of `operation`, if it is a `granted` result without a holder.
+    ///
+    /// Raft's results omit the holder if it is exactly the one that the operation names. Most responses do not contain it, and
+    /// copying it would need a memory allocation for each result.
+    package func completed(with operation: LeaseOperation) -> OperationResult {
+        guard case .granted(var grant) = self, grant.holder.text.isEmpty else { return self }
+        switch operation.command {
+        case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _):
+            grant.holder = holder
+        case .revoke, .pin, .unpin, .resolve, .account: break
+        }
+        return .granted(grant)
+    }
+
     /// The possible texts of `refused`.
     enum Limit {
         static let leases = "the cluster has reached its limit of leases; try again later"

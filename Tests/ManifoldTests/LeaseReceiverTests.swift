@@ -86,6 +86,16 @@ import Utilities
         try await worker.stop()
     }
 
+    @Test("a grant that is sent to another controller contains its holder")
+    func holder() async throws {
+        let worker = try await self.start()
+        self.request([claim("a", by: "a")])
+        let grant = Grant(holder: "", token: FencingToken(1), remainingMilliseconds: 30_000)
+        self.operations.submissions[0].reply(.applied(.granted(grant), index: 5))
+        #expect(try await self.response().outcomes == [.init(index: 0, outcome: .applied(granted, index: 5))])
+        try await worker.stop()
+    }
+
     @Test(
         "guarantee 3: a query about a request submits nothing, and gets a response only if that request is not pending"
     )

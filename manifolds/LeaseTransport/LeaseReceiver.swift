@@ -92,6 +92,16 @@ final class LeaseReceiver: Worker {
             return self.reject(request, rejection, to: id, route)
         }
         let receiver = OutcomeReceiver { outcomes in
+            // Controllers of earlier versions expect each grant to contain its holder.
+            let outcomes = outcomes.map { received in
+                guard case .applied(let result?, let index) = received.outcome,
+                    let operation = request.items[received.index].operation
+                else { return received }
+                return IndexedOutcome(
+                    index: received.index,
+                    outcome: .applied(result.completed(with: operation), index: index)
+                )
+            }
             // Send the response before removing the request from `pending`. In the reverse order, the other controller
             // could ask about the request between the two steps. It would then receive a response without outcomes
             // first, and treat the outcomes as unknown.

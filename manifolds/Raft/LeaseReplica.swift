@@ -34,7 +34,7 @@ final class LeaseReplica: Sendable {
         // Decode the entry before acquiring the lock, so that readers wait for less time.
         let applied = try EncodedBatch.read(entry) { batch in
             self.state.write { state in
-                let applied = state.apply(batch, answering: answering)
+                let applied = state.apply(batch, answering: answering, omittingHolders: true)
                 self.milliseconds.store(state.globalTime.milliseconds, ordering: .releasing)
                 self.accountsVersion.store(state.accounts.version, ordering: .releasing)
                 return applied

@@ -14,9 +14,12 @@ extension LeaseState {
     }
 
     /// Applies a log entry that has already been decoded; see `apply(entry:answering:)`.
+    ///
+    /// - Parameter omittingHolders: whether `granted` results may lack their holder; see `OperationResult.completed(with:)`.
     package mutating func apply(
         _ batch: EncodedBatch,
-        answering: Bool
+        answering: Bool,
+        omittingHolders: Bool = false
     ) -> (results: [OperationResult], events: [LeaseEvent]) {
         let (all, bytes, keyedHash) = (batch.operations.items, batch.operations.bytes, KeyedHash.process)
         let groups = batch.operations.groups.map { OperationGroup($0, batch) }
@@ -42,7 +45,7 @@ extension LeaseState {
                 let slot = self.slot(lookup, group).flatMap { self.endIfSessionHasEnded($0, &events) }
                 var operation = CurrentOperation(item, lookup, slot, group, bytes)
                 let decision = self.apply(&operation, group, &events)
-                if answering { results.append(self.result(of: operation, decision)) }
+                if answering { results.append(self.result(of: operation, decision, omitsHolder: omittingHolders)) }
             }
         }
         if let date = batch.date { for event in events { self.history.append(event, date: date) } }

@@ -338,10 +338,17 @@ extension LeaseState {
     // MARK: Results
 
     /// Returns the result for the client that sent the operation.
-    func result(of operation: CurrentOperation, _ decision: Decision) -> OperationResult {
+    ///
+    /// - Parameter omitsHolder: see `OperationResult.completed(with:)`.
+    func result(of operation: CurrentOperation, _ decision: Decision, omitsHolder: Bool) -> OperationResult {
         switch decision {
         case .unstored(let result): return result
         case .stored(let outcome):
+            if omitsHolder, outcome.kind == .granted, let slot = operation.slot,
+                self.table.leases[slot].token == outcome.token, self.table.hasHolderText(slot, operation.holderOrEntity)
+            {
+                return .granted(self.grant(of: slot, holder: Holder(text: "")))
+            }
             let result = self.result(outcome, operation.slot)
             // The state does not store the holder of a grant that has ended. Use the holder that the operation names,
             // because only the holder itself can get the result `granted`.
@@ -349,6 +356,15 @@ extension LeaseState {
             grant.holder = operation.holder
             return .granted(grant)
         }
+    }
+
+    private func grant(of slot: Int, holder: Holder) -> Grant {
+        Grant(
+            holder: holder,
+            token: FencingToken(self.table.leases[slot].token),
+            remainingMilliseconds: self.remaining(self.table.endTime(of: slot)),
+            sessionVersion: self.table.sessionVersion(of: slot)
+        )
     }
 
     /// Converts a stored outcome to a result. A grant in the result contains the current remaining time of the lease.
@@ -359,12 +375,7 @@ extension LeaseState {
             guard let slot, let lease, lease.token == outcome.token else {
                 return Grant(holder: "", token: FencingToken(outcome.token), remainingMilliseconds: 0)
             }
-            return Grant(
-                holder: self.table.holder(slot),
-                token: FencingToken(lease.token),
-                remainingMilliseconds: self.remaining(self.table.endTime(of: slot)),
-                sessionVersion: self.table.sessionVersion(of: slot)
-            )
+            return self.grant(of: slot, holder: self.table.holder(slot))
         }
         switch outcome.kind {
         case .granted: return .granted(grant())

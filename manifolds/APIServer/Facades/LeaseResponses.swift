@@ -131,7 +131,7 @@ extension JSONWriter {
         if case .resolve(_, let queried, _) = operation.command { (id, notAfter) = (queried, nil) }
         switch outcome {
         case .applied(let result, _):
-            self.writeResult(result, of: operation)
+            self.writeResult(result?.completed(with: operation), of: operation)
         case .rejected(let rejection):
             // If the query `Resolve` was rejected, the outcome of the operation that it asks about is still unknown.
             let rejected: StaticString =
