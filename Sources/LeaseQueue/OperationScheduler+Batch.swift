@@ -42,7 +42,8 @@ extension OperationScheduler {
 
         // First, add critical operations, up to a quarter of the batch. If there is still space after the extensions
         // and the reserved claims, more critical operations are added below.
-        let critical = self.take(.critical, atMost: max(size.limit / 4, 1), &size, isCancelled)
+        let rest = (operations: 0, bytes: byteLimit - byteLimit / 4)
+        let critical = self.take(.critical, atMost: max(size.limit / 4, 1), leaving: rest, &size, isCancelled)
 
         let claimShare = self.claimShare(of: size)
         var reserved = (operations: 0, bytes: 0)

@@ -92,6 +92,26 @@ import Utilities
         #expect(self.nextCounts(hub) == [20])
     }
 
+    @Test("critical operations with many bytes leave space for a bulk submission")
+    func largeCriticalOperations() {
+        let bulk = self.submissions(self.extensions(16))
+        let bytes = 4 * bulk[0].approximateBytes
+        let hub = self.hub(bytes: bytes)
+        hub.submit(bulk)
+        let revoke = LeaseCommand.revoke(key(String(repeating: "x", count: 500)), holder: "a", force: false)
+        hub.submit(self.submissions(Array(repeating: revoke, count: 20)))
+        #expect(self.nextCounts(hub, bytes: bytes).contains(16))
+    }
+
+    @Test("rejectAll rejects each operation of a bulk submission")
+    func rejectAll() {
+        let hub = self.hub()
+        hub.submit(self.submissions(self.extensions(16)))
+        hub.rejectAll(Rejection(.notLeader))
+        #expect(self.receiver.slots == [Array(100..<116)])
+        #expect(hub.statistics[.extend].queued == 0)
+    }
+
     @Test("guarantee 3: all operations of a late or cancelled bulk submission are rejected", arguments: [false, true])
     func rejected(isCancelled: Bool) {
         let (hub, receiver) = (self.hub(), RecordingReceiver(isCancelled: isCancelled))
