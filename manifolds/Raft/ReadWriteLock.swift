@@ -13,7 +13,7 @@ final class ReadWriteLock<Value: Sendable>: Sendable {
         var attributes = pthread_rwlockattr_t()
         pthread_rwlockattr_init(&attributes)
         pthread_rwlockattr_setkind_np(&attributes, Int32(PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP))
-        precondition(pthread_rwlock_init(self.lock, &attributes) == 0)
+        Self.check(pthread_rwlock_init(self.lock, &attributes))
         pthread_rwlockattr_destroy(&attributes)
     }
 
@@ -23,14 +23,18 @@ final class ReadWriteLock<Value: Sendable>: Sendable {
     }
 
     func read<Result>(_ body: (borrowing Value) throws -> Result) rethrows -> Result {
-        precondition(pthread_rwlock_rdlock(self.lock) == 0)
+        Self.check(pthread_rwlock_rdlock(self.lock))
         defer { pthread_rwlock_unlock(self.lock) }
         return try body(self.value)
     }
 
     func write<Result>(_ body: (inout Value) -> Result) -> Result {
-        precondition(pthread_rwlock_wrlock(self.lock) == 0)
+        Self.check(pthread_rwlock_wrlock(self.lock))
         defer { pthread_rwlock_unlock(self.lock) }
         return body(&self.value)
+    }
+
+    private static func check(_ status: Int32) {
+        precondition(status == 0, "a read-write lock has failed with error \(status)")
     }
 }
