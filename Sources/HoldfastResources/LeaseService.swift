@@ -12,7 +12,8 @@ package struct LeaseCall: Sendable {
     /// Whether this is one part of a larger call. The lease manager sends parts immediately, and does not batch them.
     package var isPart = false
     /// Receives the operations and one outcome for each of them, in the same order. If the lease manager has set the
-    /// `notAfter` of an operation, the operation contains the new value.
+    /// `notAfter` of an operation, the operation contains the new value. A grant may lack its holder; see
+    /// `OperationResult.completed(with:)`.
     ///
     /// Called exactly once, from any thread. Must not block.
     package var completion: @Sendable ([LeaseOperation], [OperationOutcome]) -> Void

@@ -4,7 +4,7 @@ package import Leases
 package protocol LeaseTransport: Sendable {
     /// Sends submissions to the operation queue (`OperationHub`) of `leader`, without blocking.
     ///
-    /// Each submission receives exactly one outcome, from any thread. The outcome is `rejected` only if this submission
+    /// Each operation receives exactly one outcome, from any thread. The outcome is `rejected` only if this submission
     /// certainly has no effect. If the leader may have proposed the operation but its result is missing, the outcome is
     /// `unknown`.
     func submit(_ submissions: [Submission], to leader: Leader)

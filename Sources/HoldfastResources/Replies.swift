@@ -1,6 +1,6 @@
-/// The outcome of one of several submissions.
+/// The outcome of one of several operations.
 package struct IndexedOutcome: Sendable, Hashable {
-    /// The number that was passed to `ReplyAddress.init` for this submission, for example its position in a call.
+    /// Identifies the operation for its receiver, for example by its position in a call; see `Submission.address`.
     package var index: Int
     package var outcome: OperationOutcome
 
@@ -15,14 +15,20 @@ package protocol ReplyReceiver: AnyObject, Sendable {
     /// Whether submissions that are still queued can be dropped, because the client has disconnected. Always false for
     /// receivers that do not detect this.
     var isCancelled: Bool { get }
-    /// Receives the outcomes of some of the submissions. In total, each submission gets exactly one outcome. Called
-    /// from any thread; must not block.
+    /// Whether each grant must contain its holder. The default is true. See `OperationResult.completed(with:)`.
+    var needsHolders: Bool { get }
+    /// Receives the outcomes of some of the operations. In total, each operation and each read gets exactly one outcome.
+    /// Called from any thread; must not block.
     ///
     /// Submissions that were applied with the same log entry usually get their outcomes together.
     func receive(_ outcomes: [IndexedOutcome])
 }
 
-/// The destination for the outcome of one submission.
+extension ReplyReceiver {
+    package var needsHolders: Bool { true }
+}
+
+/// The destination for the outcome of one operation.
 package struct ReplyAddress: Sendable {
     fileprivate let receiver: any ReplyReceiver
     fileprivate let index: Int
@@ -42,6 +48,8 @@ package struct ReplyAddress: Sendable {
 
     /// Whether all receivers of the outcome are cancelled.
     package var isCancelled: Bool { self.receiver.isCancelled }
+
+    package var needsHolders: Bool { self.receiver.needsHolders }
 
     func advanced(by offset: Int) -> ReplyAddress { ReplyAddress(self.receiver, index: self.index + offset) }
 

@@ -3,7 +3,7 @@ package import Utilities
 
 /// One operation or linearizable read that is passed to the leader's operation queue (`OperationHub`).
 ///
-/// A *bulk submission* contains several extensions instead. The queue and Raft need far less time for it than for the same extensions
+/// A *bulk submission* contains several operations of the class `extend` instead. The queue and Raft need far less time for it than for the same extensions
 /// in separate submissions. Each extension still gets its own outcome.
 ///
 /// Frequent loops over submissions use their indices, because a loop over the elements would copy each of them.
@@ -16,9 +16,9 @@ package struct Submission: Sendable {
     /// A read is not written to the log. Its outcome contains the index of a log entry. A controller can answer the
     /// read as soon as it has applied this entry.
     package let operations: ArraySlice<LeaseOperation>
-    /// The class of the operation. It determines which submissions are rejected first during an overload.
+    /// The class of the operations. It determines which submissions are rejected first during an overload.
     package let operationClass: OperationClass
-    /// The approximate size of the submission in memory, in bytes. The operation never needs more space than this in a
+    /// The approximate size of the submission in memory, in bytes. The operations never need more space than this in a
     /// log entry.
     package let approximateBytes: Int
     /// The submission is rejected if it is not proposed before this time.
@@ -89,15 +89,11 @@ package struct Submission: Sendable {
         return self.operations.first
     }
 
-    /// One submission for each operation.
+    /// One submission for each operation. Each has a copy of its operation, so that it does not keep the others in memory.
     package var singles: [Submission] {
         guard self.isBulk else { return [self] }
-        return self.operations.indices.enumerated().map { offset, index in
-            Submission(
-                self.operations[index...index],
-                deadline: self.deadline,
-                address: self.address.advanced(by: offset)
-            )
+        return self.operations.enumerated().map { offset, operation in
+            Submission(operation: operation, deadline: self.deadline, address: self.address.advanced(by: offset))
         }
     }
 }
@@ -106,14 +102,14 @@ extension [Submission] {
     /// Returns the submissions, after replacing each bulk submission with its `singles` unless `isKept` returns true.
     package func splittingBulk(unless isKept: (Submission) -> Bool = { _ in false }) -> [Submission] {
         guard self.indices.contains(where: { self[$0].isBulk && !isKept(self[$0]) }) else { return self }
-        return self.flatMap { isKept($0) ? [$0] : $0.singles }
+        return self.flatMap { $0.isBulk && isKept($0) ? [$0] : $0.singles }
     }
 }
 
 /// The outcome of a submission.
 package enum OperationOutcome: Sendable, Hashable {
     /// The operation was applied with the log entry at `index`. For a read, the result is `nil`, and any controller
-    /// that has applied this entry can answer the read. A grant may lack its holder; see `OperationResult.completed(with:)`.
+    /// that has applied this entry can answer the read. A grant may lack its holder; see `ReplyReceiver.needsHolders`.
     ///
     /// The lease manager also uses this for a claim that it denies itself, because another client holds the lease.
     /// `index` is then the last entry that this controller has applied. For a heartbeat that it answers itself, `index` is 0.

@@ -81,18 +81,10 @@ import Utilities
         let submissions = self.operations.submissions
         #expect(submissions.map(\.operation) == items.map(\.operation))
         #expect(submissions.map(\.deadline) == items.map { self.clock.now + .milliseconds($0.remainingMilliseconds) })
+        #expect(self.operations.bulkCounts == [18, 19])
+        #expect(submissions.allSatisfy { $0.address.needsHolders }, "controllers of earlier versions need them")
         submissions.reply(.rejected(Rejection(.tryAgain)))
         #expect(try await self.response().outcomes.map(\.index) == Array(0..<40))
-        try await worker.stop()
-    }
-
-    @Test("a grant that is sent to another controller contains its holder")
-    func holder() async throws {
-        let worker = try await self.start()
-        self.request([claim("a", by: "a")])
-        let grant = Grant(holder: "", token: FencingToken(1), remainingMilliseconds: 30_000)
-        self.operations.submissions[0].reply(.applied(.granted(grant), index: 5))
-        #expect(try await self.response().outcomes == [.init(index: 0, outcome: .applied(granted, index: 5))])
         try await worker.stop()
     }
 

@@ -176,3 +176,10 @@ import Utilities
         )
     }
 }
+
+extension PendingOperations {
+    /// Returns the final outcome of an operation, or `nil` if it has none yet.
+    fileprivate func outcome(at index: Int) -> OperationOutcome? {
+        self.entries[index].isSettled ? self.outcomes[index] : nil
+    }
+}

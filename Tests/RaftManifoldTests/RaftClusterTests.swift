@@ -222,7 +222,11 @@ import Utilities
                     let operation = LeaseOperation(
                         id: OperationID(high: 1, low: UInt64(number)),
                         notAfter: GlobalTime(milliseconds: 60_000),
-                        command: .claim(key("n-\(number)"), holder: "h", milliseconds: UInt64(60_000 + number))
+                        command: .claim(
+                            key("n-\(number)"),
+                            holder: "h-\(number)",
+                            milliseconds: UInt64(60_000 + number)
+                        )
                     )
                     return (number, await leader.operations.perform(number % 5 == 0 ? nil : operation))
                 }
@@ -231,7 +235,8 @@ import Utilities
         }
         for (number, outcome) in outcomes {
             switch outcome {
-            case .applied(.granted(let grant)?, _): #expect(grant.remainingMilliseconds == 60_000 + number)
+            case .applied(.granted(let grant)?, _):
+                #expect(grant.holder == "h-\(number)" && grant.remainingMilliseconds == 60_000 + number)
             case .applied(nil, _): #expect(number % 5 == 0)
             default: Issue.record("\(number): \(outcome)")
             }

@@ -223,6 +223,8 @@ private final class Round: ReplyReceiver {
     }
 
     var isCancelled: Bool { self.call.isCancelled }
+    /// The caller of the lease manager receives the operations, and can take the holders from them.
+    var needsHolders: Bool { false }
 
     func receive(_ outcomes: [IndexedOutcome]) { self.call.receive(outcomes, round: self.number) }
 }

@@ -99,7 +99,7 @@ struct PendingOperations: Sendable {
     /// One element for each operation, or one for the read.
     private(set) var entries: [Entry]
     /// The outcome for each entry. It has no meaning until the entry is settled.
-    private var outcomes: [OperationOutcome]
+    private(set) var outcomes: [OperationOutcome]
     /// The latest rejection of each operation that may be sent again, by its index.
     private var lastRejections: [Int: Rejection] = [:]
     private(set) var phase = Phase.deciding
@@ -132,12 +132,9 @@ struct PendingOperations: Sendable {
             : operations.indices.map {
                 Entry(hasClientNotAfter: operations[$0].notAfter != .zero, kind: operations[$0].kind)
             }
-        self.outcomes = Array(repeating: .applied(nil, index: 0), count: self.entries.count)
+        self.outcomes = Array(repeating: .unknown(Rejection(.tryAgain)), count: self.entries.count)
         self.openCount = self.entries.count
     }
-
-    /// Returns the final outcome of an operation, or `nil` if it has none yet.
-    func outcome(at index: Int) -> OperationOutcome? { self.entries[index].isSettled ? self.outcomes[index] : nil }
 
     /// Whether any operation is for a lease of the controllers themselves.
     var isSingularController: Bool { self.operations.indices.contains { self.operations[$0].isSingularController } }

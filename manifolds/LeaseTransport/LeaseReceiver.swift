@@ -92,16 +92,6 @@ final class LeaseReceiver: Worker {
             return self.reject(request, rejection, to: id, route)
         }
         let receiver = OutcomeReceiver { outcomes in
-            // Controllers of earlier versions expect each grant to contain its holder.
-            let outcomes = outcomes.map { received in
-                guard case .applied(let result?, let index) = received.outcome,
-                    let operation = request.items[received.index].operation
-                else { return received }
-                return IndexedOutcome(
-                    index: received.index,
-                    outcome: .applied(result.completed(with: operation), index: index)
-                )
-            }
             // Send the response before removing the request from `pending`. In the reverse order, the other controller
             // could ask about the request between the two steps. It would then receive a response without outcomes
             // first, and treat the outcomes as unknown.
@@ -115,14 +105,14 @@ final class LeaseReceiver: Worker {
         let now = self.clock.now
         var (submissions, rest) = ([Submission](), request.items[...])
         while let first = rest.first {
-            // The operations of one call have the same deadline, and may form a bulk submission.
-            let call = rest.prefix { $0.operation != nil && $0.remainingMilliseconds == first.remainingMilliseconds }
+            // Consecutive operations with the same deadline may form a bulk submission.
+            let series = rest.prefix { $0.operation != nil && $0.remainingMilliseconds == first.remainingMilliseconds }
             submissions += Submission.submissions(
-                for: call.compactMap(\.operation)[...],
+                for: series.compactMap(\.operation)[...],
                 deadline: now + min(.milliseconds(Int64(first.remainingMilliseconds)), Self.longestWait),
                 address: ReplyAddress(receiver, index: rest.startIndex)
             )
-            rest = rest.dropFirst(max(call.count, 1))
+            rest = rest.dropFirst(max(series.count, 1))
         }
         self.operations.submit(submissions, expiriesFrom: self.raft, now: now)
     }

@@ -20,7 +20,7 @@ extension Manifold {
 
 /// The operation queue, protected by a lock, with a timer that rejects operations after their deadline. Thread-safe.
 ///
-/// Each submission receives exactly one outcome. This type always releases the lock before it sends outcomes, and
+/// Each operation receives exactly one outcome. This type always releases the lock before it sends outcomes, and
 /// before it notifies the consumer, which is the Raft worker.
 final class OperationHubWorker: Worker, OperationHub {
     private struct State: Sendable {
@@ -67,9 +67,8 @@ final class OperationHubWorker: Worker, OperationHub {
 
     func submit(_ submissions: [Submission]) {
         let now = self.timers.clock.now
-        let submissions = submissions.splittingBulk {
-            self.fitsAsWhole($0) && !self.needsLeaseExpiries(for: submissions)
-        }
+        let allFit = !self.needsLeaseExpiries(for: submissions)
+        let submissions = submissions.splittingBulk { allFit && self.fitsAsWhole($0) }
         // Do this before acquiring the lock, because it hashes the names of the leases. This takes longer than adding
         // the operations to the queue.
         let operations = submissions.map {

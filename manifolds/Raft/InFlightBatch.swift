@@ -16,14 +16,19 @@ struct InFlightBatch {
     ///   changes nothing on any controller, so the operations are rejected.
     func reply(_ results: [OperationResult]?, index: LogIndex) {
         var batcher = ReplyBatcher()
-        var results = results?.makeIterator()
+        var position = 0
         for submission in self.submissions {
-            if submission.isRead {
+            guard !submission.isRead else {
                 batcher.reply(.applied(nil, index: index), to: submission.address)
-            } else {
-                batcher.reply(to: submission) {
-                    results?.next().map { .applied($0, index: index) } ?? .rejected(Rejection(.tryAgain))
-                }
+                continue
+            }
+            let needsHolders = submission.address.needsHolders
+            var operations = submission.operations.makeIterator()
+            batcher.reply(to: submission) {
+                guard var result = results?[position] else { return .rejected(Rejection(.tryAgain)) }
+                position += 1
+                if needsHolders, let operation = operations.next() { result = result.completed(with: operation) }
+                return .applied(result, index: index)
             }
         }
         batcher.flush()

@@ -5,13 +5,16 @@ import NIOConcurrencyHelpers
 import TestSupport
 import Utilities
 
-/// An operation hub that stores submissions, so that the test can reply to them. It splits bulk submissions.
+/// An operation hub that stores submissions, so that the test can reply to them.
 final class FakeOperations: OperationHub {
     private let submitted = NIOLockedValueBox<[Submission]>([])
     private let currentLoad = NIOLockedValueBox(OperationLoad())
 
-    var submissions: [Submission] { self.submitted.withLockedValue { $0 } }
-    var count: Int { self.submitted.withLockedValue { $0.count } }
+    /// One submission for each operation and each read.
+    var submissions: [Submission] { self.submitted.withLockedValue { $0.splittingBulk() } }
+    var count: Int { self.submitted.withLockedValue { $0.reduce(0) { $0 + $1.count } } }
+    /// The number of operations in each bulk submission.
+    var bulkCounts: [Int] { self.submitted.withLockedValue { $0.filter(\.isBulk).map(\.count) } }
 
     /// Waits until `submissions` contains an element with this index, and returns it.
     func submission(_ index: Int) async throws -> Submission {
@@ -19,10 +22,11 @@ final class FakeOperations: OperationHub {
         return self.submissions[index]
     }
 
-    func submit(_ submissions: [Submission]) { self.submitted.withLockedValue { $0 += submissions.splittingBulk() } }
+    func submit(_ submissions: [Submission]) { self.submitted.withLockedValue { $0 += submissions } }
     func attach(_ consumer: any OperationConsumer) {}
     func detach(_ consumer: any OperationConsumer) {}
-    func needsLeaseExpiries(for more: [Submission]) -> Bool { true }
+    /// Returns false if there is a bulk submission, because it would otherwise be split.
+    func needsLeaseExpiries(for more: [Submission]) -> Bool { !more.contains(where: \.isBulk) }
 
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch { SubmissionBatch() }
     func rejectAll(_ rejection: Rejection) {}
