@@ -1,6 +1,7 @@
 /// The holder, fencing token and remaining time of a granted lease, as returned to clients.
 package struct Grant: Hashable, Sendable {
-    /// The holder. Its name is empty if the lease has ended in the meantime.
+    /// The holder. Its name is empty if the lease has ended in the meantime, or if it was omitted; see
+    /// `OperationResult.completed(with:)`.
     package var holder: Holder
     package var token: FencingToken
     /// The rest of the granted time, in milliseconds of global time.

@@ -28,6 +28,30 @@ import Testing
         await follower.close()
     }
 
+    @Test("each extension of a bulk call gets its own complete result, from the leader and from followers")
+    func bulkExtensions() async throws {
+        let cluster = try TestCluster()
+        _ = try await cluster.leader()
+        let items: [JSONValue] = (0..<40).map {
+            ["lease": .string("lease-\($0)"), "holder": .string("holder-\($0)"), "duration-ms": 600_000]
+        }
+        for controller in cluster.controllers {
+            let client = try await cluster.connect(controller.id)
+            func call(_ method: String, _ items: [JSONValue]) async throws -> [JSONValue] {
+                let params: JSONValue = ["leases": .array(items), "timeout-ms": 60_000]
+                let response = try await client.call(facade: "Lease", version: 1, method: method, params: params)
+                return try #require(response["results"]?.array)
+            }
+            // The first lease stays free.
+            let claimed = try await call("Claim", Array(items[1...]))
+            let extended = try await call("Extend", items)
+            #expect(extended.first?["reason"] == "not-held")
+            #expect(extended.dropFirst().map { $0["holder"] } == items.dropFirst().map { $0["holder"] })
+            #expect(extended.dropFirst().map { $0["token"] } == claimed.map { $0["token"] })
+            await client.close()
+        }
+    }
+
     @Test("guarantee 3: changing the transport under load restarts only the transport, and loses no operation")
     func switching() async throws {
         let cluster = try TestCluster()

@@ -64,6 +64,18 @@ struct StatisticsTests {
         }
     }
 
+    @Test("each answer of a bulk call is counted under its own outcome and reason")
+    func series() {
+        let (full, late) = (Answer(outcome: .refused, reason: "full"), Answer(outcome: .refused, reason: "late"))
+        var counts = OperationCounts()
+        counts.record(
+            [full, full, late, Answer(outcome: .held), Answer(outcome: .held), full],
+            latency: .milliseconds(1)
+        )
+        #expect(counts.summary.rejected == ["full": 3, "late": 1])
+        #expect(counts.summary.denied == 2)
+    }
+
     @Test("latencies are recorded for each outcome, with three significant digits")
     func latencies() throws {
         var counts = OperationCounts()

@@ -251,6 +251,26 @@ import Testing
         try await test.stop()
     }
 
+    @Test("if some extensions of a bulk call are rejected because there is no leader, only these are sent again")
+    func partialRetry() async throws {
+        let test = try await ManagerUnderTest(leader: 2)
+        let (answers, operations) = (Outcomes(), (0..<20).map { operation(extend("lease-\($0)"), id: UInt64($0)) })
+        test.manager.perform(
+            LeaseCall(operations: operations, timeout: .seconds(5)) { for outcome in $1 { answers.append(outcome) } }
+        )
+        let expected = (0..<20).map { OperationOutcome.applied(granted, index: $0) }
+        for (index, item) in test.transport.submitted.enumerated() {
+            item.submission.reply([3, 17].contains(index) ? .rejected(Rejection(.tryAgain)) : expected[index])
+        }
+        try await test.advanceClock(by: .milliseconds(50))
+        let again = test.transport.submitted.dropFirst(20).map(\.submission)
+        try #require(again.map(\.operation) == [operations[3], operations[17]])
+        again[1].reply(expected[17])
+        again[0].reply(expected[3])
+        #expect(answers.all == expected)
+        try await test.stop()
+    }
+
     @Test("an operation that is rejected because there is no leader is sent again after a pause, with the same id")
     func tryAgain() async throws {
         let test = try await ManagerUnderTest(leader: 1)

@@ -85,6 +85,7 @@ struct DeduplicationTable: Sendable {
 
     /// Starts to load the part of the hash table for the group of this id into the processor's cache.
     func prefetch(groupOf id: OperationID) {
+        // The eight ids of a group have consecutive hashes, whose slots can be in two cache lines.
         let hash = KeyedHash.process(id.firstInGroup)
         self.positions.prefetch(hash)
         self.positions.prefetch(hash + 7)
