@@ -102,11 +102,33 @@ package struct LeaseOperation: Hashable, Sendable {
     /// The last global time at which the operation can be applied. The result of the operation is stored until this
     /// time, and then for another `LeaseLimits.resolveWindowMilliseconds`.
     package var notAfter: GlobalTime
-    package var command: LeaseCommand { didSet { self.summary = CommandSummary(self.command) } }
+    package var command: LeaseCommand {
+        didSet {
+            self = Self(
+                id: self.id,
+                notAfter: self.notAfter,
+                command: self.command,
+                token: self.token,
+                covers: self.covers
+            )
+        }
+    }
     /// If this is set, the command has no effect unless the lease has this fencing token. So an extension or a revoke
     /// cannot affect a later tenure of the same holder.
     package var token: FencingToken?
-    private(set) var summary: CommandSummary
+
+    // These properties are derived from `command`. They are stored, because other modules would copy the whole operation to
+    // call a getter.
+
+    package let kind: OperationKind
+    package let operationClass: OperationClass
+    /// Whether the operation is for a lease of the controllers themselves.
+    package let isSingularController: Bool
+    /// Whether the requested lease lasts as long as the session of its holder.
+    package let isInSession: Bool
+    let isSession: Bool
+    let commandBytes: Int32
+
     /// The ids of other extensions that this extension replaces. It is said to *cover* them: only this extension is
     /// applied, and its result is also stored under the ids of the others.
     ///
@@ -125,8 +147,25 @@ package struct LeaseOperation: Hashable, Sendable {
         self.notAfter = notAfter
         self.command = command
         self.token = token
-        self.summary = CommandSummary(command)
         self.covers = covers
+        let (kind, key, otherBytes): (OperationKind, LeaseKey, Int) =
+            switch command {
+            case .claim(let key, let holder, _), .candidate(let key, let holder, _, _, _):
+                (.claim, key, holder.text.utf8.count)
+            case .extend(let key, let holder, _): (.extend, key, holder.text.utf8.count)
+            case .revoke(let key, let holder, _): (.revoke, key, holder?.text.utf8.count ?? 0)
+            case .pin(let key, let entity): (.pin, key, entity.utf8.count)
+            case .unpin(let key, let entity): (.unpin, key, entity?.utf8.count ?? 0)
+            case .resolve(let key, _, _): (.resolve, key, 32)
+            case .account(let key, let record): (.account, key, record?.utf8.count ?? 0)
+            }
+        let keyBytes = key.namespace.utf8.count + key.model.utf8.count + key.name.utf8.count
+        self.commandBytes = Int32(clamping: 64 + keyBytes + otherBytes)
+        self.kind = kind
+        self.isSingularController = key.isSingularController
+        self.operationClass = self.isSingularController ? .critical : OperationClass(kind)
+        self.isSession = key.isSession
+        self.isInSession = command.milliseconds == 0
     }
 }
 

@@ -14,36 +14,6 @@ package enum OperationClass: Int, Hashable, Comparable, CaseIterable, Sendable {
     package static func < (left: OperationClass, right: OperationClass) -> Bool { left.rawValue < right.rawValue }
 }
 
-/// The properties of a command that the lease manager and the queue read often. They are computed once, because
-/// each access to the command itself changes the reference counts of its strings, which is slow.
-struct CommandSummary: Hashable, Sendable {
-    let approximateBytes: Int32
-    let kind: OperationKind
-    let isSingularController: Bool
-    let isSession: Bool
-    let isInSession: Bool
-
-    init(_ command: LeaseCommand) {
-        let (kind, key, otherBytes): (OperationKind, LeaseKey, Int) =
-            switch command {
-            case .claim(let key, let holder, _), .candidate(let key, let holder, _, _, _):
-                (.claim, key, holder.text.utf8.count)
-            case .extend(let key, let holder, _): (.extend, key, holder.text.utf8.count)
-            case .revoke(let key, let holder, _): (.revoke, key, holder?.text.utf8.count ?? 0)
-            case .pin(let key, let entity): (.pin, key, entity.utf8.count)
-            case .unpin(let key, let entity): (.unpin, key, entity?.utf8.count ?? 0)
-            case .resolve(let key, _, _): (.resolve, key, 32)
-            case .account(let key, let record): (.account, key, record?.utf8.count ?? 0)
-            }
-        let keyBytes = key.namespace.utf8.count + key.model.utf8.count + key.name.utf8.count
-        self.approximateBytes = Int32(clamping: 64 + keyBytes + otherBytes)
-        self.kind = kind
-        self.isSingularController = key.isSingularController
-        self.isSession = key.isSession
-        self.isInSession = command.milliseconds == 0
-    }
-}
-
 /// The kinds of commands. A candidacy counts as a claim.
 package enum OperationKind: Int, Sendable, Hashable, CaseIterable {
     case claim, extend, revoke, pin, unpin, resolve, account
@@ -52,31 +22,24 @@ package enum OperationKind: Int, Sendable, Hashable, CaseIterable {
     package var requestsLease: Bool { self == .claim || self == .extend }
 }
 
-extension LeaseOperation {
-    package var kind: OperationKind { self.summary.kind }
-
-    package var operationClass: OperationClass {
-        guard !self.summary.isSingularController else { return .critical }
-        return switch self.kind {
-        case .revoke, .pin, .unpin, .account: .critical
-        case .claim: .claim
+extension OperationClass {
+    init(_ kind: OperationKind) {
+        switch kind {
+        case .revoke, .pin, .unpin, .account: self = .critical
+        case .claim: self = .claim
         // A `resolve` is as important as an extension, because a client that gets no answer sends more operations.
-        case .extend, .resolve: .extend
+        case .extend, .resolve: self = .extend
         }
     }
+}
 
-    /// Whether the operation is for a lease of the controllers themselves.
-    package var isSingularController: Bool { self.summary.isSingularController }
-
+extension LeaseOperation {
     /// Whether the operation extends a session. It can then wait for a moment before it is written to the log.
-    package var extendsSession: Bool { self.kind == .extend && self.summary.isSession }
-
-    /// Whether the requested lease lasts as long as the session of its holder.
-    package var isInSession: Bool { self.summary.isInSession }
+    package var extendsSession: Bool { self.kind == .extend && self.isSession }
 
     /// The approximate size of the operation in memory, in bytes. In a log entry, the encoded operation usually needs a
     /// third of this size, and never more than this size.
-    package var approximateBytes: Int { Int(self.summary.approximateBytes) + 16 * self.covers.count }
+    package var approximateBytes: Int { Int(self.commandBytes) + 16 * self.covers.count }
 
     /// Whether both operations extend the same lease for the same holder and token, so that they can be merged.
     package func extendsSame(as other: LeaseOperation) -> Bool {

@@ -1,6 +1,8 @@
 // The functions in this file compare and hash texts by their UTF-8 bytes. Swift's own comparison follows Unicode rules,
 // which can change between versions of Swift. Replicas with different versions could then get different results.
 
+import Glibc
+
 extension String {
     /// Calls `body` with the UTF-8 bytes. Copies them only if they are not stored contiguously.
     @inline(__always)
@@ -12,7 +14,7 @@ extension String {
     }
 
     func hasSameBytes(as other: String) -> Bool {
-        self.utf8.count == other.utf8.count && self.compareBytes(with: other) == 0
+        self.withBytes { left in other.withBytes { right in left.hasSameBytes(as: right) } }
     }
 
     /// Returns a negative number if the text comes before `other`, a positive number if it comes after it, and 0 if
@@ -23,8 +25,11 @@ extension String {
 }
 
 extension UnsafeRawBufferPointer {
+    @inline(__always)
     func hasSameBytes(as other: UnsafeRawBufferPointer) -> Bool {
-        self.count == other.count && self.compareBytes(with: other) == 0
+        guard self.count == other.count else { return false }
+        guard let left = self.baseAddress, let right = other.baseAddress, left != right else { return true }
+        return memcmp(left, right, self.count) == 0
     }
 
     /// Compares UTF-8 texts like `String.compareBytes`, eight bytes at a time.

@@ -62,7 +62,7 @@ struct RandomBatches {
             if self.changesRepeats, self.random.chance(2) {
                 again.command = self.command()
                 // Only extensions can replace other operations.
-                if again.command.kind != .extend { again.covers = [] }
+                if again.kind != .extend { again.covers = [] }
             }
             return again
         }

@@ -9,12 +9,21 @@ extension [UInt8] {
 
     @inline(__always)
     mutating func append(varint value: UInt64) {
-        var rest = value
-        while rest >= 0x80 {
-            self.append(UInt8(truncatingIfNeeded: rest) | 0x80)
-            rest >>= 7
+        if value < 0x80 { self.append(UInt8(value)) } else { self.append(longVarint: value) }
+    }
+
+    /// Collects the bytes first, because each change of an array takes longer than copying a few bytes.
+    private mutating func append(longVarint value: UInt64) {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 10) { bytes in
+            var (rest, last) = (value, 0)
+            while rest >= 0x80 {
+                bytes[last] = UInt8(truncatingIfNeeded: rest) | 0x80
+                rest >>= 7
+                last += 1
+            }
+            bytes[last] = UInt8(rest)
+            self.append(contentsOf: UnsafeBufferPointer(rebasing: bytes[...last]))
         }
-        self.append(UInt8(truncatingIfNeeded: rest))
     }
 
     mutating func append(word: UInt64) {
@@ -30,7 +39,10 @@ extension [UInt8] {
         self.append(word: id.low)
     }
 
-    mutating func append(text: String) { text.cutToLongestText.withBytes { self.append(text: $0) } }
+    mutating func append(text: String) {
+        guard text.utf8.count <= Self.longestText else { return self.append(text: text.cutToLongestText) }
+        text.withBytes { self.append(text: $0) }
+    }
 
     /// Appends a text of at most `longestText` bytes.
     mutating func append(text bytes: UnsafeRawBufferPointer) {

@@ -66,15 +66,53 @@ package struct OperationWriter {
     package init() {}
 
     package mutating func write(_ operation: LeaseOperation, to bytes: inout [UInt8]) {
-        let command = operation.command
+        switch operation.command {
+        case .claim(let key, let holder, let milliseconds):
+            self.writeStart(of: operation, .claim, key, duration: milliseconds, to: &bytes)
+            bytes.append(text: holder.text)
+        case .extend(let key, let holder, let milliseconds):
+            self.writeStart(of: operation, .extend, key, duration: milliseconds, to: &bytes)
+            bytes.append(text: holder.text)
+            guard !operation.covers.isEmpty else { return }
+            bytes.append(UInt8(truncatingIfNeeded: min(operation.covers.count, LeaseLimits.coveredOperations)))
+            for id in operation.covers.prefix(LeaseLimits.coveredOperations) { bytes.append(id) }
+        case .candidate(let key, let holder, let milliseconds, let priority, let requestsHandover):
+            self.writeStart(of: operation, .candidate, key, duration: milliseconds, to: &bytes)
+            bytes.append(text: holder.text)
+            bytes.append(priority & 0x7F | (requestsHandover ? OperationEncoding.requestsHandover : 0))
+        case .revoke(let key, let holder, let force):
+            self.writeStart(of: operation, .revoke, key, to: &bytes)
+            bytes.append((force ? OperationEncoding.isForced : 0) | (holder == nil ? 0 : OperationEncoding.hasHolder))
+            if let holder { bytes.append(text: holder.text) }
+        case .pin(let key, let entity):
+            self.writeStart(of: operation, .pin, key, to: &bytes)
+            bytes.append(text: entity)
+        case .unpin(let key, let text), .account(let key, let text):
+            self.writeStart(of: operation, operation.kind == .unpin ? .unpin : .account, key, to: &bytes)
+            bytes.append(flag: text != nil)
+            if let text { bytes.append(text: text) }
+        case .resolve(let key, let id, let notAfter):
+            self.writeStart(of: operation, .resolve, key, to: &bytes)
+            bytes.append(id)
+            bytes.append(varint: notAfter.milliseconds)
+        }
+    }
+
+    /// Writes the fields that all kinds of commands have in common.
+    private mutating func writeStart(
+        of operation: borrowing LeaseOperation,
+        _ kind: OperationEncoding.Kind,
+        _ key: LeaseKey,
+        duration: UInt64? = nil,
+        to bytes: inout [UInt8]
+    ) {
         let notAfter = operation.notAfter.milliseconds
-        let duration = command.milliseconds
-        let hasCovers = operation.kind == .extend && !operation.covers.isEmpty
+        let hasCovers = !operation.covers.isEmpty && kind == .extend
         let hasNextID = operation.id == self.previous.nextID
         let hasSameNotAfter = notAfter == self.previous.notAfter
         let hasSameDuration = duration != nil && duration == self.previous.duration
         bytes.append(
-            command.kind.rawValue
+            kind.rawValue
                 | (hasNextID ? OperationEncoding.hasNextID : 0)
                 | (hasSameNotAfter ? OperationEncoding.hasSameNotAfter : 0)
                 | (hasSameDuration ? OperationEncoding.hasSameDuration : 0)
@@ -87,15 +125,15 @@ package struct OperationWriter {
         self.previous.nextID = operation.id.next
         self.previous.notAfter = notAfter
         self.previous.duration = duration ?? self.previous.duration
-        self.write(command.key, to: &bytes)
+        self.write(key, to: &bytes)
         if let token = operation.token { bytes.append(varint: token.rawValue) }
-        command.writeRest(to: &bytes)
-        guard hasCovers else { return }
-        bytes.append(UInt8(truncatingIfNeeded: min(operation.covers.count, LeaseLimits.coveredOperations)))
-        for id in operation.covers.prefix(LeaseLimits.coveredOperations) { bytes.append(id) }
     }
 
     private mutating func write(_ key: LeaseKey, to bytes: inout [UInt8]) {
+        if let number = self.groups.number(of: key) {
+            bytes.append(varint: UInt64(number))
+            return bytes.append(text: key.name)
+        }
         // Cut texts that are too long before looking up the number of this pair. Two different pairs can be the same
         // after the cut. If they had different numbers, the reader would find the same pair twice and reject the data.
         let group = LeaseKey(namespace: key.namespace.cutToLongestText, model: key.model.cutToLongestText, name: "")
@@ -106,44 +144,5 @@ package struct OperationWriter {
             bytes.append(text: group.model)
         }
         bytes.append(text: key.name)
-    }
-}
-
-extension LeaseCommand {
-    var kind: OperationEncoding.Kind {
-        switch self {
-        case .claim: .claim
-        case .extend: .extend
-        case .revoke: .revoke
-        case .pin: .pin
-        case .unpin: .unpin
-        case .resolve: .resolve
-        case .candidate: .candidate
-        case .account: .account
-        }
-    }
-
-    /// Writes the rest of the command, after its kind, its duration and its key.
-    fileprivate func writeRest(to bytes: inout [UInt8]) {
-        switch self {
-        case .claim(_, let holder, _), .extend(_, let holder, _):
-            bytes.append(text: holder.text)
-        case .candidate(_, let holder, _, let priority, let requestsHandover):
-            bytes.append(text: holder.text)
-            bytes.append(priority & 0x7F | (requestsHandover ? OperationEncoding.requestsHandover : 0))
-        case .revoke(_, let holder, let force):
-            bytes.append(
-                (force ? OperationEncoding.isForced : 0) | (holder == nil ? 0 : OperationEncoding.hasHolder)
-            )
-            if let holder { bytes.append(text: holder.text) }
-        case .pin(_, let entity):
-            bytes.append(text: entity)
-        case .unpin(_, let entity), .account(_, let entity):
-            bytes.append(flag: entity != nil)
-            if let entity { bytes.append(text: entity) }
-        case .resolve(_, let id, let notAfter):
-            bytes.append(id)
-            bytes.append(varint: notAfter.milliseconds)
-        }
     }
 }

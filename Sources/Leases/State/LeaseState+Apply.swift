@@ -163,6 +163,7 @@ struct CurrentOperation {
     /// The slot of the lease in `LeaseTable`, or nil while the lease is free.
     var slot: Int?
 
+    @inline(__always)
     init(
         _ item: EncodedOperations.Item,
         _ lookup: LeaseLookup,

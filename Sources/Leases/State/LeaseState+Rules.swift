@@ -1,5 +1,5 @@
 // The rules that decide the result of each operation. `LeaseState+Apply.swift` calls `apply` for each operation of a
-// log entry.
+// log entry. The functions that each extension needs are inlined, because a call would copy the large `CurrentOperation`.
 
 import HeapModule
 import Utilities
@@ -107,6 +107,7 @@ extension LeaseState {
 
     /// Checks the names in the operation and, for a claim or an extension, the duration. Returns a message about the
     /// first rule that is violated, or nil.
+    @inline(__always)
     private func violation(of operation: CurrentOperation, _ group: OperationGroup) -> String? {
         let kind = operation.item.kind
         let isClaim = kind == .claim || kind == .candidate
@@ -144,6 +145,7 @@ extension LeaseState {
     ///
     /// If `notAfter` is more than `LeaseLimits.rejectionMilliseconds` ahead of global time, this would reject other
     /// operations for too long. Then the result is `forgotten`, and the operation may be applied if it arrives again.
+    @inline(__always)
     private mutating func rejection(of operation: CurrentOperation, _ group: OperationGroup) -> OperationResult? {
         let notAfter = operation.item.notAfter.milliseconds
         let priority = ResultPriority(operation.item.kind, group)
@@ -205,6 +207,7 @@ extension LeaseState {
 
     // MARK: Commands
 
+    @inline(__always)
     private mutating func carryOut(
         _ operation: inout CurrentOperation,
         _ group: OperationGroup,
@@ -240,12 +243,14 @@ extension LeaseState {
     }
 
     /// Whether the lease has the token in `LeaseOperation.token`. Also true if the operation names no token.
+    @inline(__always)
     private func hasRequiredToken(_ operation: CurrentOperation) -> Bool {
         operation.item.token == 0 || operation.slot.map { self.table.leases[$0].token } == operation.item.token
     }
 
     /// Extends a lease, unless another holder has it or an operator has revoked it. Returns the outcome, or nil if the
     /// lease is free.
+    @inline(__always)
     private mutating func extend(_ operation: CurrentOperation, _ milliseconds: UInt64) -> StoredOutcome? {
         guard let slot = operation.slot else { return nil }
         let lease = self.table.leases[slot]
@@ -340,6 +345,7 @@ extension LeaseState {
     /// Returns the result for the client that sent the operation.
     ///
     /// - Parameter omitsHolder: see `OperationResult.completed(with:)`.
+    @inline(__always)
     func result(of operation: CurrentOperation, _ decision: Decision, omitsHolder: Bool) -> OperationResult {
         switch decision {
         case .unstored(let result): return result
