@@ -150,7 +150,7 @@ import Utilities
         "items are counted without parsing them, unless they may name the controllers' namespace",
         arguments: [
             (1, "lease", 1), (1_000, "{}{", 1_000), (0, "lease", nil), (1_001, "lease", nil),
-            (2, "singular-controller", nil),
+            (2, LeaseNamespace.singularController, nil), (2, "é{é", 2), (1, "unfinished\"", nil),
             (2, #"singular\u002dcontroller"#, nil),
         ] as [(Int, String, Int?)]
     )

@@ -155,10 +155,24 @@ struct JSONTests {
     @Test("whole numbers of each length are written correctly, also at the end of the writer's buffer")
     func decimals() {
         let powers = sequence(first: 1 as UInt64) { $0 < .max / 10 ? $0 * 10 : nil }
-        let numbers = Array(repeatElement(powers.flatMap { [$0 - 1, $0] } + [.max], count: 20).joined())
+        let numbers =
+            Array(repeatElement(powers.flatMap { [$0 - 1, $0] } + [.max], count: 20).joined())
+            + (0..<10_000).map { $0 * 10_001 }
         var buffer = ByteBuffer()
         buffer.writeJSON { for number in numbers { $0.writeDecimal(number) } }
         #expect(String(buffer: buffer) == numbers.map(String.init).joined())
+    }
+
+    @Test(
+        "only directly following objects with the same text count as repetitions",
+        arguments: [("{}", 1), ("{},{},{}]", 3), ("{},{},{ },{}", 2), ("{},{", 1), ("{},", 1)]
+    )
+    func repetitions(text: String, expected: Int) {
+        let count = Array(text.utf8).withUnsafeBufferPointer { bytes in
+            var reader = JSONReader(bytes)
+            return reader.repeated { try? $0.value() }?.count
+        }
+        #expect(count == expected)
     }
 
     @Test("an infinite double or NaN is written as null")

@@ -38,6 +38,23 @@
         return true
     }
 
+    /// Calls `read` to read an object in a list, and skips the objects directly after it that have exactly the same text. Returns the value and how often it
+    /// occurs.
+    @inlinable @inline(__always)
+    package mutating func repeated<Value>(_ read: (inout JSONReader) -> Value?) -> (value: Value, count: Int)? {
+        let start = self.index
+        guard let value = read(&self) else { return nil }
+        let text = UnsafeBufferPointer(rebasing: self.bytes[start..<self.index])
+        var count = 1
+        while self.isNext(UInt8(ascii: ",")),
+            UnsafeBufferPointer(rebasing: self.bytes[(self.index + 1)...].prefix(text.count)).equals(text)
+        {
+            self.index += 1 + text.count
+            count += 1
+        }
+        return (value, count)
+    }
+
     /// Skips white space. Returns whether the reader is then at the end of the text.
     package mutating func isAtEnd() -> Bool {
         self.skipWhiteSpace()
@@ -373,7 +390,7 @@ extension UnsafeBufferPointer<UInt8> {
     /// Returns the index of the first quotation mark, backslash or byte that is not printable ASCII, or `count` if there is none.
     ///
     /// Checks eight bytes at a time; see "Determine if a word has a byte less than n" in Anderson's Bit Twiddling Hacks.
-    @inlinable func endOfPlainText(from start: Int) -> Int {
+    @inlinable package func endOfPlainText(from start: Int) -> Int {
         let ones: UInt64 = 0x0101_0101_0101_0101
         var index = start
         while self.count - index >= 8 {

@@ -129,22 +129,26 @@ package import NIOCore
 
     /// Appends the decimal digits of `number` without creating a string.
     @usableFromInline package mutating func writeDecimal(_ number: UInt64) {
-        // The largest number has 20 digits.
-        if self.pending.count - self.pendingCount < 20 {
-            self.flush(appending: UnsafeRawBufferPointer(start: nil, count: 0))
-        }
-        var (count, limit) = (1, 10 as UInt64)
-        while count < 20, number >= limit { (count, limit) = (count + 1, limit &* 10) }
-        let digits = UnsafeMutableRawBufferPointer(rebasing: self.pending[self.pendingCount...])
-        var (rest, end) = (number, count)
-        // Write two digits in each step, from right to left. This is faster than one digit in each step.
-        while end >= 2 {
-            let pair = UInt8(truncatingIfNeeded: rest % 100)
-            (digits[end &- 2], digits[end &- 1]) = (UInt8(ascii: "0") &+ pair / 10, UInt8(ascii: "0") &+ pair % 10)
-            (rest, end) = (rest / 100, end &- 2)
-        }
-        if end == 1 { digits[0] = UInt8(ascii: "0") &+ UInt8(truncatingIfNeeded: rest) }
-        self.pendingCount += count
+        guard number >= 100_000_000 else { return self.writeDigits(of: number, withLeadingZeros: false) }
+        self.writeDecimal(number / 100_000_000)
+        self.writeDigits(of: number % 100_000_000, withLeadingZeros: true)
+    }
+
+    /// Appends a number with at most eight digits.
+    @inline(__always)
+    private mutating func writeDigits(of number: UInt64, withLeadingZeros: Bool) {
+        // Split the number into groups of four digits, then of two, and then of one, with the first group in the lowest bits. One
+        // multiplication and one shift divide all groups at once, by 100 and then by 10.
+        let fours = (number / 10_000) | (number % 10_000) << 32
+        let hundreds = (fours &* 10_486) >> 20 & 0x0000_007f_0000_007f
+        let twos = hundreds | (fours &- 100 &* hundreds) << 16
+        let tens = (twos &* 103) >> 10 & 0x000f_000f_000f_000f
+        let digits = tens | (twos &- 10 &* tens) << 8
+        let skipped = withLeadingZeros ? 0 : min(digits.trailingZeroBitCount / 8, 7)
+        let text = (digits | 0x3030_3030_3030_3030) &>> (8 * skipped)
+        if self.pending.count - self.pendingCount < 8 { self.flush(appending: .init(start: nil, count: 0)) }
+        self.pending.storeBytes(of: text.littleEndian, toByteOffset: self.pendingCount, as: UInt64.self)
+        self.pendingCount += 8 - skipped
     }
 }
 

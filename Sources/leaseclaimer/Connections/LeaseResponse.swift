@@ -105,8 +105,9 @@ struct LeaseResponse {
             reader.plainKey()?.equals("results") == true, reader.skip(UInt8(ascii: "["))
         else { return nil }
         repeat {
-            guard let answer = Self.readAnswer(&reader) else { return nil }
-            answers.append(answer)
+            // If a whole call was rejected, all its answers are the same.
+            guard let (answer, count) = reader.repeated(Self.readAnswer) else { return nil }
+            for _ in 0..<count { answers.append(answer) }
         } while reader.skip(UInt8(ascii: ","))
         guard reader.skip(UInt8(ascii: "]")) else { return nil }
         while reader.skip(UInt8(ascii: ",")) {

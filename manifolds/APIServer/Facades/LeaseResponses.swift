@@ -1,5 +1,6 @@
 package import HoldfastResources
 package import Leases
+import NIOCore
 package import RPC
 
 // Writes the responses of the `Lease` facade. They are written directly as text, without creating a `JSONValue`,
@@ -116,15 +117,25 @@ extension JSONWriter {
 
     /// Appends the result of one operation, as a JSON object.
     ///
-    /// - Parameter isBrief: see `APIClient.wantsBriefResults`.
-    package mutating func writeOutcome(_ outcome: OperationOutcome, of operation: LeaseOperation, isBrief: Bool = false)
-    {
-        if isBrief, case .applied(.granted(let grant), _) = outcome {
-            self.writeStaticString("{\"outcome\":\"applied\"")
-            self.writeTerms(of: grant)
-            self.writeNextRenewal(of: grant, operation)
-            return self.writeStaticString("}")
+    /// - Parameters:
+    ///   - operation: a closure, so that a brief result needs no copy of the operation.
+    ///   - isBrief: see `APIClient.wantsBriefResults`.
+    @inline(__always)
+    package mutating func writeOutcome(
+        _ outcome: OperationOutcome,
+        of operation: @autoclosure () -> LeaseOperation,
+        isBrief: Bool = false
+    ) {
+        guard isBrief, case .applied(.granted(let grant), _) = outcome else {
+            return self.writeCompleteOutcome(outcome, of: operation())
         }
+        self.writeStaticString("{\"outcome\":\"applied\"")
+        self.writeTerms(of: grant)
+        self.writeNextRenewal(of: grant, operation())
+        self.writeStaticString("}")
+    }
+
+    private mutating func writeCompleteOutcome(_ outcome: OperationOutcome, of operation: LeaseOperation) {
         self.writeMember("{\"lease\":", operation.command.key.name)
         var id = operation.id
         var notAfter: GlobalTime? = operation.notAfter == .zero ? nil : operation.notAfter
@@ -151,11 +162,13 @@ extension JSONWriter {
 
     /// Appends the response to a call whose items were rejected without reading them.
     mutating func writeRefusals(_ rejection: Rejection, count: Int) {
-        self.writeResults(0..<count) { text, _ in
+        var item = ByteBuffer()
+        item.writeJSON { text in
             text.writeStaticString("{\"outcome\":\"refused\"")
             text.writeRejection(rejection)
             text.writeStaticString("}")
         }
+        item.withUnsafeReadableBytes { item in self.writeResults(0..<count) { text, _ in text.writeBytes(item) } }
     }
 
     private mutating func writeRejection(_ rejection: Rejection) {
@@ -165,6 +178,7 @@ extension JSONWriter {
 
     /// Recommends that the holder renews the lease after half of the remaining time. During an overload, leases last longer than
     /// requested, so their holders then renew less often.
+    @inline(__always)
     private mutating func writeNextRenewal(of grant: borrowing Grant, _ operation: borrowing LeaseOperation) {
         guard operation.kind.requestsLease, !operation.isInSession else { return }
         self.writeMember(",\"next-renewal-in-ms\":", grant.remainingMilliseconds / 2)

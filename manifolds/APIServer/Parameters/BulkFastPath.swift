@@ -1,4 +1,3 @@
-import Glibc
 import Leases
 import RPC
 
@@ -41,14 +40,19 @@ struct BulkFastPath {
     /// Counts the items of a call without parsing them. Returns `nil` if there are none or too many, or if the call may name the
     /// namespace of the controllers' own leases. A name with escapes could be that namespace.
     static func countOrdinaryItems(_ bytes: UnsafeBufferPointer<UInt8>) -> Int? {
-        var (objects, isInString) = (0, false)
-        for byte in bytes {
-            if byte == UInt8(ascii: "\\") { return nil }
-            if byte == UInt8(ascii: "\"") { isInString.toggle() }
-            if byte == UInt8(ascii: "{"), !isInString { objects += 1 }
+        var (objects, index) = (0, 0)
+        while index < bytes.count {
+            if bytes[index] == UInt8(ascii: "{") { objects += 1 }
+            if bytes[index] == UInt8(ascii: "\"") {
+                let start = index + 1
+                repeat {
+                    index = bytes.endOfPlainText(from: index + 1)
+                    guard index < bytes.count, bytes[index] != UInt8(ascii: "\\") else { return nil }
+                } while bytes[index] != UInt8(ascii: "\"")
+                if UnsafeBufferPointer(rebasing: bytes[start..<index]).equals("singular-controller") { return nil }
+            }
+            index += 1
         }
-        let text = bytes.withMemoryRebound(to: CChar.self) { Array($0) } + [0]
-        guard strstr(text, LeaseNamespace.singularController) == nil else { return nil }
         return (1...LeaseCallLimits.itemsPerCall).contains(objects - 1) ? objects - 1 : nil
     }
 
