@@ -191,9 +191,14 @@ final class Link: Sendable {
         channel.writeAndFlush(write.buffer).whenComplete { result in
             let isSent = if case .success = result { true } else { false }
             for completion in write.completions { completion(isSent) }
+            let hasMore = self.state.withLockedValue { state in
+                guard state.channel === channel else { return false }
+                state.isWriting = !state.outbox.isEmpty
+                return state.isWriting
+            }
             // Start the next write in a new event loop task. Otherwise a fast connection could block the event loop's
             // other work.
-            channel.eventLoop.execute { self.write(to: channel) }
+            if hasMore { channel.eventLoop.execute { self.write(to: channel) } }
         }
     }
 }

@@ -77,6 +77,8 @@ struct Outbox {
     /// does not delay the other streams.
     private var turn = 0
 
+    var isEmpty: Bool { self.queues.allSatisfy { $0.messages.isEmpty } }
+
     /// Adds a message, or returns false if it must be dropped.
     mutating func append(_ message: OutgoingMessage, on stream: PeerStream, isConnected: Bool) -> Bool {
         let index = Int(stream.rawValue)
@@ -100,6 +102,9 @@ struct Outbox {
     /// Removes and returns the bytes for the next write, or `nil` if all queues are empty.
     mutating func next() -> Write? {
         var write = Write()
+        write.buffer.reserveCapacity(
+            min(self.queues[Int(PeerStream.raft.rawValue)].bytes + 256, Self.raftBytesPerWrite)
+        )
         while write.buffer.readableBytes < Self.raftBytesPerWrite,
             self.addPart(of: .raft, limit: Self.otherBytesPerWrite, to: &write) != nil
         {}

@@ -113,17 +113,19 @@ final class DiskQueue {
     private func startNext() {
         guard !self.isBusy, let job = self.queued.popFirst() else { return self.finishIfIdle() }
         self.isBusy = true
-        let store = self.store
-        self.pool.runIfActive(eventLoop: self.eventLoop) {
+        let (store, queue) = (self.store, NIOLoopBound(self, eventLoop: self.eventLoop))
+        self.pool.submit { state in
             let begun = Uptime.sinceBoot()
-            return (try job.perform(on: store), .sinceBoot() - begun)
-        }.assumeIsolated().whenComplete { result in
-            self.isBusy = false
-            self.ended(result)
+            let result = Result {
+                guard case .active = state else { throw CancellationError() }
+                return (try job.perform(on: store), Uptime.sinceBoot() - begun)
+            }
+            queue.eventLoop.execute { queue.value.ended(result) }
         }
     }
 
     private func ended(_ result: Result<(Completion, Duration), any Error>) {
+        self.isBusy = false
         switch result {
         case .success(let (completion, time)): self.completed?(completion, time)
         case .failure(let error):
