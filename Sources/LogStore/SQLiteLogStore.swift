@@ -13,22 +13,25 @@ package final class SQLiteLogStore: LogStore {
     /// The index after the last entry, or 0 if the latest write was not a successful append.
     private let nextIndex = Atomic<LogIndex>(0)
 
-    private init(path: String, isNew: Bool) throws {
+    private init(path: String, serverID: ServerID, isNew: Bool) throws {
         let connection = try SQLiteConnection(path: path)
         // Do not allow other processes to read or write the log. SQLite then also needs no file for shared memory.
         try connection.execute("PRAGMA locking_mode = EXCLUSIVE")
-        // Under load, entries have 100 kB and more. With pages of 16 kB instead of SQLite's default of 4 kB,
-        // writing them needs only a quarter of the system calls.
-        if isNew { try connection.execute("PRAGMA page_size = 16384; PRAGMA journal_mode = WAL") }
+        // Each commit writes at least one page, so larger pages would delay single claims. With smaller ones, large entries
+        // would need more system calls.
+        if isNew { try connection.execute("PRAGMA page_size = 8192; PRAGMA journal_mode = WAL") }
         try connection.execute("PRAGMA synchronous = FULL")
         // By default, Debian's SQLite overwrites deleted entries and snapshots with zeros, so each is written twice.
         try connection.execute("PRAGMA secure_delete = FAST")
         // SQLite first writes changes to a separate file, the WAL. Later it copies them to the database, which is called a checkpoint.
-        // After that, SQLite overwrites the WAL, which takes half as long as appending to it. Make a checkpoint after 4 MB of changes,
+        // After that, SQLite overwrites the WAL, which takes half as long as appending to it. Make a checkpoint after 3 to 4 MB of changes,
         // so that this happens soon after a start. Keep up to 64 MB of the WAL for reuse.
+        //
+        // Writes wait during a checkpoint. Each controller uses one of seven sizes, so that the others can usually commit in the meantime.
+        let checkpointBytes: UInt64 = (4 << 20) - serverID.rawValue % 7 * (208 << 10)
         let pageSize = try connection.fetchNumber("PRAGMA page_size") ?? 4_096
         try connection.execute(
-            "PRAGMA wal_autocheckpoint = \((4 << 20) / pageSize); PRAGMA journal_size_limit = 67108864"
+            "PRAGMA wal_autocheckpoint = \(checkpointBytes / pageSize); PRAGMA journal_size_limit = 67108864"
         )
         self.path = path
         self.connection = Mutex(connection)
@@ -56,7 +59,7 @@ package final class SQLiteLogStore: LogStore {
         let unfinished = path + ".new"
         do {
             try LogFile.remove(unfinished)
-            let store = try SQLiteLogStore(path: unfinished, isNew: true)
+            let store = try SQLiteLogStore(path: unfinished, serverID: serverID, isNew: true)
             try store.inTransaction { database throws in
                 let start = configuration.map { DurableState.bootstrap($0, machineState: machineState) } ?? .empty
                 try database.bootstrap(clusterID: clusterID, serverID: serverID, start: start)
@@ -78,7 +81,7 @@ package final class SQLiteLogStore: LogStore {
         try LogFile.requireDirectory(of: path)
         try LogFile.requireReadableAndWritable(path)
         do {
-            let store = try SQLiteLogStore(path: path, isNew: false)
+            let store = try SQLiteLogStore(path: path, serverID: serverID, isNew: false)
             try store.perform { database throws in
                 try database.verify(clusterID: clusterID, serverID: serverID)
                 try database.database.execute("PRAGMA journal_mode = WAL")
