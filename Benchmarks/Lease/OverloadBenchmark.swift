@@ -232,6 +232,9 @@ struct OverloadBenchmark {
                 figures.append(Figure("\(name).refusal-p99-median-\(phase.name)", unit: "ms", [p99.median]))
             }
         }
+        if let p99 = result.result.latencies.filter({ $0.outcome == "refused" }).map(\.p99).max() {
+            figures.append(Figure("\(name).refusal-p99-whole-run", unit: "ms", [p99]))
+        }
         if let seconds = result.recoverySeconds { figures.append(Figure("\(name).recovery", unit: "s", [seconds])) }
         if let seconds = result.crashRecoverySeconds {
             figures.append(Figure("\(name).goodput-back", unit: "s", [seconds]))

@@ -203,7 +203,7 @@ import Testing
         second.reply(overloaded)
         #expect(!isRejected())
         _ = start(claims: ClaimWindow.bulkClaims)
-        for _ in 0..<ClaimWindow.quietTicks {
+        for _ in 0..<ClaimWindow.quietTicks / 2 {
             #expect(isRejected())
             try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
         }
@@ -211,10 +211,37 @@ import Testing
         try await test.stop()
     }
 
+    @Test("without further rejections, the limit for claims in progress doubles a few times and then ends")
+    func claimWindowEnd() {
+        var window = ClaimWindow()
+        window.started(200)
+        window.ended(repeatElement(.shed, count: 100))
+        var calls = 1
+        for expected in [1, 1, 1, 2, 4, 8, 16, 1_000] {
+            window.tick()
+            while window.admitsCall, calls < 1_000 {
+                window.started(100)
+                calls += 1
+            }
+            #expect(calls == expected)
+        }
+    }
+
+    @Test("a rejection lowers a limit that has grown far beyond the claims in progress")
+    func unusedClaimWindow() {
+        var window = ClaimWindow()
+        window.started(32_300)
+        window.ended(repeatElement(.shed, count: 100))
+        window.ended(repeatElement(.applied, count: 32_000))
+        #expect(window.admitsCall)
+        window.ended(repeatElement(.shed, count: 100))
+        #expect(!window.admitsCall)
+    }
+
     @Test(
         "the limit for claims in progress grows only with claims that get a result",
         arguments: [
-            (.applied, [1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 4]), (.unknown, Array(repeating: 1, count: 16)),
+            (.applied, Array(repeating: 1, count: 32) + [2, 2]), (.unknown, Array(repeating: 1, count: 34)),
         ] as [(LeaseStatistics.Outcome, [Int])]
     )
     func claimWindowGrowth(outcome: LeaseStatistics.Outcome, expected: [Int]) {

@@ -62,8 +62,9 @@ enum AdmissionControl {
 /// The leader's report alone is not enough. Each time the leader reports that it accepts claims again, the controllers would
 /// send many times more than it can grant, and those clients would wait long for their rejections.
 ///
-/// The limit begins with the first rejected claim. It shrinks by one for each rejected claim, and grows by one for every eight
-/// claims that get a result.
+/// When the leader rejects claims, the limit becomes at most the number of the other claims in progress. It grows by one for every 32
+/// claims that get a result. After half of `quietTicks` without a rejection, it doubles with each tick. If the overload continues, the
+/// leader then rejects a few claims before the limit ends.
 struct ClaimWindow: Sendable {
     /// A call with at least this many claims is a bulk call.
     static let bulkClaims = 16
@@ -87,11 +88,11 @@ struct ClaimWindow: Sendable {
         for outcome in outcomes {
             count += 1
             switch outcome {
-            case .applied, .held, .denied: change += 1 / 8
+            case .applied, .held, .denied: change += 1 / 32
             case .never, .unknown: break
             case .shed:
                 change -= 1
-                self.limit = self.limit ?? Double(self.inProgress)
+                self.limit = min(self.limit ?? .infinity, Double(self.inProgress))
                 self.ticksLeft = Self.quietTicks
             }
         }
@@ -103,5 +104,7 @@ struct ClaimWindow: Sendable {
     mutating func tick() {
         self.ticksLeft = max(self.ticksLeft - 1, 0)
         if self.ticksLeft == 0 { self.limit = nil }
+        guard self.ticksLeft <= Self.quietTicks / 2 else { return }
+        self.limit = self.limit.map { 2 * max($0, Double(self.inProgress)) }
     }
 }
