@@ -119,6 +119,8 @@ extension Node {
         }
         for outgoing in update.messages { self.send(outgoing.message, to: outgoing.to, now: now) }
         self.updateLeadership(now: now)
+        // A follower gets new entries only with the event `received`. `handle` then begins their write, and applies entries after that.
+        if update.entries != nil, self.core.role == .follower { return }
         if update.commitIndex != nil { self.applyCommitted(now: now) }
     }
 

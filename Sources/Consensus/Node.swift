@@ -120,11 +120,23 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
 
     /// Handles one event and returns the actions that the driver must carry out. `now` must not be earlier than in the
     /// previous call.
-    package mutating func handle(_ event: NodeEvent, now: Milliseconds) -> [Action] {
+    ///
+    /// - Parameter beginWrite: lets the driver write received entries while the node applies earlier ones. If it returns true, the
+    ///   driver has begun this `write` action, and the node does not return the action.
+    package mutating func handle(
+        _ event: NodeEvent,
+        now: Milliseconds,
+        beginWrite: (LogWrite, WriteTicket) -> Bool = { _, _ in false }
+    ) -> [Action] {
         guard !self.isHalted else { return [] }
         switch event {
         case .timeout: if now >= self.core.deadline { self.step(.timeout, now: now) }
-        case .received(let message, let from): self.received(message, from: from, now: now)
+        case .received(let message, let from):
+            self.received(message, from: from, now: now)
+            if case .write(let write, let ticket) = self.actions.first, beginWrite(write, ticket) {
+                self.actions.removeFirst()
+            }
+            self.applyCommitted(now: now)
         case .written(let ticket): self.written(ticket, now: now)
         case .writeFailed(let reason): self.halt("Writing the Raft log failed: \(reason)")
         case .propose(let payload, let tag): self.propose(payload, tag: tag, now: now)

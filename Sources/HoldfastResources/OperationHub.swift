@@ -13,8 +13,12 @@ package protocol OperationHub: Sendable {
     /// Cheap to call.
     ///
     /// The queue uses these times to propose the most urgent extensions first. It needs them if the queued submissions
-    /// and `more` may not all fit into one log entry, or if it rejects some extensions because of overload.
+    /// and `more` may not all fit into one log entry, or if it may reject some extensions because of overload.
     func needsLeaseExpiries(for more: [Submission]) -> Bool
+    /// Whether a bulk submission can remain one element of a queue that is longer than one log entry. Cheap to call.
+    ///
+    /// False if it is so large that entries would remain partly empty, or if the queue may soon have to reject some of its extensions.
+    func keepsWhole(_ submission: Submission) -> Bool
     /// Makes `consumer` the only consumer of the queue. Notifies it immediately if the queue is not empty.
     func attach(_ consumer: any OperationConsumer)
     /// Removes `consumer`. Does nothing if another consumer was attached after it.
@@ -23,9 +27,13 @@ package protocol OperationHub: Sendable {
     /// `byteLimit` bytes in total, and all queued reads. The first operation is included even if it is larger than
     /// `byteLimit`.
     ///
-    /// Call this only when the previous log entry has been applied, because the queue estimates its throughput from the
-    /// time between the calls.
+    /// Call this only when the previous log entry has been applied or `hasLargeBatch` is true, because the queue estimates its
+    /// throughput from the time between the calls.
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch
+    /// Whether so many operations are queued that Raft should propose them before the previous log entry is applied. Cheap to read.
+    ///
+    /// False if they do not all fit into one entry. They then stay in the queue, where more urgent operations can overtake them.
+    var hasLargeBatch: Bool { get }
     /// Rejects everything that is queued. Raft calls this on a follower, because only the leader can propose log
     /// entries.
     func rejectAll(_ rejection: Rejection)
@@ -37,8 +45,8 @@ package protocol OperationHub: Sendable {
 
 /// Takes operations from the `OperationHub` and proposes them as log entries.
 package protocol OperationConsumer: AnyObject, Sendable {
-    /// Called when a submission is added to the empty queue, and when this consumer is attached to a queue that is not
-    /// empty. The call can come from any thread and must not block.
+    /// Called when a submission is added to the empty queue or makes `hasLargeBatch` true, and when this consumer is attached to a
+    /// queue that is not empty. The call can come from any thread and must not block.
     func operationsAvailable()
 }
 
@@ -59,29 +67,44 @@ package struct SubmissionBatch: Sendable {
 }
 
 extension OperationHub {
+    package var hasLargeBatch: Bool { false }
+
+    package func keepsWhole(_ submission: Submission) -> Bool { false }
+
     /// Queues submissions. Call this only on the leader. If `needsLeaseExpiries` returns true, this method first sets
     /// `Submission.leaseExpiry` from this controller's replica.
     package func submit(_ submissions: consuming [Submission], expiriesFrom raft: any RaftService, now: Uptime) {
-        if self.needsLeaseExpiries(for: submissions) { setLeaseExpiries(of: &submissions, from: raft, now: now) }
+        if self.needsLeaseExpiries(for: submissions) {
+            submissions = submissions.flatMap {
+                $0.withLeaseExpiries(from: raft, now: now, mayKeepWhole: self.keepsWhole($0))
+            }
+        }
         self.submit(submissions)
     }
 }
 
-private func setLeaseExpiries(of submissions: inout [Submission], from raft: any RaftService, now: Uptime) {
-    guard submissions.contains(where: { $0.operationClass == .extend }) else { return }
-    submissions = submissions.splittingBulk()
-    raft.read { state in
-        for index in submissions.indices {
-            guard let operation = submissions[index].operation, operation.operationClass == .extend else { continue }
-            if case .extend(let key, let holder, _) = operation.command,
-                let remaining = state.remainingMilliseconds(of: key, heldBy: holder)
-            {
-                submissions[index].leaseExpiry = now + .milliseconds(Int64(clamping: remaining))
-            } else {
-                // There is no lease expiry, because the client does not hold the lease or the operation is a `resolve`.
-                // Use the deadline instead. With `nil`, the queue would propose this operation before all extensions.
-                submissions[index].leaseExpiry = submissions[index].deadline
+extension Submission {
+    /// Returns this submission with its `leaseExpiry`. Even with `mayKeepWhole`, splits a bulk submission if one of its leases can
+    /// expire before `deadline`, so that the queue can propose the urgent extensions first.
+    fileprivate func withLeaseExpiries(from raft: any RaftService, now: Uptime, mayKeepWhole: Bool) -> [Submission] {
+        guard self.operationClass == .extend else { return [self] }
+        let expiries = raft.read { state in
+            self.operations.map { operation -> Uptime in
+                // Use the deadline if the client does not hold the lease, or if the operation is a `resolve`. With `nil`, the queue
+                // would propose this operation before all extensions.
+                guard case .extend(let key, let holder, _) = operation.command,
+                    let remaining = state.remainingMilliseconds(of: key, heldBy: holder)
+                else { return self.deadline }
+                return now + .milliseconds(Int64(clamping: remaining))
             }
         }
+        if mayKeepWhole, let earliest = expiries.min(), earliest > self.deadline {
+            var whole = self
+            whole.leaseExpiry = earliest
+            return [whole]
+        }
+        var singles = self.singles
+        for index in singles.indices { singles[index].leaseExpiry = expiries[index] }
+        return singles
     }
 }

@@ -24,7 +24,7 @@ package struct Submission: Sendable {
     /// The submission is rejected if it is not proposed before this time.
     package var deadline: Uptime
     /// For an extension, the time at which the lease expires. If the client does not hold the lease, this is the same
-    /// as `deadline`.
+    /// as `deadline`. For a bulk submission, it is the earliest of these times.
     ///
     /// The queue proposes extensions in the order of this time. Extensions for which it is `nil` come first.
     package var leaseExpiry: Uptime?
@@ -89,20 +89,23 @@ package struct Submission: Sendable {
         return self.operations.first
     }
 
+    /// Calls `body` with each operation and the address for its outcome. For a read, calls it once with `nil`.
+    package func forEachOperation(_ body: (LeaseOperation?, ReplyAddress) -> Void) {
+        if self.isRead { body(nil, self.address) }
+        for (offset, operation) in self.operations.enumerated() { body(operation, self.address.advanced(by: offset)) }
+    }
+
     /// One submission for each operation. Each has a copy of its operation, so that it does not keep the others in memory.
     package var singles: [Submission] {
         guard self.isBulk else { return [self] }
         return self.operations.enumerated().map { offset, operation in
-            Submission(operation: operation, deadline: self.deadline, address: self.address.advanced(by: offset))
+            Submission(
+                operation: operation,
+                deadline: self.deadline,
+                leaseExpiry: self.leaseExpiry,
+                address: self.address.advanced(by: offset)
+            )
         }
-    }
-}
-
-extension [Submission] {
-    /// Returns the submissions, after replacing each bulk submission with its `singles` unless `isKept` returns true.
-    package func splittingBulk(unless isKept: (Submission) -> Bool = { _ in false }) -> [Submission] {
-        guard self.indices.contains(where: { self[$0].isBulk && !isKept(self[$0]) }) else { return self }
-        return self.flatMap { $0.isBulk && isKept($0) ? [$0] : $0.singles }
     }
 }
 

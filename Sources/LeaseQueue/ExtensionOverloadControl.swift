@@ -70,6 +70,9 @@ struct ExtensionOverloadControl: Sendable {
     /// next peak.
     var hasBucketLimit: Bool { self.bucketLimit < Self.allBuckets }
 
+    /// Whether there is a bucket limit, or the queue is so long that there may soon be one.
+    var mayShed: Bool { self.hasBucketLimit || self.drainTime > self.allowedWait * 0.5 }
+
     /// Critical operations are added to a batch first. This is the fraction of the remaining space to reserve for
     /// claims. The scheduler always reserves at least a twentieth of the whole batch.
     ///
@@ -93,8 +96,8 @@ struct ExtensionOverloadControl: Sendable {
     mutating func extensionsQueued(_ count: Int, allowedWait: Double, leaseLeft: Double?) {
         self.window.accepted += count
         self.interval.accepted += count
-        Self.smooth(&self.allowedWait, max(allowedWait, 0))
-        if let leaseLeft { Self.smooth(&self.renewalInterval, max(leaseLeft, 0)) }
+        Self.smooth(&self.allowedWait, max(allowedWait, 0), count: count)
+        if let leaseLeft { Self.smooth(&self.renewalInterval, max(leaseLeft, 0), count: count) }
     }
 
     /// Call this after each batch.
@@ -228,7 +231,7 @@ struct ExtensionOverloadControl: Sendable {
 
     private var currentLimit: Double { self.isPaused ? Self.allBuckets : self.bucketLimit }
 
-    private static func smooth(_ average: inout Double, _ sample: Double) {
-        average += (average == 0 ? 1 : 0.01) * (sample - average)
+    private static func smooth(_ average: inout Double, _ sample: Double, count: Int) {
+        average += (average == 0 ? 1 : Double(count) / Double(count + 99)) * (sample - average)
     }
 }

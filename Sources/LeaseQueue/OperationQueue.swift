@@ -11,7 +11,7 @@ package import Leases
 
 /// How many operations of each class, and how many bytes, the queue accepts.
 @usableFromInline package struct OperationLimits: Hashable, Sendable {
-    package var critical = 1_024
+    package var critical = 4_096
     package var extensions = 65_536
     package var claims = 8_192
     package var reads = 8_192
@@ -97,8 +97,7 @@ package import Leases
     /// The log entry gets up to `limit` operations with up to `byteLimit` bytes in total. Merged extensions are not
     /// counted. The first operation is included even if it is larger than `byteLimit`.
     ///
-    /// Call this only when no log entry waits to be committed. The queue uses the time between two calls as an estimate
-    /// of how long a commit takes.
+    /// Call this only when Raft can accept another log entry. The queue estimates its throughput from the time between two calls.
     ///
     /// - Parameter receive: called once for each operation to propose, and for each read. `merged` contains older
     ///   extensions of the same lease by the same holder, newest first. They are not proposed, but get the same result.
@@ -181,8 +180,8 @@ extension OperationQueue {
     /// queue would not accept, without sending them.
     package func load(now: Duration) -> OperationLoad { self.scheduler.load(now: now) }
 
-    /// Whether the extensions of some leases are rejected, or were rejected recently and may be rejected again soon.
-    package var isSheddingExtensions: Bool { self.scheduler.extensionControl.hasBucketLimit }
+    /// Whether the extensions of some leases are rejected, or may be rejected soon.
+    package var mayShedExtensions: Bool { self.scheduler.extensionControl.mayShed }
 
     package var statistics: OperationStatistics {
         var statistics = self.scheduler.statistics

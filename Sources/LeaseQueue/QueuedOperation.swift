@@ -9,7 +9,7 @@ package import Leases
     let operationClass: OperationClass
     /// The approximate size of the operation, in bytes. In a log entry, it never needs more space than this.
     let bytes: Int32
-    /// How many operations this value stands for. It is 1, except for a bulk submission; see `init(extensions:bytes:deadline:)`.
+    /// How many operations this value stands for. It is 1, except for a bulk submission; see `init(extensions:bytes:leaseExpiry:deadline:)`.
     private(set) var count: Int32 = 1
     /// The bucket of the lease, 0..<128. When there are too many extensions, only those in the lower buckets are
     /// accepted; see `LeaseKey.sheddingBucket`.
@@ -49,13 +49,12 @@ package import Leases
 
     /// Creates one value for several extensions, which the queue then proposes or rejects together.
     ///
-    /// The queue neither sorts nor merges these extensions, and proposes them even if it begins to reject others. So use this only
-    /// if all queued operations fit into the next batch. The extensions must not exceed a quarter of a batch, because other classes can reserve
-    /// the rest.
+    /// The queue proposes these extensions together, does not merge them, and keeps them even if it begins to reject others. They must
+    /// not exceed a quarter of a batch, because other classes can reserve the rest.
     ///
     /// - Parameter bytes: the total size of the extensions.
-    package init(extensions count: Int, bytes: Int, deadline: Duration) {
-        self.init(.extend, bytes: bytes, deadline: deadline)
+    package init(extensions count: Int, bytes: Int, leaseExpiry: Duration? = nil, deadline: Duration) {
+        self.init(.extend, bytes: bytes, leaseExpiry: leaseExpiry, deadline: deadline)
         self.count = Int32(clamping: count)
     }
 

@@ -1,6 +1,7 @@
 import HoldfastResources
 import LeaseQueue
 import Leases
+import NIOConcurrencyHelpers
 import Testing
 import Utilities
 
@@ -44,7 +45,7 @@ import Utilities
 
     @Test("each operation of a bulk submission gets one outcome with its own index", arguments: [false, true])
     func outcomes(isSplit: Bool) {
-        let submissions = self.submissions(self.extensions(16)).splittingBulk { _ in !isSplit }
+        let submissions = self.submissions(self.extensions(16)).flatMap { isSplit ? $0.singles : [$0] }
         #expect(submissions.flatMap(\.operations).map(\.command) == self.extensions(16))
         submissions.reply(.rejected(Rejection(.tryAgain)))
         #expect(self.receiver.slots == [Array(100..<116)])
@@ -128,6 +129,66 @@ import Utilities
         hub.submit(self.submissions(self.extensions(16)), expiriesFrom: FakeRaft(id: 1, leader: 1), now: self.clock.now)
         let batch = hub.nextBatch(limit: 80, byteLimit: 1 << 20, now: self.clock.now)
         #expect(batch.submissions.compactMap(\.leaseExpiry).count == 16)
+    }
+
+    @Test(
+        "a long queue keeps a bulk submission of up to a twentieth of an entry whole, unless a lease is urgent",
+        arguments: [(16, 5_001, true), (16, 5_000, false), (17, 5_001, false)] as [(Int, UInt64, Bool)]
+    )
+    func longQueue(count: Int, shortest: UInt64, isWhole: Bool) {
+        let (hub, raft, now) = (self.hub(), FakeRaft(id: 1, leader: 1), self.clock.now)
+        func next() -> [Submission] { hub.nextBatch(limit: 320, byteLimit: 1 << 20, now: now).submissions }
+        _ = raft.apply((0..<17).map { operation(claim("lease-\($0)", for: $0 == 3 ? shortest : 30_000), id: $0) })
+        _ = next()
+        for _ in 0..<4 { hub.submit(self.submissions(self.extensions(80))) }
+        hub.submit(self.submissions(self.extensions(count)), expiriesFrom: raft, now: now)
+        #expect(next().map(\.count) == [80, 80, 80, 80])
+        let expiries = [shortest] + repeatElement(30_000, count: isWhole ? 0 : count - 1)
+        #expect(next().map(\.leaseExpiry) == expiries.map { now + .milliseconds($0) })
+    }
+
+    @Test("guarantee 5: the hub splits bulk submissions before the queue begins to reject extensions")
+    func beforeShedding() {
+        let (hub, bulk) = (self.hub(), self.submissions(self.extensions(16))[0])
+        hub.submit(self.submissions(self.extensions(5 * 320)))
+        _ = hub.nextBatch(limit: 320, byteLimit: 1 << 20, now: self.clock.now)
+        #expect(hub.keepsWhole(bulk))
+        // At one batch a second, the remaining extensions need three of the five seconds that they can wait.
+        _ = hub.nextBatch(limit: 320, byteLimit: 1 << 20, now: self.clock.now + .seconds(1))
+        #expect(!hub.keepsWhole(bulk))
+        #expect(hub.load.admittedBuckets == 128)
+    }
+
+    @Test("the hub reports a large batch from 256 operations up to one full log entry, and notifies Raft of it once")
+    func largeBatch() {
+        final class Consumer: OperationConsumer {
+            let calls = NIOLockedValueBox(0)
+
+            func operationsAvailable() { self.calls.withLockedValue { $0 += 1 } }
+        }
+        let (hub, consumer) = (self.hub(), Consumer())
+        _ = hub.nextBatch(limit: 300, byteLimit: 1 << 20, now: self.clock.now)
+        hub.attach(consumer)
+        for (count, isLarge, calls) in [(1, false, 1), (254, false, 1), (1, true, 2), (44, true, 2), (1, false, 2)] {
+            hub.submit(self.submissions(self.extensions(count)))
+            #expect(hub.hasLargeBatch == isLarge)
+            #expect(consumer.calls.withLockedValue { $0 } == calls)
+        }
+    }
+
+    @Test("a follower rejects each operation of a bulk submission that exceeds its limit", arguments: [28, 29])
+    func forwardingLimit(count: Int) {
+        var pending = PendingRequests(limit: 32)
+        _ = pending.submit(
+            self.submissions(self.extensions(count)),
+            to: Leader(id: 1, address: ""),
+            now: self.clock.now
+        )
+        var batcher = ReplyBatcher()
+        for reply in pending.takeReplies() { batcher.reply(reply.outcome, to: reply.address) }
+        batcher.flush()
+        #expect(self.receiver.slots == (count == 28 ? [] : [Array(100..<129)]))
+        #expect(pending.statistics.queued == (count == 28 ? 28 : 0))
     }
 
     @Test("a follower forwards each operation of a bulk submission")

@@ -1,5 +1,6 @@
 import Consensus
 import HoldfastResources
+import Leases
 import Logging
 import NIOConcurrencyHelpers
 import NIOCore
@@ -43,6 +44,70 @@ import Utilities
         #expect(try await bench.onLoop { $0.waiters.count } == 0)
         bench.store.release()
         try await bench.close()
+    }
+
+    @Test(
+        "only a large batch becomes a second entry in flight, and all callers get an outcome",
+        arguments: [false, true]
+    )
+    func secondEntry(isClosed: Bool) async throws {
+        let bench = try await ShellBench()
+        bench.store.release()
+        for await status in bench.access.statusChanges() where status.isServing { break }
+        let (outcomes, outcome) = AsyncStream.makeStream(of: OperationOutcome.self)
+        // No write can end while this closure occupies the event loop. For `TestOperations`, two reads are a large batch.
+        let inFlight = try await bench.onLoop { shell in
+            defer { if isClosed { _ = shell.close() } }
+            return (0..<5).map { _ in
+                shell.parts.operations.submit([
+                    Submission(operation: nil, deadline: .sinceBoot() + .seconds(60)) { outcome.yield($0) }
+                ])
+                shell.tickClock()
+                return shell.inFlight.count
+            }
+        }
+        #expect(inFlight == [1, 1, 2, 2, 2])
+        let received = await outcomes.prefix(isClosed ? 3 : 5).reduce(into: [OperationOutcome]()) { $0.append($1) }
+        let indexes = received.compactMap { if case .applied(_, let index) = $0 { index } else { nil } }
+        #expect(indexes.map { $0 - indexes[0] } == (isClosed ? [] : [0, 1, 1, 2, 2]))
+        try await bench.close()
+    }
+
+    @Test(
+        "a follower begins to write new entries before it applies earlier ones, but not before it has saved a new term"
+    )
+    func writesBeforeApplying() throws {
+        let servers = (1...2).map { Server(id: ServerID($0), address: "127.0.0.1:2000\($0)") }
+        let replica = LeaseReplica()
+        var node = try Node(
+            server: servers[0],
+            start: .bootstrap(ClusterConfiguration(servers: servers)),
+            machine: LeaseMachine(replica: replica),
+            options: NodeOptions(core: RaftCoreOptions(seed: 1)),
+            now: 0
+        )
+        _ = node.start(now: 0)
+        var appliedAtEarlyWrite: [UInt64] = []
+        var otherWrites = 0
+        for index in 2...4 as ClosedRange<LogIndex> {
+            // Each entry sets the global time to its own index.
+            let payload = LeaseBatch(clock: GlobalTime(milliseconds: index), operations: []).encoded()
+            let append = AppendEntries(
+                term: 2,
+                previousIndex: index - 1,
+                previousTerm: index == 2 ? 1 : 2,
+                leaderCommit: index - 1,
+                entries: [Entry(term: 2, kind: .command, payload: payload)]
+            )
+            let actions = node.handle(.received(.appendEntries(append), from: servers[1].id), now: 0) { _, _ in
+                appliedAtEarlyWrite.append(replica.globalTime.milliseconds)
+                return true
+            }
+            otherWrites += actions.count { if case .write = $0 { true } else { false } }
+        }
+        #expect(otherWrites == 1)
+        #expect(appliedAtEarlyWrite == [0, 2])
+        #expect(replica.globalTime.milliseconds == 3)
     }
 }
 

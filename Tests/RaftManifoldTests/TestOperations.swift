@@ -38,6 +38,7 @@ final class TestOperations: OperationHub {
         self.state.withLockedValue { if $0.consumer === consumer { $0.consumer = nil } }
     }
 
+    var hasLargeBatch: Bool { self.state.withLockedValue { $0.queue.count >= 2 } }
     var load: OperationLoad { OperationLoad() }
     var statistics: OperationStatistics { OperationStatistics() }
 

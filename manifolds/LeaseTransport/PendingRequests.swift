@@ -47,6 +47,7 @@ struct PendingRequests: Sendable {
         let sent: Uptime
         /// The operations in the order of the request. `nil` replaces an operation that already has an outcome.
         var operations: [Operation?]
+        let earliestDeadline: Uptime
         var missing: Int
         var nextQuestion: Uptime
         var questionInterval: Duration
@@ -63,7 +64,7 @@ struct PendingRequests: Sendable {
     /// there was no response yet.
     private var load: (OperationLoad, received: Uptime)?
     private var isStopped = false
-    private var counts = LeaseTransportStatistics()
+    private(set) var statistics = LeaseTransportStatistics()
     /// Outcomes that `LeaseTransportWorker` has to deliver.
     private(set) var replies: [(address: ReplyAddress, outcome: OperationOutcome)] = []
 
@@ -74,12 +75,6 @@ struct PendingRequests: Sendable {
     init(limit: Int = 65_536, firstID: UInt64 = .random(in: 0...UInt64.max)) {
         self.limit = limit
         self.nextID = firstID
-    }
-
-    var statistics: LeaseTransportStatistics {
-        var counts = self.counts
-        counts.queued = self.queue.count
-        return counts
     }
 
     /// Which operations the leader accepts at present, according to its last response. If there was no response within
@@ -101,14 +96,12 @@ struct PendingRequests: Sendable {
     /// Queues submissions for the next requests. If this returns true, the caller must schedule a call of
     /// `nextRequests`. The result is false if such a call is already scheduled, or if all submissions were rejected.
     mutating func submit(_ submissions: [Submission], to leader: Leader, now: Uptime) -> Bool {
-        let submissions = submissions.splittingBulk()
         if self.isStopped {
             for submission in submissions { self.reject(submission, Rejection(.tryAgain)) }
             return false
         }
         if self.leader != leader {
-            for submission in self.queue { self.reject(submission, Rejection(.notLeader, leader: leader)) }
-            self.queue = []
+            for submission in self.takeQueue() { self.reject(submission, Rejection(.notLeader, leader: leader)) }
             // The previous leader may never respond. So operations that were sent to it get the outcome `unknown`.
             self.endRequests(exceptTo: leader.id, now: now)
             self.leader = leader
@@ -116,10 +109,13 @@ struct PendingRequests: Sendable {
         }
         let wasEmpty = self.queue.isEmpty
         for submission in submissions {
-            if self.queue.count + self.counts.inFlight < self.limit(for: submission.operationClass) {
+            if self.statistics.queued + self.statistics.inFlight + submission.count
+                <= self.limit(for: submission.operationClass)
+            {
                 self.queue.append(submission)
+                self.statistics.queued += submission.count
             } else {
-                self.counts.dropped += 1
+                self.statistics.dropped += UInt64(submission.count)
                 self.reject(
                     submission,
                     Rejection(.overloaded, retryAfterMilliseconds: Self.retryAfterMilliseconds)
@@ -144,8 +140,7 @@ struct PendingRequests: Sendable {
     /// Removes all queued submissions and returns the requests that contain them. All requests are for the same leader.
     /// Submissions that have expired or were cancelled are rejected and not sent.
     mutating func nextRequests(now: Uptime) -> (requests: [LeaseRequest], leader: UInt64) {
-        let submissions = self.queue
-        self.queue = []
+        let submissions = self.takeQueue()
         guard let leader = self.leader?.id else { return ([], 0) }
         var requests: [LeaseRequest] = []
         var items: [LeaseRequest.Item] = []
@@ -160,28 +155,25 @@ struct PendingRequests: Sendable {
                 self.reject(submission, Rejection(.abandoned))
                 continue
             }
-            let size = submission.approximateBytes
-            if items.count == LeaseRequest.itemLimit || bytes + size > Self.bytesPerRequest, !items.isEmpty {
-                requests.append(self.begin(items, operations, leader, now: now))
-                (items, operations, bytes) = ([], [], 0)
+            let remaining = UInt32(clamping: (submission.deadline - now).wholeMilliseconds)
+            submission.forEachOperation { operation, address in
+                let size = operation?.approximateBytes ?? submission.approximateBytes
+                if items.count == LeaseRequest.itemLimit || bytes + size > Self.bytesPerRequest, !items.isEmpty {
+                    requests.append(self.begin(items, operations, leader, now: now))
+                    (items, operations, bytes) = ([], [], 0)
+                }
+                bytes += size
+                items.append(LeaseRequest.Item(operation: operation, remainingMilliseconds: remaining))
+                operations.append(Operation(address: address, deadline: submission.deadline, kind: .init(operation)))
             }
-            bytes += size
-            items.append(
-                LeaseRequest.Item(
-                    operation: submission.operation,
-                    remainingMilliseconds: UInt32(clamping: (submission.deadline - now).wholeMilliseconds)
-                )
-            )
-            operations.append(
-                Operation(
-                    address: submission.address,
-                    deadline: submission.deadline,
-                    kind: .init(submission.operation)
-                )
-            )
         }
         if !items.isEmpty { requests.append(self.begin(items, operations, leader, now: now)) }
         return (requests, leader)
+    }
+
+    private mutating func takeQueue() -> [Submission] {
+        self.statistics.queued = 0
+        return exchange(&self.queue, with: [])
     }
 
     private mutating func begin(
@@ -196,13 +188,14 @@ struct PendingRequests: Sendable {
             leader: leader,
             sent: now,
             operations: operations,
+            earliestDeadline: operations.lazy.compactMap { $0?.deadline }.min() ?? now,
             missing: operations.count,
             nextQuestion: now + Self.firstQuestion,
             questionInterval: Self.firstQuestion
         )
-        self.counts.requests += 1
-        self.counts.sentOperations += UInt64(operations.count)
-        self.counts.inFlight += operations.count
+        self.statistics.requests += 1
+        self.statistics.sentOperations += UInt64(operations.count)
+        self.statistics.inFlight += operations.count
         return LeaseRequest(id: id, items: items)
     }
 
@@ -212,7 +205,7 @@ struct PendingRequests: Sendable {
     mutating func receive(_ response: LeaseResponse, from peer: UInt64, now: Uptime) {
         // Ignore the response if the request has already ended, or was sent to another controller.
         guard self.requests[response.id]?.leader == peer else {
-            self.counts.strayResponses += 1
+            self.statistics.strayResponses += 1
             return
         }
         if peer == self.leader?.id { self.load = (response.load, now) }
@@ -238,15 +231,17 @@ struct PendingRequests: Sendable {
     mutating func check(now: Uptime) -> [(question: LeaseRequest, leader: UInt64)] {
         var questions: [(LeaseRequest, UInt64)] = []
         for id in Array(self.requests.keys) {
-            for (index, operation) in (self.requests[id]?.operations ?? []).enumerated() {
-                guard let operation, operation.deadline + Self.grace <= now else { continue }
-                self.setOutcome(index, of: id, .unknown(Rejection(.deadlineExceeded)), .responseTimeout, now: now)
+            if let request = self.requests[id], request.earliestDeadline + Self.grace <= now {
+                for (index, operation) in request.operations.enumerated() {
+                    guard let operation, operation.deadline + Self.grace <= now else { continue }
+                    self.setOutcome(index, of: id, .unknown(Rejection(.deadlineExceeded)), .responseTimeout, now: now)
+                }
             }
             guard let request = self.requests[id], request.nextQuestion <= now else { continue }
             let interval = min(request.questionInterval * 2, Self.longestQuestionInterval)
             self.requests[id]?.questionInterval = interval
             self.requests[id]?.nextQuestion = now + interval
-            self.counts.questions += 1
+            self.statistics.questions += 1
             questions.append((LeaseRequest(id: id, items: []), request.leader))
         }
         return questions
@@ -255,8 +250,7 @@ struct PendingRequests: Sendable {
     /// Gives every operation an outcome, and rejects later submissions.
     mutating func stop(now: Uptime) {
         self.isStopped = true
-        for submission in self.queue { self.reject(submission, Rejection(.tryAgain)) }
-        self.queue = []
+        for submission in self.takeQueue() { self.reject(submission, Rejection(.tryAgain)) }
         self.endRequests(exceptTo: nil, now: now)
     }
 
@@ -286,19 +280,21 @@ struct PendingRequests: Sendable {
         else { return }
         self.requests.values[position].operations[index] = nil
         self.requests.values[position].missing -= 1
-        self.counts.inFlight -= 1
-        self.counts.ended(operation.kind, result, after: now - self.requests.values[position].sent)
+        self.statistics.inFlight -= 1
+        self.statistics.ended(operation.kind, result, after: now - self.requests.values[position].sent)
         self.replies.append((operation.address, outcome))
         if self.requests.values[position].missing == 0 { self.requests.remove(at: position) }
     }
 
-    /// Gives the outcome `rejected` to an operation that was never sent.
+    /// Gives the outcome `rejected` to the operations of a submission that was never sent.
     private mutating func reject(
         _ submission: Submission,
         _ rejection: Rejection,
         _ result: LeaseTransportStatistics.Result = .rejectedLocallyOrUnknown
     ) {
-        self.counts.ended(.init(submission.operation), result, after: .zero)
-        self.replies.append((submission.address, .rejected(rejection)))
+        submission.forEachOperation { operation, address in
+            self.statistics.ended(.init(operation), result, after: .zero)
+            self.replies.append((address, .rejected(rejection)))
+        }
     }
 }

@@ -29,13 +29,16 @@ final class OperationHubWorker: Worker, OperationHub {
         var isStopped = false
     }
 
+    /// With this many operations in a log entry, its messages and disk writes cost little compared with the operations.
+    static let largeBatch = 256
+
     private let timers: Timers
     private let deadlineTimer: SoonestTimer
     private let state: NIOLockedValueBox<State>
     // Copies of values from `state`, so that they can be read without the lock.
     private let count = Atomic<Int>(0)
     private let bytes = Atomic<Int>(0)
-    private let shedsExtensions = Atomic<Bool>(false)
+    private let mayShedExtensions = Atomic<Bool>(false)
     /// The limits of a log entry. Both values are zero until `nextBatch` is called for the first time.
     private let operationsPerEntry = Atomic<Int>(0)
     private let bytesPerEntry = Atomic<Int>(0)
@@ -52,7 +55,7 @@ final class OperationHubWorker: Worker, OperationHub {
             defer {
                 self.count.store(state.queue.count, ordering: .releasing)
                 self.bytes.store(state.queue.bytes, ordering: .relaxed)
-                self.shedsExtensions.store(state.queue.isSheddingExtensions, ordering: .relaxed)
+                self.mayShedExtensions.store(state.queue.mayShedExtensions, ordering: .relaxed)
             }
             return body(&state)
         }
@@ -68,12 +71,23 @@ final class OperationHubWorker: Worker, OperationHub {
     func submit(_ submissions: [Submission]) {
         let now = self.timers.clock.now
         let allFit = !self.needsLeaseExpiries(for: submissions)
-        let submissions = submissions.splittingBulk { allFit && self.fitsAsWhole($0) }
+        func mustSplit(_ submission: Submission) -> Bool {
+            submission.isBulk && !(allFit && self.entryHasSpace(for: 4, like: submission))
+                && (submission.leaseExpiry == nil || !self.keepsWhole(submission))
+        }
+        let submissions =
+            submissions.contains(where: mustSplit)
+            ? submissions.flatMap { mustSplit($0) ? $0.singles : [$0] } : submissions
         // Do this before acquiring the lock, because it hashes the names of the leases. This takes longer than adding
         // the operations to the queue.
         let operations = submissions.map {
             $0.isBulk
-                ? QueuedOperation(extensions: $0.count, bytes: $0.approximateBytes, deadline: $0.deadline)
+                ? QueuedOperation(
+                    extensions: $0.count,
+                    bytes: $0.approximateBytes,
+                    leaseExpiry: $0.leaseExpiry,
+                    deadline: $0.deadline
+                )
                 : QueuedOperation($0.operation, leaseExpiry: $0.leaseExpiry, deadline: $0.deadline)
         }
         var rejected: [(index: Int, rejection: Rejection)] = []
@@ -83,7 +97,7 @@ final class OperationHubWorker: Worker, OperationHub {
                 rejected = submissions.indices.map { ($0, Rejection(.stopping)) }
                 return nil
             }
-            let wasEmpty = state.queue.isEmpty
+            let before = state.queue.count
             state.queue.prefetch(for: operations)
             for index in submissions.indices {
                 do throws(QueueRejection) {
@@ -94,7 +108,9 @@ final class OperationHubWorker: Worker, OperationHub {
             }
             dropped = state.queue.takeRejected()
             deadline = state.queue.nextExpiry
-            return wasEmpty && !state.queue.isEmpty ? state.consumer : nil
+            let after = state.queue.count
+            return before == 0 && after > 0 || before < Self.largeBatch && after >= Self.largeBatch
+                ? state.consumer : nil
         }
         self.deadlineTimer.arm(deadline) { [weak self] in self?.expire() }
         consumer?.operationsAvailable()
@@ -104,14 +120,17 @@ final class OperationHubWorker: Worker, OperationHub {
         self.reply(to: dropped)
     }
 
-    /// Whether a bulk submission needs at most a quarter of a log entry.
-    private func fitsAsWhole(_ submission: Submission) -> Bool {
-        4 * submission.count <= self.operationsPerEntry.load(ordering: .relaxed)
-            && 4 * submission.approximateBytes <= self.bytesPerEntry.load(ordering: .relaxed)
+    private func entryHasSpace(for count: Int, like submission: Submission) -> Bool {
+        count * submission.count <= self.operationsPerEntry.load(ordering: .relaxed)
+            && count * submission.approximateBytes <= self.bytesPerEntry.load(ordering: .relaxed)
+    }
+
+    func keepsWhole(_ submission: Submission) -> Bool {
+        !self.mayShedExtensions.load(ordering: .relaxed) && self.entryHasSpace(for: 20, like: submission)
     }
 
     func needsLeaseExpiries(for more: [Submission]) -> Bool {
-        if self.shedsExtensions.load(ordering: .relaxed) { return true }
+        if self.mayShedExtensions.load(ordering: .relaxed) { return true }
         let count = more.indices.reduce(self.count.load(ordering: .relaxed)) { $0 + more[$1].count }
         if count > self.operationsPerEntry.load(ordering: .relaxed) { return true }
         let bytes = more.indices.reduce(self.bytes.load(ordering: .relaxed)) { $0 + more[$1].approximateBytes }
@@ -140,6 +159,10 @@ final class OperationHubWorker: Worker, OperationHub {
         self.state.withLockedValue { state in
             if state.consumer === consumer { state.consumer = nil }
         }
+    }
+
+    var hasLargeBatch: Bool {
+        self.count.load(ordering: .relaxed) >= Self.largeBatch && !self.needsLeaseExpiries(for: [])
     }
 
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch {

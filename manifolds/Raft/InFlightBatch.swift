@@ -3,7 +3,7 @@ import HoldfastResources
 import Leases
 import Utilities
 
-/// The operations and reads that wait for the log entry in flight. At most one log entry is in flight at a time.
+/// The operations and reads that wait for one log entry, which is proposed but not applied yet.
 struct InFlightBatch {
     /// Identifies the batch. `Node` returns it together with the result of the proposal.
     let tag: UInt64

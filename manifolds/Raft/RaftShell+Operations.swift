@@ -10,7 +10,7 @@ import Utilities
 // Proposes operations as log entries, and returns their outcomes.
 
 extension RaftShell {
-    /// The operation hub calls this when its queue is no longer empty. If this controller is the leader, proposes the
+    /// The operation hub calls this when its queue is no longer empty or has a large batch. If this controller is the leader, proposes the
     /// queued operations. If another controller is the leader, rejects them. If there is no leader, they stay in the
     /// queue.
     func operationsAvailable() {
@@ -24,21 +24,22 @@ extension RaftShell {
 
     /// Proposes a log entry so that the global time advances. If no operations are queued, the entry is empty.
     ///
-    /// Does nothing if this controller is not the leader. Also does nothing while another log entry is in flight,
+    /// Does nothing if this controller is not the leader. Proposes no empty entry while another one is in flight,
     /// because that entry advances the global time too.
     func tickClock() {
         self.reportLag()
         self.proposeNextBatch()
-        if self.mayPropose { self.propose(SubmissionBatch()) }
+        if self.mayPropose, self.inFlight.isEmpty { self.propose(SubmissionBatch()) }
     }
 
-    /// Proposes the queued operations as one log entry, if this controller is the leader and no other log entry is in
-    /// flight.
+    /// Proposes the queued operations as one log entry, if this controller is the leader.
     ///
-    /// So an operation is proposed immediately in an idle system. Under load, operations collect in the queue while an
-    /// entry is in flight, and are then proposed together.
+    /// In an idle system, an operation is proposed immediately. While an entry is in flight, operations collect in the queue. Only a
+    /// large batch becomes a second entry in flight, so that the controllers can process one entry while their disks write the other.
     func proposeNextBatch() {
-        guard self.mayPropose else { return }
+        guard self.mayPropose,
+            self.inFlight.isEmpty || self.inFlight.count == 1 && self.parts.operations.hasLargeBatch
+        else { return }
         let batch = self.parts.operations.nextBatch(
             limit: self.parts.limits.operations,
             byteLimit: self.parts.limits.bytes,
@@ -48,7 +49,7 @@ extension RaftShell {
     }
 
     private var mayPropose: Bool {
-        !self.isClosed && !self.isDraining && self.visibleStatus.isServing && self.inFlight == nil
+        !self.isClosed && !self.isDraining && self.visibleStatus.isServing
     }
 
     private func propose(_ batch: SubmissionBatch) {
@@ -71,7 +72,7 @@ extension RaftShell {
             bytes: entry.count
         )
         self.lastTag += 1
-        self.inFlight = InFlightBatch(tag: self.lastTag, proposedAt: now, submissions: batch.submissions)
+        self.inFlight.append(InFlightBatch(tag: self.lastTag, proposedAt: now, submissions: batch.submissions))
         self.handle(.propose(entry, tag: self.lastTag))
     }
 
@@ -104,9 +105,7 @@ extension RaftShell {
     }
 
     private func takeInFlight(_ tag: UInt64) -> InFlightBatch? {
-        guard self.inFlight?.tag == tag else { return nil }
-        defer { self.inFlight = nil }
-        return self.inFlight
+        self.inFlight.firstIndex { $0.tag == tag }.map { self.inFlight.remove(at: $0) }
     }
 
     /// Calls `completion` with true when this controller has applied the log entry at `index`. If the deadline passes

@@ -53,7 +53,8 @@ final class RaftShell {
     var visibleStatus: NodeStatus
     /// The leader according to the latest event in the log.
     var loggedLeader: (id: ServerID, term: Term)?
-    var inFlight: InFlightBatch?
+    /// The batches that were proposed and are not applied yet, the oldest first.
+    var inFlight: [InFlightBatch] = []
     var lastTag: UInt64 = 0
     var clock = LeaderClock()
     var isDraining = false
@@ -125,8 +126,7 @@ final class RaftShell {
         self.timer?.task.cancel()
         self.timer = nil
         self.parts.operations.detach(self.parts.consumer)
-        self.inFlight?.submissions.reply(.unknown(Rejection(.stopping)))
-        self.inFlight = nil
+        for batch in exchange(&self.inFlight, with: []) { batch.submissions.reply(.unknown(Rejection(.stopping))) }
         self.waiters.failAll()
         self.failMemberChanges()
         self.endHandovers()
@@ -149,7 +149,14 @@ final class RaftShell {
         }
         self.parts.meter.received(from: peer.rawValue, now: .sinceBoot())
         let now = self.now
-        for message in messages { self.queue(self.node.handle(.received(message, from: peer), now: now)) }
+        for message in messages {
+            let actions = self.node.handle(.received(message, from: peer), now: now) { write, ticket in
+                guard self.actions.isEmpty, !self.isSaving else { return false }
+                self.parts.disk.write(write, ticket)
+                return true
+            }
+            self.queue(actions)
+        }
         self.perform()
     }
 

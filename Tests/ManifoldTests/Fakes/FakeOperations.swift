@@ -11,7 +11,7 @@ final class FakeOperations: OperationHub {
     private let currentLoad = NIOLockedValueBox(OperationLoad())
 
     /// One submission for each operation and each read.
-    var submissions: [Submission] { self.submitted.withLockedValue { $0.splittingBulk() } }
+    var submissions: [Submission] { self.submitted.withLockedValue { $0.flatMap(\.singles) } }
     var count: Int { self.submitted.withLockedValue { $0.reduce(0) { $0 + $1.count } } }
     /// The number of operations in each bulk submission.
     var bulkCounts: [Int] { self.submitted.withLockedValue { $0.filter(\.isBulk).map(\.count) } }

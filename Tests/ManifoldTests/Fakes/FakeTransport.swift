@@ -26,7 +26,7 @@ final class FakeTransport: LeaseTransport {
 
     func submit(_ submissions: [Submission], to leader: Leader) {
         self.items.withLockedValue { items in
-            items += submissions.splittingBulk().map { Item(leader: leader, submission: $0) }
+            items += submissions.flatMap(\.singles).map { Item(leader: leader, submission: $0) }
         }
     }
 
