@@ -8,6 +8,11 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
     // Packages that use only the engine disable this trait. New warnings of a compiler then do not break their build.
     .treatAllWarnings(as: .error, .when(traits: ["Agent"])),
+    // With a section for each function, the linker can remove unused functions and merge identical ones.
+    .unsafeFlags(
+        ["-Xfrontend", "-function-sections"],
+        .when(platforms: [.linux], configuration: .release, traits: ["Agent"])
+    ),
 ]
 
 // MARK: Dependencies by the name of their product
@@ -263,7 +268,17 @@ let package = Package(
                         "--version-script=\(Context.packageDirectory)/Sources/holdfastd/hidden-symbols.map",
                     ],
                     .when(platforms: [.linux])
-                )
+                ),
+                // These options make the program smaller, so it needs less memory. The default linker, gold, cannot pack relocations.
+                // `--icf` merges functions with identical code, so a backtrace can show the name of any of them.
+                // If the linker maps its output, the kernel caches the file in huge pages, and later also maps parts that are never used.
+                .unsafeFlags(
+                    [
+                        "-use-ld=lld", "-Xlinker", "-zpack-relative-relocs", "-Xlinker", "--icf=all", "-Xlinker",
+                        "--no-mmap-output-file",
+                    ],
+                    .when(platforms: [.linux], configuration: .release)
+                ),
             ]
         ),
         executable(
