@@ -6,6 +6,8 @@ import MetricsClient
 /// without this load.
 struct RenewalBenchmark {
     let minutes: Int
+    /// Whether the connections for the extensions log in with `read-interval-ms`. Those for the claims never do.
+    let usesReadInterval: Bool
     let children: ChildProcesses
 
     func measure() async throws -> [Figure] {
@@ -17,18 +19,20 @@ struct RenewalBenchmark {
             let idle = try await start(claims).result().latency(of: "claim")
             let load = try await start(
                 "--mix extend=1 --leases 20000 --claim-time 8s --rate 5000 --for \(self.minutes)m"
+                    + (self.usesReadInterval ? " --read-interval 50ms" : "")
             )
             let busy = try await start(claims).result().latency(of: "claim")
             let result = try await load.result()
+            let name = self.usesReadInterval ? "read-interval" : "renewals"
             return [
-                Figure("renewals.cores", unit: "cores", [result.controllerSeconds / Double(60 * self.minutes)]),
-                Figure("renewals.granted", unit: "1/s", [result.grantedPerSecond(of: "extend")]),
-                Figure("renewals.late", unit: "", [Double(result.failedExtends + result.lost)]),
-                Figure("renewals.extension-p99", unit: "ms", [try result.latency(of: "extend").p99]),
-                Figure("renewals.claim-p50-idle", unit: "ms", [idle.p50]),
-                Figure("renewals.claim-p50", unit: "ms", [busy.p50]),
-                Figure("renewals.claim-p99-idle", unit: "ms", [idle.p99]),
-                Figure("renewals.claim-p99", unit: "ms", [busy.p99]),
+                Figure("\(name).cores", unit: "cores", [result.controllerSeconds / Double(60 * self.minutes)]),
+                Figure("\(name).granted", unit: "1/s", [result.grantedPerSecond(of: "extend")]),
+                Figure("\(name).late", unit: "", [Double(result.failedExtends + result.lost)]),
+                Figure("\(name).extension-p99", unit: "ms", [try result.latency(of: "extend").p99]),
+                Figure("\(name).claim-p50-idle", unit: "ms", [idle.p50]),
+                Figure("\(name).claim-p50", unit: "ms", [busy.p50]),
+                Figure("\(name).claim-p99-idle", unit: "ms", [idle.p99]),
+                Figure("\(name).claim-p99", unit: "ms", [busy.p99]),
             ]
         }
     }

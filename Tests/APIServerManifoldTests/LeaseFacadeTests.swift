@@ -1,6 +1,7 @@
 import ClusterIdentity
 import HoldfastResources
 import Leases
+import NIOConcurrencyHelpers
 import NIOCore
 import RPC
 import Testing
@@ -40,6 +41,22 @@ import Testing
         #expect(operation.command == .claim(key, holder: "a", milliseconds: 30_000))
         let timeout = try #require(leases.timeouts.first)
         #expect(timeout <= .seconds(1))
+    }
+
+    @Test(
+        "a log-in can set a read interval of up to 50 ms",
+        arguments: [(-1, false, nil), (0, true, nil), (50, true, .milliseconds(50)), (51, false, nil)]
+            as [(Int64, Bool, TimeAmount?)]
+    )
+    func readInterval(milliseconds: Int64, isValid: Bool, expected: TimeAmount?) async throws {
+        let agent = try TestServices(leases: FakeLeases())
+        let session = agent.session()
+        let login: JSONValue = [
+            "auth-tag": "user-admin", "credentials": .string(agent.token), "read-interval-ms": .int(milliseconds),
+        ]
+        let response = try? await session.call("Admin", 3, "Login", login)
+        #expect((response != nil) == isValid)
+        #expect(session.readInterval.withLockedValue { $0 } == expected)
     }
 
     @Test("after a log-in with brief-results, a grant does not repeat the request", arguments: ["Claim", "Extend"])

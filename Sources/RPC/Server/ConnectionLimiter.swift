@@ -1,7 +1,7 @@
 import DequeModule
 import NIOCore
 
-/// Pauses a connection while its client has used up its budget. This is the first handler of each connection, so that it also
+/// Pauses a connection while its client has used up its budget. This handler comes before the TLS handler, so that it also
 /// delays the work of TLS. Use it only on the channel's event loop.
 final class ConnectionLimiter: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
@@ -124,6 +124,12 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         self.budgets = budget.map { [$0] } ?? []
         self.unpaidBytes = 0
         self.charge(ClientBudget.connectionBytes)
+    }
+
+    /// See `RPCConnectionInfo.setReadInterval`.
+    func setReadInterval(_ interval: TimeAmount) {
+        // This fails only if the connection is closed.
+        try? self.context?.pipeline.syncOperations.addHandler(ReadIntervalHandler(interval: interval), position: .first)
     }
 
     /// Records how much memory the connection uses for requests and responses. Returns false if the connection must be closed,

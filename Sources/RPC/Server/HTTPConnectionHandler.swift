@@ -214,7 +214,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
             peerCertificate: certificate,
             eventLoop: eventLoop,
             close: close,
-            logIn: { limiter.value.logIn(budget: $0) }
+            logIn: { limiter.value.logIn(budget: $0) },
+            setReadInterval: { limiter.value.setReadInterval($0) }
         )
     }
 
@@ -365,8 +366,6 @@ extension HTTPConnectionHandler: ServerConnection {
     func abort() { self.closeChannel() }
 
     func closeChannel() { self.limiter.disconnect() }
-
-    func send(_ responses: [RPCSession.Response]) {}
 }
 
 extension HTTPRequestHead {

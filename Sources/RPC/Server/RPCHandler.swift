@@ -83,6 +83,8 @@ package struct RPCConnectionInfo: Sendable {
     /// Ends the limits for clients that have not logged in. The connection then uses the budget, or has no limit for its rate
     /// if that is `nil`. Call this on `eventLoop`.
     package var logIn: @Sendable (ClientBudget?) -> Void
+    /// Adds a `ReadIntervalHandler` to the connection. The interval must be longer than zero. Call this at most once, on `eventLoop`.
+    package var setReadInterval: @Sendable (TimeAmount) -> Void
 
     package init(
         id: UInt64,
@@ -90,13 +92,15 @@ package struct RPCConnectionInfo: Sendable {
         peerCertificate: NIOSSLCertificate?,
         eventLoop: any EventLoop,
         close: @escaping @Sendable (_ reason: String) -> Void,
-        logIn: @escaping @Sendable (ClientBudget?) -> Void
+        logIn: @escaping @Sendable (ClientBudget?) -> Void,
+        setReadInterval: @escaping @Sendable (TimeAmount) -> Void = { _ in }
     ) {
         self.id = id
         self.peerCertificate = peerCertificate
         self.eventLoop = eventLoop
         self.close = close
         self.logIn = logIn
+        self.setReadInterval = setReadInterval
         self.address = address
     }
 }

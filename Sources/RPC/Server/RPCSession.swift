@@ -180,7 +180,7 @@ final class RPCSession: ChannelDuplexHandler {
     }
 
     /// Sends responses, handles requests and reads, as far as the limits allow.
-    private func proceed() {
+    func proceed() {
         guard !exchange(&self.isProceeding, with: true) else { return }
         self.sendResponses()
         while self.canHandle, self.handleNext() {}
@@ -275,6 +275,13 @@ final class RPCSession: ChannelDuplexHandler {
 
     // MARK: Responses
 
+    /// Stores responses, which the next call of `proceed` sends.
+    func enqueue(_ responses: ArraySlice<Response>) {
+        if case .closing = self.state { return }
+        self.responses += responses
+        for index in responses.indices { self.responseBytes += responses[index].encodedBytes }
+    }
+
     private func sendResponses() {
         guard let context = self.context, !self.responses.isEmpty else { return }
         var buffer = context.channel.allocator.buffer(capacity: min(self.responses.count * 384, Self.writeBytes))
@@ -340,13 +347,6 @@ final class RPCSession: ChannelDuplexHandler {
 }
 
 extension RPCSession: ServerConnection {
-    func send(_ responses: [Response]) {
-        if case .closing = self.state { return }
-        self.responses += responses
-        for response in responses { self.responseBytes += response.encodedBytes }
-        self.proceed()
-    }
-
     func checkTimeouts(now: NIODeadline) {
         let limits = self.server.limits
         // While the server does not read, only a write can show that the client has gone.

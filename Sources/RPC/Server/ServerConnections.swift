@@ -13,8 +13,6 @@ protocol ServerConnection: AnyObject {
     func abort()
     /// Closes the channel without a WebSocket close frame.
     func closeChannel()
-    /// Sends responses to requests of this connection, with one flush.
-    func send(_ responses: [RPCSession.Response])
 }
 
 /// The server's connections on one event loop. Used only on that event loop, so it needs no lock.
@@ -41,11 +39,23 @@ final class ServerConnections {
         self.eventLoop = eventLoop
         let target = NIOLoopBoundBox(Target(), eventLoop: eventLoop)
         self.responses = EventLoopQueue(eventLoop: eventLoop) { responses in
-            for (id, responses) in Dictionary(grouping: responses, by: \.connection) {
-                target.value.connections?.connections[id]?.send(responses)
-            }
+            target.value.connections?.send(responses)
         }
         target.value.connections = self
+    }
+
+    /// Sends all responses of each connection with one flush.
+    private func send(_ responses: [RPCSession.Response]) {
+        var sessions: [RPCSession] = []
+        var rest = responses[...]
+        while let id = rest.first?.connection {
+            let series = rest.prefix { $0.connection == id }
+            rest.removeFirst(series.count)
+            guard let session = self.connections[id] as? RPCSession else { continue }
+            session.enqueue(series)
+            sessions.append(session)
+        }
+        for session in sessions { session.proceed() }
     }
 
     /// Adds a connection. If there is one with the same id, replaces it. This happens after an upgrade to a WebSocket.

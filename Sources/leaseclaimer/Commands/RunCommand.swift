@@ -85,6 +85,7 @@ struct RunCommand: AsyncParsableCommand {
             bulk: load.bulk,
             threads: load.threads,
             dials: load.dials ?? 32,
+            readIntervalMilliseconds: load.readInterval?.milliseconds ?? 0,
             prefix: load.prefix ?? "leaseclaimer-\(runID)",
             namespace: load.namespace ?? "",
             runID: runID,
@@ -124,6 +125,7 @@ struct RunCommand: AsyncParsableCommand {
         }
         var settings = ["claim-time": load.claimTime.text, "bulk": "\(load.bulk)", "threads": "\(load.threads)"]
         settings["connections-are"] = load.connections?.text
+        settings["read-interval"] = load.readInterval?.text
         if self.open.isUsed {
             settings["mix"] = self.open.mix.text
             settings["schedule"] = self.open.text

@@ -119,6 +119,7 @@ struct TestSession {
     let eventLoop: any EventLoop
     /// Yields a reason when the session asks the server to close the connection.
     let closed: AsyncStream<String>
+    let readInterval = NIOLockedValueBox<TimeAmount?>(nil)
 
     init(services: APIServices, route: APIRoute, limits: SessionLimits) {
         var limits = limits
@@ -134,7 +135,8 @@ struct TestSession {
                 peerCertificate: nil,
                 eventLoop: eventLoop,
                 close: { closing.yield($0) },
-                logIn: { _ in }
+                logIn: { _ in },
+                setReadInterval: { [readInterval] interval in readInterval.withLockedValue { $0 = interval } }
             ),
             route: route,
             services: services,

@@ -243,6 +243,7 @@ final class APISession: RPCHandler {
             }
             self.state.withLockedValue { $0.loggedIn(as: client, now: .now()) }
             self.connection.logIn(client.quota?.requests)
+            if login.readInterval > 0 { self.connection.setReadInterval(.milliseconds(login.readInterval)) }
             // The timer is still set to the time limit for the log-in. Set it again: an agent must now call
             // `Pinger.Ping` in time, and a user has no time limit.
             self.checkTimeout()
