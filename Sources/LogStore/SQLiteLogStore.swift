@@ -27,7 +27,8 @@ package final class SQLiteLogStore: LogStore {
         // After that, SQLite overwrites the WAL, which takes half as long as appending to it. Make a checkpoint after 3 to 4 MB of changes,
         // so that this happens soon after a start. Keep up to 64 MB of the WAL for reuse.
         //
-        // Writes wait during a checkpoint. Each controller uses one of seven sizes, so that the others can usually commit in the meantime.
+        // Writes wait during a checkpoint. The limit depends on the id of the controller, so that the controllers make their
+        // checkpoints at different times, and a majority can usually still write.
         let checkpointBytes: UInt64 = (4 << 20) - serverID.rawValue % 7 * (208 << 10)
         let pageSize = try connection.fetchNumber("PRAGMA page_size") ?? 4_096
         try connection.execute(
