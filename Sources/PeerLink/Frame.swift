@@ -59,35 +59,6 @@ struct Frame: Hashable, Sendable {
     /// The number of bytes of the same message that follow in later frames. 0 in the last frame of a message.
     var remaining: Int
     var payload: ByteBuffer
-
-    /// Splits received bytes into frames. It throws at the first invalid frame, and the connection must then be closed.
-    struct Decoder: NIOSingleStepByteToMessageDecoder {
-        typealias InboundOut = Frame
-
-        mutating func decode(buffer: inout ByteBuffer) throws(FrameError) -> Frame? {
-            let start = buffer.readerIndex
-            guard let length = buffer.getInteger(at: start, as: UInt32.self).map({ Int($0) }) else { return nil }
-            let limit = Frame.payloadLimit + Frame.headerBytes - Frame.prefixBytes
-            // Check the length before the content has arrived. Otherwise a wrong length would make this controller wait
-            // for bytes that never arrive.
-            guard length <= limit else { throw .tooLong(length, limit: limit) }
-            guard let checksum = buffer.getInteger(at: start + 4, as: UInt32.self),
-                var content = buffer.getSlice(at: start + Frame.prefixBytes, length: length)
-            else { return nil }
-            buffer.moveReaderIndex(forwardBy: Frame.prefixBytes + length)
-            guard content.checksum(from: content.readerIndex) == checksum else { throw .wrongChecksum }
-            guard let (number, remaining) = content.readMultipleIntegers(as: (UInt8, UInt32).self) else {
-                throw .tooShort
-            }
-            guard let stream = PeerStream(rawValue: number) else { throw .unknownStream(number) }
-            return Frame(stream: stream, remaining: Int(remaining), payload: content)
-        }
-
-        mutating func decodeLast(buffer: inout ByteBuffer, seenEOF: Bool) throws(FrameError) -> Frame? {
-            // An incomplete frame at the end of the connection is dropped.
-            try self.decode(buffer: &buffer)
-        }
-    }
 }
 
 /// The reason why received bytes are not a valid frame.
@@ -108,6 +79,26 @@ enum FrameError: Error, Hashable, CustomStringConvertible {
 }
 
 extension ByteBuffer {
+    /// Removes and returns the next frame, or returns `nil` if it is incomplete. After an error, the caller must close the connection.
+    mutating func readFrame() throws(FrameError) -> Frame? {
+        let start = self.readerIndex
+        guard let length = self.getInteger(at: start, as: UInt32.self).map({ Int($0) }) else { return nil }
+        let limit = Frame.payloadLimit + Frame.headerBytes - Frame.prefixBytes
+        // Check the length before the content has arrived. Otherwise a wrong length would make this controller wait
+        // for bytes that never arrive.
+        guard length <= limit else { throw .tooLong(length, limit: limit) }
+        guard let checksum = self.getInteger(at: start + 4, as: UInt32.self),
+            var content = self.getSlice(at: start + Frame.prefixBytes, length: length)
+        else { return nil }
+        self.moveReaderIndex(forwardBy: Frame.prefixBytes + length)
+        guard content.checksum(from: content.readerIndex) == checksum else { throw .wrongChecksum }
+        guard let (number, remaining) = content.readMultipleIntegers(as: (UInt8, UInt32).self) else {
+            throw .tooShort
+        }
+        guard let stream = PeerStream(rawValue: number) else { throw .unknownStream(number) }
+        return Frame(stream: stream, remaining: Int(remaining), payload: content)
+    }
+
     mutating func writeFrame(_ stream: PeerStream, remaining: Int = 0, _ payload: some Collection<UInt8>) {
         let start = self.writerIndex
         self.writeMultipleIntegers(0 as UInt64, stream.rawValue, UInt32(remaining))

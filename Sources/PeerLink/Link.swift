@@ -89,10 +89,9 @@ final class Link: Sendable {
     /// be true if this controller opened the connection. Call this on the channel's event loop.
     func addHandlers(to channel: any Channel, isInitiator: Bool) -> EventLoopFuture<Void> {
         channel.eventLoop.makeCompletedFuture {
-            try channel.pipeline.syncOperations.addHandlers([
-                ByteToMessageHandler(Frame.Decoder()),
-                LinkHandler(self, receivers: self.receivers, isInitiator: isInitiator, logger: self.logger),
-            ])
+            try channel.pipeline.syncOperations.addHandler(
+                LinkHandler(self, receivers: self.receivers, isInitiator: isInitiator, logger: self.logger)
+            )
         }
     }
 
@@ -172,8 +171,13 @@ final class Link: Sendable {
             state.isWriting = true
             return (true, channel)
         }
-        // Write later, on the event loop. Messages that are queued until then can be sent together.
-        if let idle { idle.eventLoop.execute { self.write(to: idle) } }
+        if let idle, stream == .raft, idle.eventLoop.inEventLoop {
+            // Write now, because a commit waits for this message.
+            self.write(to: idle)
+        } else if let idle {
+            // Write later, on the event loop. Messages that are queued until then can be sent together.
+            idle.eventLoop.execute { self.write(to: idle) }
+        }
         if !isQueued { message.completion?(false) }
         return isQueued
     }
@@ -188,7 +192,9 @@ final class Link: Sendable {
             return write
         }
         guard let write else { return }
-        channel.writeAndFlush(write.buffer).whenComplete { result in
+        let written = channel.eventLoop.makePromise(of: Void.self)
+        channel.pipeline.syncOperations.writeAndFlush(NIOAny(write.buffer), promise: written)
+        written.futureResult.whenComplete { result in
             let isSent = if case .success = result { true } else { false }
             for completion in write.completions { completion(isSent) }
             let hasMore = self.state.withLockedValue { state in

@@ -11,7 +11,7 @@ import NIOCore
 /// One end of a connection between two controllers. It exchanges the first messages (`PeerHello`), assembles messages
 /// from frames, and closes the connection if the other controller stops sending.
 final class LinkHandler: ChannelInboundHandler {
-    typealias InboundIn = Frame
+    typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
     /// The kind of a control message, which is its first byte. An empty control message is a ping.
@@ -45,6 +45,8 @@ final class LinkHandler: ChannelInboundHandler {
     /// Whether this controller opened the connection.
     private let isInitiator: Bool
     private let logger: Logger
+    /// Received bytes that are not a complete frame yet.
+    private var buffer = ByteBuffer()
     private var state = State.awaitingHello
     /// The incomplete message of each stream, indexed by the stream's number.
     private var partial = [Partial?](repeating: nil, count: PeerStream.allCases.count)
@@ -116,18 +118,23 @@ final class LinkHandler: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard self.state != .ended else { return }
-        self.intervalsSinceFrame = 0
-        let frame = self.unwrapInboundIn(data)
+        self.buffer.writeImmutableBuffer(Self.unwrapInboundIn(data))
+        defer { self.buffer.discardReadBytes() }
         do {
-            guard self.state == .open || frame.stream == .control else { throw PeerHelloError.malformed }
-            guard let message = try self.message(endingWith: frame) else { return }
-            if frame.stream == .control {
-                try self.receivedControl(message, context)
-            } else {
-                self.received[Int(frame.stream.rawValue)].append(message)
-            }
+            while self.state != .ended, let frame = try self.buffer.readFrame() { try self.receive(frame, context) }
         } catch {
             self.reject("controller \(self.peer) sent \(error)", context)
+        }
+    }
+
+    private func receive(_ frame: Frame, _ context: ChannelHandlerContext) throws {
+        self.intervalsSinceFrame = 0
+        guard self.state == .open || frame.stream == .control else { throw PeerHelloError.malformed }
+        guard let message = try self.message(endingWith: frame) else { return }
+        if frame.stream == .control {
+            try self.receivedControl(message, context)
+        } else {
+            self.received[Int(frame.stream.rawValue)].append(message)
         }
     }
 
@@ -157,11 +164,7 @@ final class LinkHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if error is FrameError {
-            self.reject("controller \(self.peer) sent \(error)", context)
-        } else {
-            self.end("the connection to another controller failed: \(error)", context)
-        }
+        self.end("the connection to another controller failed: \(error)", context)
     }
 
     /// Adds a frame to its message. Returns the whole message if this was its last frame, and otherwise `nil`.

@@ -11,8 +11,8 @@ import Testing
     }
 
     private static func read(_ bytes: ByteBuffer) throws -> Frame? {
-        var (bytes, decoder) = (bytes, Frame.Decoder())
-        return try decoder.decode(buffer: &bytes)
+        var bytes = bytes
+        return try bytes.readFrame()
     }
 
     @Test("a frame consists of its length, a CRC-32C, the stream, the remaining bytes and the payload")
@@ -27,11 +27,11 @@ import Testing
         var all = Self.bytes("one")
         all.writeImmutableBuffer(Self.bytes("two"))
         for split in 0...all.readableBytes {
-            var (decoder, buffer, payloads) = (Frame.Decoder(), ByteBuffer(), [String]())
+            var (buffer, payloads) = (ByteBuffer(), [String]())
             var rest = all
             for part in [rest.readSlice(length: split), rest] {
                 buffer.writeImmutableBuffer(try #require(part))
-                while let frame = try decoder.decode(buffer: &buffer) { payloads.append(String(buffer: frame.payload)) }
+                while let frame = try buffer.readFrame() { payloads.append(String(buffer: frame.payload)) }
             }
             #expect(payloads == ["one", "two"], "split at \(split)")
         }

@@ -50,9 +50,9 @@ import Testing
 
         /// Returns the messages that controller 1 has sent since the last call.
         func answers() throws -> [String] {
-            var (decoder, answers) = (Frame.Decoder(), [String]())
+            var answers: [String] = []
             while var written = try self.channel.readOutbound(as: ByteBuffer.self) {
-                while let frame = try decoder.decode(buffer: &written) { answers.append(String(buffer: frame.payload)) }
+                while let frame = try written.readFrame() { answers.append(String(buffer: frame.payload)) }
             }
             return answers
         }

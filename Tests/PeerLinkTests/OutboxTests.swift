@@ -7,9 +7,9 @@ import Testing
 @Suite struct OutboxTests {
     /// Decodes the frames that one write contains.
     private static func frames(_ write: Outbox.Write?) throws -> [Frame] {
-        var (frames, decoder) = ([Frame](), Frame.Decoder())
+        var frames: [Frame] = []
         var buffer = write?.buffer ?? ByteBuffer()
-        while let frame = try decoder.decode(buffer: &buffer) { frames.append(frame) }
+        while let frame = try buffer.readFrame() { frames.append(frame) }
         return frames
     }
 
