@@ -14,7 +14,8 @@ extension String {
     }
 
     func hasSameBytes(as other: String) -> Bool {
-        self.withBytes { left in other.withBytes { right in left.hasSameBytes(as: right) } }
+        guard self.utf8.count == other.utf8.count else { return false }
+        return self.withBytes { left in other.withBytes { right in left.hasSameBytes(as: right) } }
     }
 
     /// Returns a negative number if the text comes before `other`, a positive number if it comes after it, and 0 if

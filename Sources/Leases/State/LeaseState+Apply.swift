@@ -40,7 +40,8 @@ extension LeaseState {
                 )
             }
             self.table.findSlots(of: &lookups, in: groups)
-            for (item, lookup) in zip(items, lookups) {
+            for offset in lookups.indices {
+                let (item, lookup) = (all[start + offset], lookups[offset])
                 let group = groups[item.group]
                 let slot = self.slot(lookup, group).flatMap { self.endIfSessionHasEnded($0, &events) }
                 var operation = CurrentOperation(item, lookup, slot, group, bytes)

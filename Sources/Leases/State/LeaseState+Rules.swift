@@ -16,12 +16,22 @@ extension LeaseState {
 
     /// Applies an operation and returns its result. If an operation with the same id was applied before, returns the
     /// stored outcome instead.
+    @inline(__always)
     mutating func apply(
         _ operation: inout CurrentOperation,
         _ group: OperationGroup,
         _ events: inout [LeaseEvent]
     ) -> Decision {
-        guard !operation.covers.isEmpty else { return self.applyOnce(&operation, group, &events) }
+        operation.item.hasCovers
+            ? self.applyMerged(&operation, group, &events) : self.applyOnce(&operation, group, &events)
+    }
+
+    @inline(never)
+    private mutating func applyMerged(
+        _ operation: inout CurrentOperation,
+        _ group: OperationGroup,
+        _ events: inout [LeaseEvent]
+    ) -> Decision {
         // This extension replaces the extensions in `covers`, and the clients of all these extensions get its result.
         // That would be wrong if one of the extensions already has a different outcome. In that case, apply nothing and
         // return `forgotten`. Each client can then find out the outcome of its own extension with a `resolve`.
