@@ -1,5 +1,6 @@
 import NIOConcurrencyHelpers
 import NIOCore
+import NIOPosix
 
 /// Passes values from any thread to one event loop.
 ///
@@ -9,6 +10,8 @@ final class EventLoopQueue<Value: Sendable>: Sendable {
     private struct State: Sendable {
         var values: [Value] = []
         var isScheduled = false
+        /// Whether another event loop has a queued task that schedules the delivery.
+        var isDeferred = false
         /// Receives the values on the event loop. `nil` after the queue was closed.
         var deliver: (@Sendable ([Value]) -> Void)?
     }
@@ -24,25 +27,35 @@ final class EventLoopQueue<Value: Sendable>: Sendable {
     }
 
     /// Adds a value. If the queue is closed, drops the value and returns false.
+    ///
+    /// - Parameter expectingMore: if this is true and the caller runs on another event loop, that loop first runs its queued tasks and then
+    ///   wakes the receiver. For example, Raft adds the responses for a whole log entry in one task. Waking the receiver for the first
+    ///   of them would cause many small writes.
     @discardableResult
-    func append(_ value: Value) -> Bool {
+    func append(_ value: Value, expectingMore: Bool = false) -> Bool {
+        let sender = expectingMore && !self.eventLoop.inEventLoop ? MultiThreadedEventLoopGroup.currentEventLoop : nil
         let (isOpen, mustSchedule) = self.state.withLockedValue { state in
             guard state.deliver != nil else { return (false, false) }
             state.values.append(value)
-            defer { state.isScheduled = true }
-            return (true, !state.isScheduled)
+            guard sender != nil else { return (true, !exchange(&state.isScheduled, with: true)) }
+            return (true, !state.isScheduled && !exchange(&state.isDeferred, with: true))
         }
-        if mustSchedule {
-            self.eventLoop.execute {
-                let (values, deliver) = self.state.withLockedValue { state in
-                    state.isScheduled = false
-                    defer { state.values = [] }
-                    return (state.values, state.deliver)
-                }
-                deliver?(values)
-            }
+        if mustSchedule, let sender {
+            sender.execute { self.scheduleDelivery() }
+        } else if mustSchedule {
+            self.scheduleDelivery()
         }
         return isOpen
+    }
+
+    private func scheduleDelivery() {
+        self.eventLoop.execute {
+            let (values, deliver) = self.state.withLockedValue { state in
+                (state.isScheduled, state.isDeferred) = (false, false)
+                return (exchange(&state.values, with: []), state.deliver)
+            }
+            if !values.isEmpty { deliver?(values) }
+        }
     }
 
     /// Closes the queue, and returns the values that have not been delivered yet.

@@ -54,10 +54,12 @@ final class RPCDispatcher: Sendable {
     }
 
     /// Starts a message if it is an ordinary request. If `isDraining` is true, rejects it instead.
-    func handle(_ parsed: ParsedMessage, isDraining: Bool) -> Outcome {
+    ///
+    /// - Parameter isAlone: whether the connection has no other ordinary request. Its response is then not collected with others.
+    func handle(_ parsed: ParsedMessage, isDraining: Bool, isAlone: Bool = false) -> Outcome {
         switch parsed.content {
         case .frequentCall(let id, let execute):
-            let reply = self.reply(to: id, .kebab, bytes: parsed.bytes)
+            let reply = self.reply(to: id, .kebab, bytes: parsed.bytes, isAlone: isAlone)
             if isDraining { reply.fail(.shuttingDown) } else { execute(reply) }
             return .started
         case .other(let message): return self.handle(message, bytes: parsed.bytes, isDraining: isDraining)
@@ -93,7 +95,9 @@ final class RPCDispatcher: Sendable {
     }
 
     /// Returns the reply to a request of this size.
-    func reply(to id: UInt64, _ spelling: RPCSpelling, kind: RPCCallKind = .ordinary, bytes: Int) -> RPCReply {
+    func reply(to id: UInt64, _ spelling: RPCSpelling, kind: RPCCallKind = .ordinary, bytes: Int, isAlone: Bool = true)
+        -> RPCReply
+    {
         RPCReply { [connection, responses] result in
             var result = result
             // Encode a value now, on the thread that answers the request. Encoding a long list later would block the event loop.
@@ -108,7 +112,8 @@ final class RPCDispatcher: Sendable {
                     requestBytes: bytes,
                     kind: kind,
                     result: result
-                )
+                ),
+                expectingMore: !isAlone
             )
         }
     }

@@ -58,8 +58,8 @@ final class RPCSession: ChannelDuplexHandler {
 
     /// The largest number of bytes in one write.
     ///
-    /// SwiftNIO SSL keeps a buffer for each connection that is as large as the largest write so far. This number of bytes
-    /// and their encryption fit into the buffer that it allocates at first, which has 16 KiB.
+    /// The channel keeps the buffer of a write until its last byte is sent, but `checkMemory` counts only unsent bytes. So each buffer must
+    /// be small. This number of bytes and their encryption fit into 16 KiB.
     private static let writeBytes = 16_000
     /// Messages with more bytes than this are handled by `largeMessageThreads`, so that they do not delay other connections.
     private static let largeMessageBytes = 16 << 10
@@ -224,7 +224,9 @@ final class RPCSession: ChannelDuplexHandler {
         let bytes = message.readableBytes
         guard let dispatcher = self.dispatcher else { return }
         guard bytes > Self.largeMessageBytes else {
-            return self.finish(dispatcher.handle(dispatcher.parse(message), isDraining: isDraining), bytes: bytes)
+            let isAlone = self.ordinary.count == 1 && self.reader.bufferedBytes == 0
+            let outcome = dispatcher.handle(dispatcher.parse(message), isDraining: isDraining, isAlone: isAlone)
+            return self.finish(outcome, bytes: bytes)
         }
         guard self.limiter.hasBudget, let eventLoop = self.context?.eventLoop
         else { return self.dispatch(bytes: bytes) { $0.handle($0.parse(message), isDraining: isDraining) } }
