@@ -58,7 +58,9 @@ let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift
 func settings(of name: String) -> [SwiftSetting] {
     // These modules run for each lease operation. Swift's run-time checks for exclusive access to memory would take 5 % of their
     // time, so release builds omit them. The tests use debug builds, which keep the checks.
-    let frequent = ["RPC", "PeerLink", "APIServer", "LeaseManager", "OperationHub", "Raft", "leaseclaimer"]
+    let frequent = [
+        "ServerTLS", "RPC", "PeerLink", "APIServer", "LeaseManager", "OperationHub", "Raft", "leaseclaimer",
+    ]
     // These modules run rarely. They are optimized for size, so that the agent needs less memory.
     let rare = [
         "ClusterIdentity", "HoldfastAgent", "Prometheus", "Systemd", "DataDirectory", "HealthMonitor", "Identity",
@@ -150,6 +152,7 @@ let package = Package(
 
         .target(name: "CFileIdentity"),
         .target(name: "CProcess"),
+        .target(name: "CServerTLS", dependencies: [nioSSL]),
         .systemLibrary(name: "CChecksum"),
         .systemLibrary(name: "CPrefetch"),
 
@@ -176,7 +179,8 @@ let package = Package(
         // Libraries with effects
         library("Prometheus", ["Utilities", metrics]),
         library("LogStore", ["CFileIdentity", "Checksum", "Consensus", sqlite]),
-        library("ClusterIdentity", ["Utilities", nioSSL, openSSL]),
+        library("ServerTLS", ["CServerTLS", nioCore, nioSSL]),
+        library("ClusterIdentity", ["ServerTLS", "Utilities", nioSSL, openSSL]),
         library(
             "RPC",
             ["Utilities", deque, heap, logging, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
@@ -219,9 +223,8 @@ let package = Package(
         manifold(
             "APIServer",
             [
-                "ClusterIdentity", "Dashboard", "Leases", "PeerLink", "RPC", deque, nioConcurrency, nioCore, nioHTTP1,
-                nioPosix,
-                nioSSL,
+                "ClusterIdentity", "Dashboard", "Leases", "PeerLink", "RPC", "ServerTLS", deque, nioConcurrency,
+                nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
 
@@ -319,8 +322,8 @@ let package = Package(
         .target(
             name: "PeerTesting",
             dependencies: [
-                "ClusterIdentity", "HoldfastResources", "PeerLink", "RPC", logging, nioConcurrency, nioCore, nioHTTP1,
-                nioPosix,
+                "ClusterIdentity", "HoldfastResources", "PeerLink", "RPC", "ServerTLS", logging, nioConcurrency,
+                nioCore, nioHTTP1, nioPosix,
             ],
             path: "Tests/PeerTesting",
             swiftSettings: settings
@@ -375,8 +378,8 @@ let package = Package(
         tests(
             "RPCTests",
             [
-                "RPC", "Utilities", logging, nioConcurrency, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL,
-                nioWebSocket,
+                "RPC", "ServerTLS", "Utilities", logging, nioConcurrency, nioCore, nioEmbedded, nioHTTP1, nioPosix,
+                nioSSL, nioWebSocket,
             ]
         ),
         tests(
@@ -398,8 +401,8 @@ let package = Package(
         tests(
             "HoldfastClientTests",
             [
-                "HoldfastClient", "Holding", "RPC", logging, metrics, metricsTestKit, nioConcurrency, nioCore, nioHTTP1,
-                nioPosix, nioSSL,
+                "HoldfastClient", "Holding", "RPC", "ServerTLS", logging, metrics, metricsTestKit, nioConcurrency,
+                nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
         tests(
@@ -425,7 +428,8 @@ let package = Package(
             "APIServerManifoldTests",
             [
                 "APIServerManifold", "ClusterIdentity", "DependencyEngine", "HoldfastResources", "LeaseQueue",
-                "Leases", "PeerLink", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL,
+                "Leases", "PeerLink", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioEmbedded, nioHTTP1,
+                nioPosix, nioSSL,
             ]
         ),
         tests(

@@ -1,5 +1,6 @@
 package import FoundationEssentials
 import NIOSSL
+import ServerTLS
 
 /// The certificate of a controller and the authorities that it trusts, after they have been checked.
 package struct Certificates: Sendable {
@@ -22,7 +23,7 @@ package struct Certificates: Sendable {
     package let issuer: Summary
     package let own: Summary
     let controller: CertificateAndKey
-    let serverTLS: NIOSSLContext
+    let serverTLS: ServerTLSContext
     let peerTLS: NIOSSLContext
 
     /// When the certificate of the controller or of its issuer expires, whichever is earlier.
@@ -92,13 +93,11 @@ package struct Certificates: Sendable {
             )
             let roots = NIOSSLTrustRoots.certificates(try NIOSSLCertificate.fromPEMBytes(Array(authority.utf8)))
 
-            var server = TLSConfiguration.makeServerConfiguration(certificateChain: chain, privateKey: privateKey)
-            server.minimumTLSVersion = .tlsv12
-            // The default also allows P-384, with which a client could make each handshake several times as expensive.
-            server.curves = [.x25519_MLKEM768, .x25519, .secp256r1]
-            server.certificateVerification = .optionalVerification
-            server.trustRoots = roots
-            self.serverTLS = try NIOSSLContext(configuration: server)
+            self.serverTLS = try ServerTLSContext(
+                chain: controller.certificate,
+                privateKey: controller.privateKey,
+                authorities: authority
+            )
 
             var peer = TLSConfiguration.makeClientConfiguration()
             peer.minimumTLSVersion = .tlsv12

@@ -93,6 +93,28 @@ import Testing
         }
     }
 
+    @Test("a resumed TLS session keeps its certificate, and cannot be resumed after the controller's key has changed")
+    func resumption() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                #"""
+                get() {
+                    printf 'GET /metrics HTTP/1.0\r\n\r\n' |
+                        openssl s_client -ign_eof -connect \#(shell.cluster.controllers[0].address) "$@" >answer
+                }
+                for version in tls1_2 tls1_3; do
+                    get -$version -cert 1/data/identity/controller.pem -key 1/data/identity/controller.key -sess_out $version
+                    get -$version -sess_in $version
+                    grep ^Reused answer; grep 'HTTP/1.1 200' answer
+                done
+                holdfast cluster certificates replace-key 1
+                get -sess_in tls1_3
+                grep ^New answer; grep 'HTTP/1.1 401' answer
+                """#
+            )
+        }
+    }
+
     @Test("curl can use leases as the documentation shows, and the status tells the outcome")
     func curl() async throws {
         try await Shell.with { shell in

@@ -8,6 +8,7 @@ import NIOHTTP1
 import NIOPosix
 package import PeerLink
 import RPC
+import ServerTLS
 
 /// An API server that only accepts connections from other controllers. It listens on a real port with TLS.
 package final class TestAPIServer: APIServer {
@@ -22,7 +23,7 @@ package final class TestAPIServer: APIServer {
             host: "127.0.0.1",
             port: port,
             group: MultiThreadedEventLoopGroup.singleton,
-            tls: { identity.serverTLS },
+            tls: { try identity.serverTLS.makeHandler() },
             logger: .silent
         ) { request in
             guard request.path == PeerLinks.path, let certificate = request.peerCertificate,

@@ -5,6 +5,7 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOWebSocket
+import ServerTLS
 
 @testable import RPC
 
@@ -27,7 +28,7 @@ struct ServerFixture {
     /// Starts a server that calls `tls` for each new connection to get the current TLS context, runs `body`, and closes
     /// the server.
     static func with(
-        tls: @escaping @Sendable () -> NIOSSLContext,
+        tls: @escaping @Sendable () -> ServerTLSContext,
         limits: HTTPServerLimits = .init(),
         router: @escaping HTTPRouter = Self.echo(),
         _ body: (ServerFixture) async throws -> Void
@@ -36,7 +37,7 @@ struct ServerFixture {
             host: "127.0.0.1",
             port: 0,
             group: Self.group,
-            tls: tls,
+            tls: { try tls().makeHandler() },
             limits: limits,
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
             router: router
@@ -51,21 +52,12 @@ struct ServerFixture {
         await server.close(grace: .zero)
     }
 
-    static func serverTLS(minimum: TLSVersion = .tlsv12) throws -> NIOSSLContext {
-        var configuration = TLSConfiguration.makeServerConfiguration(
-            certificateChain: [
-                .certificate(try NIOSSLCertificate(bytes: Array(TestCertificates.controller.utf8), format: .pem))
-            ],
-            privateKey: .privateKey(
-                try NIOSSLPrivateKey(bytes: Array(TestCertificates.controllerKey.utf8), format: .pem)
-            )
+    static func serverTLS(trusting authority: String = TestCertificates.authority) throws -> ServerTLSContext {
+        try ServerTLSContext(
+            chain: TestCertificates.controller,
+            privateKey: TestCertificates.controllerKey,
+            authorities: authority
         )
-        configuration.trustRoots = .certificates([
-            try NIOSSLCertificate(bytes: Array(TestCertificates.authority.utf8), format: .pem)
-        ])
-        configuration.certificateVerification = .optionalVerification
-        configuration.minimumTLSVersion = minimum
-        return try NIOSSLContext(configuration: configuration)
     }
 
     static func clientTLS(
@@ -110,11 +102,11 @@ struct ServerFixture {
 
     static func echo() -> HTTPRouter { Self.serving { _ in ClosureHandler { $1.succeed($0.params) } } }
 
-    func client(maximum: TLSVersion? = nil) async throws -> RPCClient {
+    func client(asPeer: Bool = false) async throws -> RPCClient {
         try await RPCClient.connect(
             host: "127.0.0.1",
             port: self.port,
-            tls: try Self.clientTLS(maximum: maximum),
+            tls: try Self.clientTLS(asPeer: asPeer),
             group: Self.group,
             timeout: .seconds(60)
         )

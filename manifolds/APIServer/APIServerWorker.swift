@@ -7,6 +7,7 @@ import NIOConcurrencyHelpers
 import NIOCore
 import PeerLink
 import RPC
+import ServerTLS
 import Utilities
 
 /// Serves the agent's ports: JSON-RPC for clients, connections of other controllers, the health check and metrics.
@@ -52,7 +53,7 @@ package struct APIServerWorker: Worker {
                 port: address.port,
                 socket: socket,
                 group: group,
-                tls: { services.identity.serverTLS },
+                tls: { try services.identity.serverTLS.makeHandler() },
                 limits: limits,
                 logger: logger,
                 router: route
