@@ -66,7 +66,15 @@ func settings(of name: String) -> [SwiftSetting] {
         "ClusterIdentity", "HoldfastAgent", "Prometheus", "Systemd", "DataDirectory", "HealthMonitor", "Identity",
         "Metrics", "Overview", "ServiceNotifier", "holdfastd",
     ]
-    let flag = frequent.contains(name) ? "-enforce-exclusivity=unchecked" : rare.contains(name) ? "-Osize" : nil
+    let flag: String? =
+        switch name {
+        // This option lets other modules specialize the generic `Node`. The linker accepts only one module with it; see
+        // findings/cmo-everything-duplicates-symbols.sh.
+        case "Consensus": "-enable-cmo-everything"
+        case _ where frequent.contains(name): "-enforce-exclusivity=unchecked"
+        case _ where rare.contains(name): "-Osize"
+        default: nil
+        }
     return settings + (flag.map { [.unsafeFlags([$0], .when(configuration: .release))] } ?? [])
 }
 
