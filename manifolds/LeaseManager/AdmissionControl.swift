@@ -67,7 +67,7 @@ enum AdmissionControl {
 /// leader then rejects a few claims before the limit ends.
 struct ClaimWindow: Sendable {
     /// A call with at least this many claims is a bulk call.
-    static let bulkClaims = 16
+    static let bulkClaims = Submission.smallestBulk
     /// The limit ends when `tick` has run this many times since `ended` last received a rejected claim.
     static let quietTicks = 8
     /// The delay that clients should wait after a rejection, in milliseconds.

@@ -77,7 +77,7 @@ extension Facade.Method {
                     token: try item.fields.token()
                 )
             }
-            try call.services.perform(
+            let leaseCall = try call.services.makeCall(
                 operations,
                 invalid,
                 by: call.client,
@@ -85,24 +85,24 @@ extension Facade.Method {
                 cancellation: call.cancellation,
                 reply
             )
+            call.services.perform(leaseCall, by: call.client)
         }
     }
 }
 
 extension APIServices {
-    /// Performs the valid operations of a call and replies with the outcomes of all items. Throws, and performs none of them, if one is
-    /// not permitted.
-    func perform(
+    /// Returns a call that performs the valid operations and replies with the outcomes of all items. Throws if one is not permitted.
+    func makeCall(
         _ operations: [LeaseOperation],
         _ invalid: InvalidItems = InvalidItems(),
         by client: APIClient,
         timeout: Duration,
         cancellation: CancellationToken,
         _ reply: RPCReply
-    ) throws(RPCFailure) {
+    ) throws(RPCFailure) -> LeaseCall {
         try client.authorize(operations, raft: self.raft.current)
         let (isAudited, isBrief) = (operations.contains(where: AuditLog.includes), client.wantsBriefResults)
-        let call = LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) {
+        return LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) {
             operations,
             outcomes in
             // Do not encode the response or log here, because the current thread is often Raft's event loop, which must
@@ -123,6 +123,9 @@ extension APIServices {
                 reply.complete(.success(result))
             }
         }
+    }
+
+    func perform(_ call: LeaseCall, by client: APIClient) {
         if client.quota == nil { self.perform(call) } else { self.performInParts(call) }
     }
 }

@@ -24,6 +24,7 @@ final class APISession: RPCHandler {
     private let cancellation = CancellationToken()
     /// This token is cancelled when the connection closes or the server stops.
     private let waitCancellation = CancellationToken()
+    private let claims: ClaimCombiner
     private let timer = NIOLockedValueBox<Scheduled<Void>?>(nil)
 
     init(
@@ -39,6 +40,7 @@ final class APISession: RPCHandler {
         self.services = services
         self.registry = registry
         self.state = NIOLockedValueBox(StateMachine(limits: limits, now: .now()))
+        self.claims = ClaimCombiner(eventLoop: connection.eventLoop) { services.perform($0) }
         services.meter.opened(route)
         self.checkTimeout()
         services.gate.add(connection.id) { [state, waitCancellation] in
@@ -50,6 +52,7 @@ final class APISession: RPCHandler {
     // MARK: Requests
 
     func handle(_ request: RPCRequest, reply: RPCReply) {
+        self.claims.startWaiting()
         let name = RPCCallName(facade: request.facade, version: request.version, method: request.method)
         let reply = self.services.meter.counting(name, reply)
         guard self.services.gate.isOpen else { return reply.fail(.stopping) }
@@ -124,13 +127,14 @@ final class APISession: RPCHandler {
         return { reply in
             let reply = self.services.meter.counting(call, reply)
             do throws(RPCFailure) {
-                try self.services.perform(
+                let leaseCall = try self.services.makeCall(
                     operations,
                     by: client,
                     timeout: timeout,
                     cancellation: self.cancellation,
                     reply
                 )
+                if !self.claims.add(leaseCall) { self.services.perform(leaseCall, by: client) }
             } catch {
                 self.services.audit.record(error, client, method: "\(call.facade).\(call.method)")
                 reply.fail(error)
