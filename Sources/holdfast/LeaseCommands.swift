@@ -378,7 +378,10 @@ struct List: ClusterCommand {
             ]
         }
         var text = Terminal.table(["NAMESPACE", "LEASE", "HOLDER", "TOKEN", "LEFT"], rows)
-        if page.more { text += "\nthere are more leases: add --after \(page.leases.last?.lease.name ?? "")" }
+        if page.more, let last = page.leases.last?.lease {
+            let others = self.namespace == nil ? "list each namespace separately, and " : ""
+            text += "\nthere are more leases: \(others)continue with --namespace \(last.namespace) --after \(last.name)"
+        }
         try self.output.print(
             .members([
                 "leases": .array(page.leases.map(\.json)), "more": .bool(page.more), "cursor": .text(page.cursor),

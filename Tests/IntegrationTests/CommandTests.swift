@@ -142,6 +142,18 @@ import Testing
         }
     }
 
+    @Test("the options that `lease list` suggests show the next page")
+    func nextPage() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                for name in first second; do holdfast lease claim $name --for 1h; done
+                holdfast lease list --limit 1 $(holdfast lease list --limit 1 | grep -o -e '--.*') | grep second
+                """
+            )
+        }
+    }
+
     @Test("a signal ends a waiting lease run, which then is no candidate any more")
     func interruptedWait() async throws {
         let cluster = try TestCluster(size: 1)
