@@ -11,7 +11,7 @@ import Testing
     private let started = NIOLockedValueBox<[LeaseCall]>([])
     private let answered = NIOLockedValueBox<[UInt64]>([])
 
-    /// Returns a call that expects its own operation back, with `number` as the index of the outcome.
+    /// Returns a call with one claim. Its completion checks that it receives this claim, applied at the log index `number`.
     private func claim(_ number: UInt64, in namespace: String = "lease", timeout: Duration = .seconds(5)) -> LeaseCall {
         let key = LeaseKey(namespace: namespace, model: "model", name: "\(number)")
         let operation = LeaseOperation(
@@ -25,7 +25,7 @@ import Testing
         }
     }
 
-    /// Performs each list of calls in one task of the event loop, and returns the numbers in each call that was started.
+    /// Performs each list of calls in one task of the event loop, and returns the operation ids of each call that was started.
     private func perform(_ reads: [LeaseCall]...) async throws -> [[UInt64]] {
         let combiner = ClaimCombiner(eventLoop: self.loop) { call in self.started.withLockedValue { $0.append(call) } }
         for calls in reads {
