@@ -202,11 +202,8 @@ import Testing
         _ = start(claims: ClaimWindow.bulkClaims - 1)
         second.reply(overloaded)
         #expect(!isRejected())
+        for _ in 0..<ClaimWindow.quietTicks { try await test.advanceClock(by: LeaseManagerWorker.checkInterval) }
         _ = start(claims: ClaimWindow.bulkClaims)
-        for _ in 0..<ClaimWindow.quietTicks / 2 {
-            #expect(isRejected())
-            try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
-        }
         #expect(!isRejected())
         try await test.stop()
     }
@@ -216,15 +213,25 @@ import Testing
         var window = ClaimWindow()
         window.started(200)
         window.ended(repeatElement(.shed, count: 100))
-        var calls = 1
+        window.ended(repeatElement(.unknown, count: 100))
         for expected in [1, 1, 1, 2, 4, 8, 16, 1_000] {
             window.tick()
-            while window.admitsCall, calls < 1_000 {
-                window.started(100)
+            var (copy, calls) = (window, 0)
+            while copy.admitsCall, calls < 1_000 {
+                copy.started(100)
                 calls += 1
             }
             #expect(calls == expected)
         }
+    }
+
+    @Test("time does not raise the limit for claims in progress while the limit is reached")
+    func fullClaimWindow() {
+        var window = ClaimWindow()
+        window.started(200)
+        window.ended(repeatElement(.shed, count: 100))
+        for _ in 0..<ClaimWindow.quietTicks { window.tick() }
+        #expect(!window.admitsCall)
     }
 
     @Test("a rejection lowers a limit that has grown far beyond the claims in progress")

@@ -63,12 +63,12 @@ enum AdmissionControl {
 /// send many times more than it can grant, and those clients would wait long for their rejections.
 ///
 /// When the leader rejects claims, the limit becomes at most the number of the other claims in progress. It grows by one for every 32
-/// claims that get a result. After half of `quietTicks` without a rejection, it doubles with each tick. If the overload continues, the
-/// leader then rejects a few claims before the limit ends.
+/// claims that get a result. After half of `quietTicks` without a rejection, it doubles with each tick. Ticks do not count while the limit is
+/// reached, because the overload then continues.
 struct ClaimWindow: Sendable {
     /// A call with at least this many claims is a bulk call.
     static let bulkClaims = Submission.smallestBulk
-    /// The limit ends when `tick` has run this many times since `ended` last received a rejected claim.
+    /// The limit ends when this many ticks have counted since `ended` last received a rejected claim.
     static let quietTicks = 8
     /// The delay that clients should wait after a rejection, in milliseconds.
     static let retryAfterMilliseconds: UInt32 = 250
@@ -102,9 +102,10 @@ struct ClaimWindow: Sendable {
 
     /// Call this every `LeaseManagerWorker.checkInterval`.
     mutating func tick() {
+        guard self.admitsCall else { return }
         self.ticksLeft = max(self.ticksLeft - 1, 0)
         if self.ticksLeft == 0 { self.limit = nil }
         guard self.ticksLeft <= Self.quietTicks / 2 else { return }
-        self.limit = self.limit.map { 2 * max($0, Double(self.inProgress)) }
+        self.limit = self.limit.map { 2 * $0 }
     }
 }
