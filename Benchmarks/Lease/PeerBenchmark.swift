@@ -68,14 +68,21 @@ struct PeerBenchmark {
     }
 
     private func measureHoldfast(_ work: Work) async throws -> Double {
-        // As with etcd, no lease expires during a run. The first and the last second are not measured.
-        let arguments =
-            "\(work.holdfast) --leases \(work.leases) --claim-time 1h --fresh-time 1h --connections 16 --for \(Self.seconds + 2)s"
-        let result = try await LocalCluster.with(self.children) { cluster in
-            let words = arguments.split(separator: " ").map(String.init)
-            return try await LoadProcess(words, on: cluster, only: cluster.leader(), self.children).result()
+        try await LocalCluster.with(self.children) { cluster in
+            func run(_ more: String) async throws -> LoadResult {
+                // As with etcd, no lease expires during a run.
+                let arguments =
+                    "\(work.holdfast) --leases \(work.leases) --claim-time 1h --fresh-time 1h --connections 16 \(more)"
+                let words = arguments.split(separator: " ").map(String.init)
+                return try await LoadProcess(words, on: cluster, only: cluster.leader(), self.children).result()
+            }
+            // As with etcd, the first second is not measured. `grantedPerSecond` also leaves out the last one.
+            guard work.isLatency else {
+                return try await run("--for \(Self.seconds + 2)s").grantedPerSecond(of: "claim", "extend")
+            }
+            _ = try await run("--for 1s --prefix warm-up")
+            return try await run("--for \(Self.seconds)s").latency(of: "claim").p50
         }
-        return work.isLatency ? try result.latency(of: "claim").p50 : result.grantedPerSecond(of: "claim", "extend")
     }
 }
 
