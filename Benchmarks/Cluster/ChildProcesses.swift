@@ -2,7 +2,7 @@ import Dispatch
 import FoundationEssentials
 import Glibc
 
-/// Starts the processes of a benchmark and creates its temporary directories. Ctrl-C or SIGTERM kills the processes,
+/// Starts the processes of a benchmark and creates its temporary directories. Ctrl-C, SIGTERM or SIGHUP kills the processes,
 /// removes the directories, and ends the benchmark.
 actor ChildProcesses {
     private var running: Set<pid_t> = []
@@ -78,7 +78,7 @@ actor ChildProcesses {
     }
 
     private func handleSignals() {
-        self.signalSources = [SIGINT, SIGTERM].map { number in
+        self.signalSources = [SIGINT, SIGTERM, SIGHUP].map { number in
             signal(number, SIG_IGN)
             let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
             // This closure must be `@Sendable`. Otherwise it would be isolated to this actor, but Dispatch calls it on

@@ -24,6 +24,9 @@ struct ClusterSettings: Sendable {
     var batchOperations: Int?
     /// Whether `LocalCluster.setConnected` can disconnect single controllers. Requires root.
     var hasNetworks = false
+    /// Whether to start each controller with `setsid`, as a service manager does. With `kernel.sched_autogroup_enabled`, Linux then
+    /// divides the processors between the programs, and not between all their threads.
+    var isDetached = false
 
     /// Adds these settings to the content of a controller's configuration file, and returns the new content.
     func apply(to text: [UInt8]) throws -> [UInt8] {
@@ -48,6 +51,7 @@ actor LocalCluster {
     private let directory: String
     private let children: ChildProcesses
     private var running: [Int: ChildProcess] = [:]
+    private let isDetached: Bool
     private let networks: ControllerNetworks?
     private nonisolated let hosts: [String]
     private nonisolated let ports: [Int]
@@ -56,6 +60,7 @@ actor LocalCluster {
     /// Creates the files of a cluster, but does not start it.
     init(_ settings: ClusterSettings, children: ChildProcesses) async throws {
         self.children = children
+        self.isDetached = settings.isDetached
         let ports = try LoopbackPorts.free(2 * settings.controllers)
         self.ports = Array(ports.prefix(settings.controllers))
         let networks = settings.hasNetworks ? ControllerNetworks(children: children, count: settings.controllers) : nil
@@ -101,7 +106,7 @@ actor LocalCluster {
 
     func startController(_ id: Int) async throws {
         self.running[id] = try await self.children.spawn(
-            (self.networks?.prefix(of: id) ?? [])
+            (self.networks?.prefix(of: id) ?? []) + (self.isDetached ? ["/usr/bin/setsid"] : [])
                 + [try Self.program("holdfastd"), "run", "--config", "\(self.directory)/cluster/\(id)/holdfastd.json"],
             log: "\(self.directory)/\(id).log"
         )

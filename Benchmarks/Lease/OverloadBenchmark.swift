@@ -15,7 +15,9 @@ struct Overload: Sendable {
     var bulk = 1
 
     func measure(label: String) async throws -> OverloadResult {
-        var settings = self.bulk > 1 ? ClusterSettings() : ClusterSettings(appendMilliseconds: 20, batchOperations: 32)
+        var settings =
+            self.bulk > 1
+            ? ClusterSettings(isDetached: true) : ClusterSettings(appendMilliseconds: 20, batchOperations: 32)
         settings.transport = self.transport
         return try await LocalCluster.with(self.children, settings) { cluster in
             // With bulk calls, the processors are the limit. So the load must not get more of them during the overload.
