@@ -77,10 +77,12 @@ final class SQLiteConnection {
 
     /// Runs one statement, and calls `read` for each row of its result.
     func run(_ sql: String, _ arguments: [Argument] = [], read: (Row) throws -> Void = { _ in }) throws {
-        if self.statements[sql] == nil {
-            try self.check(sqlite3_prepare_v2(self.handle, sql, -1, &self.statements[sql], nil))
+        var statement = self.statements[sql]
+        if statement == nil {
+            try self.check(sqlite3_prepare_v2(self.handle, sql, -1, &statement, nil))
+            self.statements[sql] = statement
         }
-        guard let statement = self.statements[sql] else { return }
+        guard let statement else { return }
         defer {
             sqlite3_reset(statement)
             sqlite3_clear_bindings(statement)

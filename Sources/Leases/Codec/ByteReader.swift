@@ -18,12 +18,11 @@ struct ByteReader {
         to end: Int? = nil,
         _ body: (inout ByteReader) throws(LeaseCodecError) -> Value
     ) throws(LeaseCodecError) -> Value {
-        let result: Result<Value, LeaseCodecError> = bytes.withUnsafeBytes { all in
+        try bytes.withUnsafeBufferPointer { all throws(LeaseCodecError) in
             let end = min(max(end ?? all.count, 0), all.count)
-            var reader = ByteReader(bytes: all, offset: min(max(offset, 0), end), end: end)
-            do throws(LeaseCodecError) { return .success(try body(&reader)) } catch { return .failure(error) }
+            var reader = ByteReader(bytes: UnsafeRawBufferPointer(all), offset: min(max(offset, 0), end), end: end)
+            return try body(&reader)
         }
-        return try result.get()
     }
 
     private init(bytes: UnsafeRawBufferPointer, offset: Int, end: Int) {

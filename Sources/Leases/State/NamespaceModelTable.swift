@@ -11,7 +11,8 @@ struct NamespaceModelTable: Sendable {
     /// Code that encodes or decodes operations never removes pairs. It calls only `insert`, so the counts stay 0 there.
     private var uses: [Int] = []
     private var free: [Int] = []
-    private var index = HashIndex()
+    /// `nil` until the table gets a second pair. Each log entry has its own table, and most of them have only one pair.
+    private var index: HashIndex?
     /// The number that `insert` returned last, or `Int.max` if a pair was removed since then. It is checked first,
     /// because most keys have the same pair as the key before them.
     private var last = 0
@@ -19,7 +20,7 @@ struct NamespaceModelTable: Sendable {
     /// Returns the number of the key's namespace and model, or nil if this pair has no number yet.
     func number(of key: LeaseKey) -> Int? {
         if self.last < self.keys.count, self.keys[self.last].hasSameGroup(as: key) { return self.last }
-        return self.index.find(KeyedHash.process.group(key)) { self.keys[$0].hasSameGroup(as: key) }
+        return self.index?.find(KeyedHash.process.group(key)) { self.keys[$0].hasSameGroup(as: key) }
     }
 
     /// Returns the number of the key's namespace and model. If this pair has no number yet, it gets one, and `isNew` is
@@ -38,7 +39,11 @@ struct NamespaceModelTable: Sendable {
             self.keys.append(pair)
             self.uses.append(0)
         }
-        self.index.insert(self.last, hash: KeyedHash.process.group(key))
+        if self.index == nil, self.keys.count == 2 {
+            self.index = HashIndex()
+            self.index?.insert(0, hash: KeyedHash.process.group(self.keys[0]))
+        }
+        self.index?.insert(self.last, hash: KeyedHash.process.group(key))
         return (self.last, true)
     }
 
@@ -56,7 +61,7 @@ struct NamespaceModelTable: Sendable {
     mutating func release(_ number: Int) {
         self.uses[number] -= 1
         guard self.uses[number] == 0 else { return }
-        self.index.remove(number, hash: KeyedHash.process.group(self.keys[number]))
+        self.index?.remove(number, hash: KeyedHash.process.group(self.keys[number]))
         self.keys[number] = LeaseKey(namespace: "", model: "", name: "")
         self.free.append(number)
         self.last = .max
