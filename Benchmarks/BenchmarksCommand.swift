@@ -24,7 +24,7 @@ struct MeasureCommand: AsyncParsableCommand {
         abstract: "Measure single figures.",
         discussion: """
             Prints a line for each figure: its name, unit, median and range, and the number of runs. Also writes the figures to \
-            run/bench.json. leases600k, sessions, faults, overload, renewals, read-interval, holding and peers take minutes, so they are measured only if --only names them.
+            run/bench.json. leases600k, sessions, faults, overload, renewals, mixed-renewals, holding and peers take minutes, so they are measured only if --only names them.
             """
     )
 
@@ -67,12 +67,12 @@ struct MeasureCommand: AsyncParsableCommand {
 enum BenchmarkPart: String, Sendable, CaseIterable {
     case engine, queue, codec, raft, lease, failover, rejection, leases600k, sessions, candidates, faults, overload
     case renewals, holding, connections, peers
-    case readInterval = "read-interval"
+    case mixedRenewals = "mixed-renewals"
 
     static var names: String { Self.allCases.map(\.rawValue).joined(separator: ", ") }
 
     var takesMinutes: Bool {
-        [.leases600k, .sessions, .candidates, .faults, .overload, .renewals, .readInterval, .holding, .peers].contains(
+        [.leases600k, .sessions, .candidates, .faults, .overload, .renewals, .mixedRenewals, .holding, .peers].contains(
             self
         )
     }
@@ -97,10 +97,10 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
         case .sessions: return try await SessionBenchmark(children: children).measure()
         case .candidates: return try await CandidateBenchmark(children: children).measure()
         case .faults: return try await SessionFaultBenchmark(children: children).measure()
-        case .renewals, .readInterval:
+        case .renewals, .mixedRenewals:
             return try await RenewalBenchmark(
                 minutes: runs,
-                usesReadInterval: self == .readInterval,
+                isMixed: self == .mixedRenewals,
                 children: children
             ).measure()
         case .holding: return try await HoldingBenchmark(minutes: runs, children: children).measure()

@@ -6,8 +6,8 @@ import MetricsClient
 /// without this load.
 struct RenewalBenchmark {
     let minutes: Int
-    /// Whether the connections for the extensions log in with `read-interval-ms`. Those for the claims never do.
-    let usesReadInterval: Bool
+    /// Whether the claims use the same connections as the extensions. The controllers then read each call immediately.
+    let isMixed: Bool
     let children: ChildProcesses
 
     func measure() async throws -> [Figure] {
@@ -17,13 +17,12 @@ struct RenewalBenchmark {
             }
             let claims = "--mix claim=1 --rate 20 --for 20s"
             let idle = try await start(claims).result().latency(of: "claim")
-            let load = try await start(
-                "--mix extend=1 --leases 20000 --claim-time 8s --rate 5000 --for \(self.minutes)m"
-                    + (self.usesReadInterval ? " --read-interval 50ms" : "")
-            )
-            let busy = try await start(claims).result().latency(of: "claim")
+            let rates = self.isMixed ? "--mix extend=250,claim=1 --rate 5020" : "--mix extend=1 --rate 5000"
+            let load = try await start("\(rates) --leases 20000 --claim-time 8s --for \(self.minutes)m")
+            let otherClient = self.isMixed ? nil : try await start(claims).result()
             let result = try await load.result()
-            let name = self.usesReadInterval ? "read-interval" : "renewals"
+            let busy = try (otherClient ?? result).latency(of: "claim")
+            let name = self.isMixed ? "mixed-renewals" : "renewals"
             return [
                 Figure("\(name).cores", unit: "cores", [result.controllerSeconds / Double(60 * self.minutes)]),
                 Figure("\(name).granted", unit: "1/s", [result.grantedPerSecond(of: "extend")]),

@@ -45,7 +45,7 @@ import Testing
 
     @Test(
         "a log-in can set a read interval of up to 50 ms",
-        arguments: [(-1, false, nil), (0, true, nil), (50, true, .milliseconds(50)), (51, false, nil)]
+        arguments: [(-1, false, nil), (0, true, .zero), (50, true, .milliseconds(50)), (51, false, nil)]
             as [(Int64, Bool, TimeAmount?)]
     )
     func readInterval(milliseconds: Int64, isValid: Bool, expected: TimeAmount?) async throws {
@@ -57,6 +57,56 @@ import Testing
         let response = try? await session.call("Admin", 3, "Login", login)
         #expect((response != nil) == isValid)
         #expect(session.readInterval.withLockedValue { $0 } == expected)
+    }
+
+    /// Sends single extensions, and returns the read interval after them.
+    private func readInterval(of session: TestSession, afterExtensions count: Int) async throws -> TimeAmount? {
+        for _ in 0..<count { _ = try await session.lease("Extend", Self.call()) }
+        return session.readInterval.withLockedValue { $0 }
+    }
+
+    private static func call(
+        items: Int = 1,
+        duration: Int64 = 3_000,
+        timeout: Int64 = 1_000,
+        namespace: String = "lease"
+    ) -> JSONValue {
+        let item: JSONValue = [
+            "lease": "db", "namespace": .string(namespace), "holder": "a", "duration-ms": .int(duration),
+        ]
+        return ["leases": .array(Array(repeating: item, count: items)), "timeout-ms": .int(timeout)]
+    }
+
+    @Test(
+        "512 consecutive extensions begin a read interval, and another call ends it permanently",
+        arguments: [
+            ("Claim", Self.call()), ("Revoke", ["leases": [["lease": "db", "holder": "a"]]]),
+            ("Extend", Self.call(items: 2)),
+            ("Extend", Self.call(duration: 2_999)), ("Extend", Self.call(timeout: 999)),
+            ("Extend", Self.call(namespace: "singular-controller")),
+        ] as [(String, JSONValue)]
+    )
+    func automaticReadInterval(method: String, parameters: JSONValue) async throws {
+        let agent = try TestServices(leases: FakeLeases())
+        let session = agent.session()
+        _ = try await session.logIn("user-admin", agent.token)
+        #expect(try await self.readInterval(of: session, afterExtensions: 511) == nil)
+        _ = try await session.lease(method, parameters)
+        #expect(try await self.readInterval(of: session, afterExtensions: 511) == nil)
+        #expect(try await self.readInterval(of: session, afterExtensions: 1) == .milliseconds(50))
+        _ = try await session.lease(method, parameters)
+        #expect(try await self.readInterval(of: session, afterExtensions: 513) == .zero)
+    }
+
+    @Test("calls never change a read interval that the client has set", arguments: [0, 20] as [Int64])
+    func fixedReadInterval(milliseconds: Int64) async throws {
+        let agent = try TestServices(leases: FakeLeases())
+        let session = agent.session()
+        let login: JSONValue = [
+            "auth-tag": "user-admin", "credentials": .string(agent.token), "read-interval-ms": .int(milliseconds),
+        ]
+        _ = try await session.call("Admin", 3, "Login", login)
+        #expect(try await self.readInterval(of: session, afterExtensions: 513) == .milliseconds(milliseconds))
     }
 
     @Test("after a log-in with brief-results, a grant does not repeat the request", arguments: ["Claim", "Extend"])

@@ -16,8 +16,13 @@ import Testing
 
     private let reads = ReadCounter()
     private let channel: EmbeddedChannel
+    private let handler = ReadIntervalHandler(interval: .milliseconds(50))
 
-    init() { self.channel = EmbeddedChannel(handlers: [self.reads, ReadIntervalHandler(interval: .milliseconds(50))]) }
+    /// Begins with an unanswered request at the time 0.
+    init() throws {
+        self.channel = EmbeddedChannel(handlers: [self.reads, self.handler])
+        try self.receive(1)
+    }
 
     /// Receives bytes in a buffer of 1,024 bytes, and checks that they are passed on immediately.
     private func receive(_ count: Int) throws {
@@ -44,13 +49,43 @@ import Testing
 
     @Test("after a read that has filled its buffer, the next one does not wait")
     func fullBuffer() throws {
+        self.advance(to: 40)
         try self.receive(1_024)
         self.channel.read()
         #expect(self.reads.count == 1)
     }
 
+    /// Receives a request, and returns whether the next read has to wait.
+    private func pauses(at milliseconds: UInt64) throws -> Bool {
+        self.advance(to: milliseconds)
+        try self.receive(1)
+        let before = self.reads.count
+        self.channel.read()
+        return self.reads.count == before
+    }
+
+    @Test("pauses begin when the client sends more after 40 ms without a response")
+    func steadyClient() throws {
+        #expect(try [39, 40].map(self.pauses) == [false, true])
+    }
+
+    @Test("pauses end after 250 ms if the client waits for each response")
+    func waitingClient() throws {
+        for time in [50, 299, 300, 1_000] as [UInt64] {
+            #expect(try self.pauses(at: time) == (time < 300))
+            try self.channel.writeOutbound(ByteBuffer(string: "response"))
+        }
+    }
+
+    @Test("the interval zero prevents pauses")
+    func zeroInterval() throws {
+        self.handler.interval = .zero
+        #expect(try !self.pauses(at: 40))
+    }
+
     @Test("the end of an interval causes no read unless another handler has asked for one")
     func backPressure() throws {
+        self.advance(to: 40)
         try self.receive(1)
         self.advance(to: 50)
         #expect(self.reads.count == 0)

@@ -128,8 +128,13 @@ final class ConnectionLimiter: ChannelDuplexHandler {
 
     /// See `RPCConnectionInfo.setReadInterval`.
     func setReadInterval(_ interval: TimeAmount) {
-        // This fails only if the connection is closed.
-        try? self.context?.pipeline.syncOperations.addHandler(ReadIntervalHandler(interval: interval), position: .first)
+        let pipeline = self.context?.pipeline.syncOperations
+        if let handler = try? pipeline?.handler(type: ReadIntervalHandler.self) {
+            handler.interval = interval
+        } else if interval > .zero {
+            // This fails only if the connection is closed.
+            try? pipeline?.addHandler(ReadIntervalHandler(interval: interval), position: .first)
+        }
     }
 
     /// Records how much memory the connection uses for requests and responses. Returns false if the connection must be closed,

@@ -213,7 +213,10 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
             eventLoop: eventLoop,
             close: close,
             logIn: { limiter.value.logIn(budget: $0) },
-            setReadInterval: { limiter.value.setReadInterval($0) }
+            setReadInterval: { interval in
+                if limiter.eventLoop.inEventLoop { return limiter.value.setReadInterval(interval) }
+                limiter.eventLoop.execute { limiter.value.setReadInterval(interval) }
+            }
         )
     }
 

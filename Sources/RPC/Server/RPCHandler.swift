@@ -83,7 +83,7 @@ package struct RPCConnectionInfo: Sendable {
     /// Ends the limits for clients that have not logged in. The connection then uses the budget, or has no limit for its rate
     /// if that is `nil`. Call this on `eventLoop`.
     package var logIn: @Sendable (ClientBudget?) -> Void
-    /// Adds a `ReadIntervalHandler` to the connection. The interval must be longer than zero. Call this at most once, on `eventLoop`.
+    /// Sets how long the server may leave requests unread; see `ReadIntervalHandler`. At first this is zero. Any thread may call it.
     package var setReadInterval: @Sendable (TimeAmount) -> Void
 
     package init(

@@ -4,33 +4,55 @@ import NIOCore
 ///
 /// Waking a thread and reading from a socket costs more than handling a small request. All connections with the same interval are
 /// read at the same time, so their requests share one wake-up.
+///
+/// The handler pauses only while the client is *steady*: it keeps sending requests although it gets no responses. Pauses would lower
+/// the throughput of a client that waits for responses before it sends more.
 final class ReadIntervalHandler: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
-    typealias OutboundIn = Never
+    typealias OutboundIn = NIOAny
 
-    private let interval: TimeAmount
+    /// A client becomes steady if it sends more after a request has waited for this long without any response.
+    private static let unansweredTime = TimeAmount.milliseconds(40)
+    /// How long the client then counts as steady.
+    private static let steadyTime = TimeAmount.milliseconds(250)
+
+    /// Zero prevents pauses.
+    var interval: TimeAmount
     private var pause: Scheduled<Void>?
     private var isReadPostponed = false
+    /// The time of the first read after the latest response.
+    private var unansweredSince: NIODeadline?
+    private var steadyUntil = NIODeadline.distantPast
 
     init(interval: TimeAmount) { self.interval = interval }
 
     func handlerRemoved(context: ChannelHandlerContext) { self.pause.take()?.cancel() }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        let now = context.eventLoop.now
+        let since = self.unansweredSince ?? now
+        self.unansweredSince = since
+        if now - since >= Self.unansweredTime { self.steadyUntil = now + Self.steadyTime }
         // After a read that has filled its buffer, the socket probably has more bytes. A pause would then limit the throughput.
-        if self.pause == nil, Self.unwrapInboundIn(data).writableBytes > 0 {
-            let interval = UInt64(self.interval.nanoseconds)
-            let end = NIODeadline.uptimeNanoseconds((context.eventLoop.now.uptimeNanoseconds / interval + 1) * interval)
-            self.pause = context.eventLoop.assumeIsolated().scheduleTask(deadline: end) {
-                self.pause = nil
-                // Ask all handlers again, because they may have stopped reading in the meantime.
-                if exchange(&self.isReadPostponed, with: false) { context.channel.read() }
-            }
-        }
+        let mayPause = now < self.steadyUntil && Self.unwrapInboundIn(data).writableBytes > 0
+        // Pass the bytes on first, because a request can change the interval.
         context.fireChannelRead(data)
+        guard mayPause, self.pause == nil, self.interval > .zero else { return }
+        let interval = UInt64(self.interval.nanoseconds)
+        let end = NIODeadline.uptimeNanoseconds((now.uptimeNanoseconds / interval + 1) * interval)
+        self.pause = context.eventLoop.assumeIsolated().scheduleTask(deadline: end) {
+            self.pause = nil
+            // Ask all handlers again, because they may have stopped reading in the meantime.
+            if exchange(&self.isReadPostponed, with: false) { context.channel.read() }
+        }
     }
 
     func read(context: ChannelHandlerContext) {
         if self.pause == nil { context.read() } else { self.isReadPostponed = true }
+    }
+
+    func flush(context: ChannelHandlerContext) {
+        self.unansweredSince = nil
+        context.flush()
     }
 }

@@ -69,7 +69,7 @@ struct LoadFlags: ParsableArguments {
 
     @Option(
         help:
-            "Let the controllers read busy connections only this often: 0ms to 50ms. Delays calls, but saves processor time."
+            "Let the controllers read busy connections only this often: 0ms to 50ms. Delays calls, but saves processor time. By default, they do so only for connections that carry nothing but extensions."
     )
     var readInterval: DurationArgument?
 

@@ -25,7 +25,7 @@ struct LoadOptions: Sendable {
     /// The maximum number of connections that each event loop opens at the same time.
     var dials: Int
     /// The log-in parameter `read-interval-ms`.
-    var readIntervalMilliseconds: Int64
+    var readIntervalMilliseconds: Int64?
     /// The start of the leases' names.
     var prefix: String
     /// The value of `--namespace`. Empty for the cluster's default.

@@ -85,7 +85,7 @@ struct RunCommand: AsyncParsableCommand {
             bulk: load.bulk,
             threads: load.threads,
             dials: load.dials ?? 32,
-            readIntervalMilliseconds: load.readInterval?.milliseconds ?? 0,
+            readIntervalMilliseconds: load.readInterval?.milliseconds,
             prefix: load.prefix ?? "leaseclaimer-\(runID)",
             namespace: load.namespace ?? "",
             runID: runID,

@@ -25,6 +25,7 @@ final class APISession: RPCHandler {
     /// This token is cancelled when the connection closes or the server stops.
     private let waitCancellation = CancellationToken()
     private let claims: ClaimCombiner
+    private let readInterval = NIOLockedValueBox(AutomaticReadInterval())
     private let timer = NIOLockedValueBox<Scheduled<Void>?>(nil)
 
     init(
@@ -53,6 +54,7 @@ final class APISession: RPCHandler {
 
     func handle(_ request: RPCRequest, reply: RPCReply) {
         self.claims.startWaiting()
+        self.updateReadInterval(canWait: false)
         let name = RPCCallName(facade: request.facade, version: request.version, method: request.method)
         let reply = self.services.meter.counting(name, reply)
         guard self.services.gate.isOpen else { return reply.fail(.stopping) }
@@ -113,6 +115,7 @@ final class APISession: RPCHandler {
                 BulkFastPath.countOrdinaryItems(parameters)
             })
         {
+            self.updateReadInterval(canWait: false)
             return { self.services.meter.counting(call, $0).succeed { $0.writeRefusals(rejection, count: count) } }
         }
         guard
@@ -124,6 +127,7 @@ final class APISession: RPCHandler {
                 ids: client.operationIDs
             )
         else { return nil }
+        self.updateReadInterval(canWait: AutomaticReadInterval.canWait(operations, timeout: timeout))
         return { reply in
             let reply = self.services.meter.counting(call, reply)
             do throws(RPCFailure) {
@@ -140,6 +144,11 @@ final class APISession: RPCHandler {
                 reply.fail(error)
             }
         }
+    }
+
+    private func updateReadInterval(canWait: Bool) {
+        guard let interval = self.readInterval.withLockedValue({ $0.received(canWait: canWait) }) else { return }
+        self.connection.setReadInterval(interval)
     }
 
     // MARK: Plain HTTP
@@ -247,7 +256,10 @@ final class APISession: RPCHandler {
             }
             self.state.withLockedValue { $0.loggedIn(as: client, now: .now()) }
             self.connection.logIn(client.quota?.requests)
-            if login.readInterval > 0 { self.connection.setReadInterval(.milliseconds(login.readInterval)) }
+            if let interval = login.readInterval {
+                self.readInterval.withLockedValue { $0.disable() }
+                self.connection.setReadInterval(.milliseconds(interval))
+            }
             // The timer is still set to the time limit for the log-in. Set it again: an agent must now call
             // `Pinger.Ping` in time, and a user has no time limit.
             self.checkTimeout()
