@@ -40,6 +40,9 @@ final class LinkHandler: ChannelInboundHandler {
     /// because Raft's messages have to wait for all bytes that are already in the buffer.
     private static let unsentBytesInKernel = 16 << 10
 
+    /// The size of one read from the socket in bytes, and the maximum number of reads in one turn of the event loop.
+    static let readLimit = (bytes: 64 << 10, count: 8 as UInt)
+
     private let link: Link
     private let receivers: PeerReceivers
     /// Whether this controller opened the connection.
@@ -223,6 +226,11 @@ final class LinkHandler: ChannelInboundHandler {
             self.sendHello(context)
         }
         self.state = .open
+        // An accepted connection begins with the API server's limits for clients, which allow one small read in each turn of the
+        // event loop. A busy leader would then leave a backlog in the socket, where urgent messages cannot overtake others.
+        let options = context.channel.syncOptions
+        try? options?.setOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Self.readLimit.bytes))
+        try? options?.setOption(.maxMessagesPerRead, value: Self.readLimit.count)
         self.link.opened(context.channel, version: hello.commonVersion() ?? 0)
     }
 

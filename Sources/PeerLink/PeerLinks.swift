@@ -95,7 +95,7 @@ package final class PeerLinks: Sendable {
         self.topics = topics
     }
 
-    private var links: [UInt64: Link] { self.openLinks.withLockedValue { $0 } ?? [:] }
+    var links: [UInt64: Link] { self.openLinks.withLockedValue { $0 } ?? [:] }
 
     /// Connects to the controllers that were added to the identity's members, and disconnects those that were removed.
     package func membersChanged() {

@@ -64,6 +64,22 @@ private struct Inbox: Sendable {
         await controllers.close()
     }
 
+    @Test("neither end of a connection keeps the small read limits of clients")
+    func readLimits() async throws {
+        let controllers = try await TestControllers(count: 3)
+        let (first, second) = (controllers.links(0), controllers.links(1))
+        await Self.connected(first, second)
+        for link in [first.links[second.local], second.links[first.local]] {
+            let channel = try #require(link?.channel)
+            let buffers = try await channel.getOption(.recvAllocator).get()
+            #expect(buffers.nextBufferSize() == LinkHandler.readLimit.bytes)
+            #expect(try await channel.getOption(.maxMessagesPerRead).get() == LinkHandler.readLimit.count)
+        }
+        await first.close()
+        await second.close()
+        await controllers.close()
+    }
+
     @Test("after a restart of either controller they connect again, and the newest message with a key arrives")
     func reconnection() async throws {
         let controllers = try await TestControllers(count: 3)
