@@ -208,6 +208,20 @@ import Testing
         try await test.stop()
     }
 
+    @Test("only a follower limits its claims in progress before the first rejection", arguments: [1, 2] as [UInt64])
+    func followerLimit(leader: UInt64) async throws {
+        let test = try await ManagerUnderTest(leader: leader)
+        for first in stride(from: 0, to: ClaimWindow.followerLimit, by: 512) {
+            #expect(test.manager.rejectClaims { 512 } == nil)
+            let operations = (first..<first + 512).map { operation(claim("lease-\($0)"), id: UInt64($0)) }
+            test.manager.perform(LeaseCall(operations: operations, timeout: .seconds(60)) { _, _ in })
+        }
+        #expect((test.manager.rejectClaims { 512 } == nil) == (leader == 1))
+        for call in test.manager.calls.all.filter({ $0.bulkClaims > 0 }).prefix(1) { call.finish(.abandoned) }
+        #expect(test.manager.rejectClaims { 512 } == nil)
+        try await test.stop()
+    }
+
     @Test("without further rejections, the limit for claims in progress doubles a few times and then ends")
     func claimWindowEnd() {
         var window = ClaimWindow()

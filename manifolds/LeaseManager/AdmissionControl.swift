@@ -56,7 +56,7 @@ enum AdmissionControl {
     }
 }
 
-/// During an overload, limits how many claims of bulk calls this controller has in progress. Smaller calls, and calls for the
+/// Limits how many claims of bulk calls this controller has in progress. Smaller calls, and calls for the
 /// controllers' own leases, are neither counted nor limited.
 ///
 /// The leader's report alone is not enough. Each time the leader reports that it accepts claims again, the controllers would
@@ -72,6 +72,9 @@ struct ClaimWindow: Sendable {
     static let quietTicks = 8
     /// The delay that clients should wait after a rejection, in milliseconds.
     static let retryAfterMilliseconds: UInt32 = 250
+    /// A follower rejects large calls while it has this many claims in progress, even before the leader has rejected any. They are enough
+    /// to fill a log entry. At the start of an overload, further claims would keep the leader so busy that its report would arrive late.
+    static let followerLimit = 4_096
 
     private var inProgress = 0
     private var limit: Double?
@@ -79,6 +82,10 @@ struct ClaimWindow: Sendable {
 
     /// Whether another bulk call may start. If none is in progress, one always may, so that the limit can grow again.
     var admitsCall: Bool { Double(self.inProgress) < self.limit ?? .infinity }
+
+    func admitsCall(by route: Route) -> Bool {
+        self.admitsCall && (route == .here || self.inProgress < Self.followerLimit)
+    }
 
     mutating func started(_ count: Int) { self.inProgress += count }
 

@@ -287,7 +287,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? {
         guard let route = self.routing.state().state.route,
             let retryAfter = self.load(by: route).claimRetryAfterMilliseconds
-                ?? self.calls.withClaimWindow({ $0.admitsCall ? nil : ClaimWindow.retryAfterMilliseconds }),
+                ?? self.calls.withClaimWindow({ $0.admitsCall(by: route) ? nil : ClaimWindow.retryAfterMilliseconds }),
             let count = count()
         else { return nil }
         self.calls.count { statistics in
@@ -322,11 +322,10 @@ final class LeaseManagerWorker: Worker, LeaseService {
         var held: [(index: Int, grant: Grant)] = []
         raft.read { state in
             for index in pending.entries.indices where pending.entries[index].isNewClaim(in: round) {
-                let operation = pending.operations[index]
-                guard case .claim(let key, let holder, _) = operation.command,
+                guard case .claim(let key, let holder, _) = pending.operations[index].command,
                     let lease = state.lease(key), lease.remainingMilliseconds > 0, !lease.isRevoking,
                     lease.holder != holder,
-                    state.storedResult(of: operation.id, key: key) == nil
+                    state.storedResult(of: pending.operations[index].id, key: key) == nil
                 else { continue }
                 held.append((index, lease.grant))
             }
