@@ -28,6 +28,24 @@ import Utilities
         try await bench.close()
     }
 
+    @Test("a delayed entry is sent even if no other message follows")
+    func delayedEntry() async throws {
+        let bench = try await ShellBench()
+        var sent = bench.sent.stream.makeAsyncIterator()
+        for message in [Message.entries(1...1), .entries(2...2)] {
+            let isDelayed = try await bench.onLoop { shell in
+                shell.appends.committed(proposedAt: .sinceBoot() + .seconds(60), without: [ServerID(2)])
+                shell.send(message, to: ServerID(2))
+                return !shell.appends.isEmpty
+            }
+            #expect(isDelayed)
+            #expect(await sent.next() == message)
+        }
+        await bench.store.waitForSave()
+        bench.store.release()
+        try await bench.close()
+    }
+
     @Test("a caller whose deadline has passed is notified although its entry was never applied")
     func expiredWaiters() async throws {
         let bench = try await ShellBench()
@@ -120,6 +138,7 @@ private struct ShellBench: Sendable {
     let threads = RaftThreads(eventLoop: MultiThreadedEventLoopGroup.singleton.next())
     let access: RaftAccess
     let halts: AsyncStream<NodeHalt>
+    let sent = AsyncStream.makeStream(of: Message.self)
     private let mailbox: RaftMailbox
 
     var loop: any EventLoop { self.threads.eventLoop }
@@ -144,7 +163,7 @@ private struct ShellBench: Sendable {
         self.mailbox = mailbox
         self.access = RaftAccess(mailbox: mailbox, replica: replica, meter: meter, status: status, events: events)
         self.halts = halts
-        let (store, threads) = (self.store, self.threads)
+        let (store, threads, sent) = (self.store, self.threads, self.sent.continuation)
         try await loop.submit {
             let server = Server(id: ServerID(1), address: "127.0.0.1:20001")
             let now = Milliseconds(clamping: Uptime.sinceBoot().wholeMilliseconds)
@@ -160,7 +179,7 @@ private struct ShellBench: Sendable {
                 parts: RaftShell.Parts(
                     eventLoop: loop,
                     disk: DiskQueue(store: store, pool: threads.disk, eventLoop: loop),
-                    send: { _, _ in },
+                    send: { message, _ in sent.yield(message) },
                     snapshots: threads.snapshots,
                     operations: TestOperations(),
                     limits: RaftShell.Limits(operations: 16, bytes: 1 << 20),

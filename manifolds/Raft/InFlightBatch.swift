@@ -10,6 +10,14 @@ struct InFlightBatch {
     let proposedAt: Uptime
     let submissions: [Submission]
 
+    /// Whether clients of any follower may be waiting for this entry, because it has a read or a critical operation such as a revoke.
+    var isUrgent: Bool {
+        self.submissions.indices.contains {
+            let operationClass = self.submissions[$0].operationClass
+            return operationClass == .read || operationClass == .critical
+        }
+    }
+
     /// Sends the results of the applied log entry to the callers.
     ///
     /// - Parameter results: one result for each operation, or `nil` if the entry could not be decoded. Such an entry
@@ -23,11 +31,11 @@ struct InFlightBatch {
                 continue
             }
             let needsHolders = submission.address.needsHolders
-            var operations = submission.operations.makeIterator()
+            var operations = needsHolders ? submission.operations.makeIterator() : nil
             batcher.reply(to: submission) {
                 guard var result = results?[position] else { return .rejected(Rejection(.tryAgain)) }
                 position += 1
-                if needsHolders, let operation = operations.next() { result = result.completed(with: operation) }
+                if let operation = operations?.next() { result = result.completed(with: operation) }
                 return .applied(result, index: index)
             }
         }

@@ -69,6 +69,7 @@ final class RaftShell {
     /// The callers that wait for a change of the members, by tag.
     var memberChanges: [UInt64: (MemberChangeFailure?) -> Void] = [:]
     var lag = LagReports()
+    var appends = AppendBatcher()
 
     /// The actions that are not performed yet. While a term and vote are being written to the disk, all later actions
     /// wait here.
@@ -78,6 +79,7 @@ final class RaftShell {
     private var isSaving = false
     private var isPerforming = false
     private var timer: (at: Milliseconds, task: Scheduled<Void>)?
+    private var appendTimer: Scheduled<Void>?
     private var handovers: [EventLoopPromise<Void>] = []
 
     init(node: consuming Node<LeaseMachine>, parts: Parts) {
@@ -125,6 +127,7 @@ final class RaftShell {
         self.isClosed = true
         self.timer?.task.cancel()
         self.timer = nil
+        self.sendDelayedEntries()
         self.parts.operations.detach(self.parts.consumer)
         for batch in exchange(&self.inFlight, with: []) { batch.submissions.reply(.unknown(Rejection(.stopping))) }
         self.waiters.failAll()
@@ -255,7 +258,7 @@ final class RaftShell {
         }
     }
 
-    private func send(_ message: Message, to peer: ServerID) {
+    func send(_ message: Message, to peer: ServerID) {
         if case .appendEntries = message {
             // Do not read entries for a peer that cannot receive them. The node repeats them with a later heartbeat.
             if message.lacksData, !self.parts.isConnected(peer) { return }
@@ -267,10 +270,21 @@ final class RaftShell {
             if message.lacksData { self.waitingForDisk[peer] = [] }
         }
         if message.lacksData {
-            self.parts.disk.loadData(of: message, for: peer)
-        } else {
-            self.parts.send(message, peer)
+            self.sendDelayedEntries()
+            return self.parts.disk.loadData(of: message, for: peer)
         }
+        self.appends.add(message, for: peer, now: .sinceBoot(), send: self.parts.send)
+        guard !self.appends.isEmpty, self.appendTimer == nil else { return }
+        let delay = TimeAmount(AppendBatcher.longestDelay)
+        self.appendTimer = self.parts.eventLoop.assumeIsolated().scheduleTask(in: delay) {
+            self.appendTimer = nil
+            self.sendDelayedEntries()
+        }
+    }
+
+    private func sendDelayedEntries() {
+        self.appendTimer.take()?.cancel()
+        self.appends.flush(send: self.parts.send)
     }
 
     private func encodeSnapshot(at index: LogIndex) {
