@@ -65,22 +65,41 @@ import Utilities
         for step in 0..<12_000 {
             let slot = Int.random(in: 0..<4_000, using: &generator)
             if step < 3_000 || step % 20 == 0 {
-                if expected.insert(slot).inserted { sorted.insert(slot) { $0 < slot } }
+                if expected.insert(slot).inserted { sorted.insert(slot, at: sorted.position { $0 < slot }) }
             } else if expected.remove(slot) != nil {
-                sorted.removeFirst { $0 < slot }
+                sorted.remove(at: sorted.position { $0 < slot })
             }
             guard step % 500 == 0 else { continue }
             var (found, comparisons) = ([Int](), 0)
-            sorted.forEach {
+            let start = sorted.position {
                 comparisons += 1
                 return $0 < slot
-            } _: {
+            }
+            sorted.forEach(from: start) {
                 found.append($0)
                 return true
             }
             #expect(found == expected.filter { $0 >= slot }.sorted())
             #expect(comparisons < 20)
         }
+    }
+
+    @Test("consecutive slots are added and removed with few comparisons")
+    func consecutive() {
+        var (sorted, comparisons, found) = (SortedSlots(), 0, [Int]())
+        for (step, slot) in (Array(0..<2_000) + Array(1..<1_999)).enumerated() {
+            let position = sorted.position {
+                comparisons += 1
+                return $0 < slot
+            }
+            if step < 2_000 { sorted.insert(slot, at: position) } else { sorted.remove(at: position) }
+            if step == 2_200 { #expect(comparisons < 2 * step) }
+        }
+        sorted.forEach(from: (0, 0)) {
+            found.append($0)
+            return true
+        }
+        #expect(found == [0, 1_999])
     }
 }
 

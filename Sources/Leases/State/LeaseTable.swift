@@ -154,44 +154,27 @@ struct LeaseTable: Sendable {
         }
     }
 
-    /// Compares the keys of leases with one key. A closure that used the whole table would copy it for each comparison.
-    private struct KeyComparison {
-        let leases: ChunkedArray<LeaseRecord>
-        let names: LeaseTexts
-        let groups: [LeaseKey]
-        let name: UnsafeRawBufferPointer
-        let group: LeaseKey
-        let number: Int
-
-        /// Whether the key of the lease in `slot` is the smaller one.
-        @inline(__always)
-        func isBefore(_ slot: Int) -> Bool {
-            let lease = self.leases[slot]
-            if Int(lease.group) != self.number, !self.groups[Int(lease.group)].hasSameGroup(as: self.group) {
-                return self.groups[Int(lease.group)] < self.group
-            }
-            return self.names.withTexts(at: lease.names) { stored, _ in stored.compareBytes(with: self.name) < 0 }
+    /// Whether the key of the lease in `slot` is smaller than the key with `name` in `group`. This is faster if `number` is the number
+    /// of that namespace and model.
+    @inline(__always)
+    private func isBefore(_ slot: Int, _ name: UnsafeRawBufferPointer, in group: LeaseKey, number: UInt32?) -> Bool {
+        let lease = self.leases[slot]
+        if lease.group != number, !self.groups.keys[Int(lease.group)].hasSameGroup(as: group) {
+            return self.groups.keys[Int(lease.group)] < group
         }
+        return self.names.withTexts(at: lease.names) { stored, _ in stored.compareBytes(with: name) < 0 }
     }
 
-    /// Prepares comparisons with a key. They are faster if `number` is the number of the key's namespace and model.
-    private func comparison(with name: UnsafeRawBufferPointer, in group: LeaseKey, number: Int) -> KeyComparison {
-        KeyComparison(
-            leases: self.leases,
-            names: self.names,
-            groups: self.groups.keys,
-            name: name,
-            group: group,
-            number: number
-        )
+    /// Returns the position in `sorted` at which a lease is stored, or must be inserted.
+    @inline(never)
+    private func position(of name: UnsafeRawBufferPointer, in group: LeaseKey, number: UInt32?) -> SortedSlots.Position
+    {
+        self.sorted.position { self.isBefore($0, name, in: group, number: number) }
     }
 
     /// Calls `body` with the slots in the order of their keys, beginning at `first`, until `body` returns false.
     func forEach(from first: LeaseKey, _ body: (Int) -> Bool) {
-        first.name.withBytes { name in
-            let comparison = self.comparison(with: name, in: first, number: -1)
-            self.sorted.forEach(notBefore: { comparison.isBefore($0) }, body)
-        }
+        self.sorted.forEach(from: first.name.withBytes { self.position(of: $0, in: first, number: nil) }, body)
     }
 
     func key(_ slot: Int) -> LeaseKey {
@@ -283,8 +266,7 @@ struct LeaseTable: Sendable {
             self.leases[slot] = lease
         }
         self.slotsByKey.insert(slot, hash: hash)
-        let comparison = self.comparison(with: name, in: group, number: Int(lease.group))
-        self.sorted.insert(slot) { comparison.isBefore($0) }
+        self.sorted.insert(slot, at: self.position(of: name, in: group, number: lease.group))
         self.count += 1
         self.countByNamespace.add(group)
         if case .session(let session) = new.end {
@@ -313,13 +295,11 @@ struct LeaseTable: Sendable {
         let lease = self.leases[slot]
         if lease.isInSession { self.sessions[Int(lease.end)]?.leaseRemoved() }
         let group = self.groups.keys[Int(lease.group)]
-        var sorted = exchange(&self.sorted, with: SortedSlots())
-        let hash = self.names.withTexts(at: lease.names) { name, _ in
-            let comparison = self.comparison(with: name, in: group, number: Int(lease.group))
-            sorted.removeFirst { comparison.isBefore($0) }
-            return KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
+        let (position, hash) = self.names.withTexts(at: lease.names) { name, _ in
+            let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
+            return (self.position(of: name, in: group, number: lease.group), hash)
         }
-        self.sorted = sorted
+        self.sorted.remove(at: position)
         self.slotsByKey.remove(slot, hash: hash)
         self.names.remove(at: lease.names)
         self.groups.release(Int(lease.group))

@@ -3,19 +3,19 @@
 /// The slots are stored in short arrays, like the leaves of a B-tree. So a change moves few of them, and a copy shares all
 /// unchanged arrays with the original.
 struct SortedSlots: Sendable {
+    /// A position is valid until the next change.
+    typealias Position = (leaf: Int, index: Int)
+
     private static let leafCapacity = 512
 
     /// None of these arrays is empty.
     private var leaves: [[UInt32]] = []
-    /// Where the last slot was inserted. Leases with consecutive names are often claimed together, so `insert` tries the next
-    /// position first.
+    /// `position` first tries the position after this one, because leases with consecutive names often change together.
     private var last = (leaf: 0, index: 0)
 
-    /// Adds a slot. `isBefore` must return whether the key in another slot is smaller than the new one.
-    @inline(__always)
-    mutating func insert(_ slot: Int, isBefore: (Int) -> Bool) {
+    mutating func insert(_ slot: Int, at position: Position) {
         guard !self.leaves.isEmpty else { return self.leaves.append([UInt32(slot)]) }
-        let (leaf, index) = self.positionAfterLast(isBefore) ?? self.position(isBefore)
+        let (leaf, index) = position
         self.leaves[leaf].insert(UInt32(slot), at: index)
         self.last = (leaf, index)
         guard self.leaves[leaf].count == Self.leafCapacity else { return }
@@ -24,10 +24,10 @@ struct SortedSlots: Sendable {
         self.leaves.insert(upper, at: leaf + 1)
     }
 
-    /// Removes the first slot for which `isBefore` returns false. There must be such a slot.
-    mutating func removeFirst(notBefore isBefore: (Int) -> Bool) {
-        let (leaf, index) = self.position(isBefore)
+    mutating func remove(at position: Position) {
+        let (leaf, index) = position
         self.leaves[leaf].remove(at: index)
+        self.last = (leaf, max(index - 1, 0))
         if self.leaves[leaf].isEmpty {
             self.leaves.remove(at: leaf)
         } else if leaf > 0, self.leaves[leaf - 1].count + self.leaves[leaf].count < Self.leafCapacity / 4 {
@@ -36,28 +36,28 @@ struct SortedSlots: Sendable {
         }
     }
 
-    /// Calls `body` with the slots in order, from the first one for which `isBefore` returns false, until `body` returns false.
-    func forEach(notBefore isBefore: (Int) -> Bool, _ body: (Int) -> Bool) {
-        guard !self.leaves.isEmpty else { return }
-        let (first, index) = self.position(isBefore)
+    /// Calls `body` with the slots in order, from `position` on, until `body` returns false.
+    func forEach(from position: Position, _ body: (Int) -> Bool) {
+        let (first, index) = position
         for leaf in first..<self.leaves.count {
             for slot in self.leaves[leaf].dropFirst(leaf == first ? index : 0) where !body(Int(slot)) { return }
         }
     }
 
-    /// Returns the position after `last` if the key belongs there. `last` may be outdated, so this compares the key with both neighbours.
+    /// Returns the position of the first slot for which `isBefore` returns false, or the end. `isBefore` must return whether the key
+    /// in a slot is smaller than the wanted one.
     @inline(__always)
-    private func positionAfterLast(_ isBefore: (Int) -> Bool) -> (leaf: Int, index: Int)? {
-        let (leaf, index) = self.last
-        guard leaf < self.leaves.count, index < self.leaves[leaf].count, isBefore(Int(self.leaves[leaf][index])) else {
-            return nil
+    func position(_ isBefore: (Int) -> Bool) -> Position {
+        guard !self.leaves.isEmpty else { return (0, 0) }
+        // `last` may be outdated, so compare the key with both neighbours.
+        let (last, next) = (self.last, self.last.index + 1)
+        if last.leaf < self.leaves.count, next <= self.leaves[last.leaf].count,
+            isBefore(Int(self.leaves[last.leaf][last.index])),
+            next < self.leaves[last.leaf].count
+                ? !isBefore(Int(self.leaves[last.leaf][next])) : last.leaf == self.leaves.count - 1
+        {
+            return (last.leaf, next)
         }
-        let next = self.leaves[leaf].dropFirst(index + 1).first ?? self.leaves.dropFirst(leaf + 1).first?.first
-        return next.map { isBefore(Int($0)) } == true ? nil : (leaf, index + 1)
-    }
-
-    @inline(__always)
-    private func position(_ isBefore: (Int) -> Bool) -> (leaf: Int, index: Int) {
         let leaf = Self.search(self.leaves.count - 1) { isBefore(Int(self.leaves[$0][self.leaves[$0].count - 1])) }
         let slots = self.leaves[leaf]
         return (leaf, Self.search(slots.count) { isBefore(Int(slots[$0])) })
