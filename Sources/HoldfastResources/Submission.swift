@@ -33,7 +33,7 @@ package struct Submission: Sendable {
 
     private init(_ operations: ArraySlice<LeaseOperation>, deadline: Uptime, address: ReplyAddress) {
         self.operationClass = operations.isEmpty ? .read : operations[operations.startIndex].operationClass
-        self.approximateBytes = max(operations.indices.reduce(0) { $0 + operations[$1].approximateBytes }, 64)
+        self.approximateBytes = max(operations.approximateBytes, 64)
         self.operations = operations
         self.deadline = deadline
         self.address = address
@@ -54,11 +54,11 @@ package struct Submission: Sendable {
         deadline: Uptime,
         address: ReplyAddress
     ) -> [Submission] {
-        let all = Submission(operations, deadline: deadline, address: address)
         let isBulk =
             operations.count >= Self.smallestBulk
             && operations.indices.allSatisfy { operations[$0].operationClass == .extend }
-        return isBulk ? [all] : all.singles
+        if isBulk || operations.count <= 1 { return [Submission(operations, deadline: deadline, address: address)] }
+        return Self.singles(operations, deadline: deadline, leaseExpiry: nil, address: address)
     }
 
     /// Creates a submission whose outcome is passed to the closure `reply`.
@@ -98,13 +98,28 @@ package struct Submission: Sendable {
     /// One submission for each operation. Each has a copy of its operation, so that it does not keep the others in memory.
     package var singles: [Submission] {
         guard self.isBulk else { return [self] }
-        return self.operations.enumerated().map { offset, operation in
-            Submission(
-                operation: operation,
-                deadline: self.deadline,
-                leaseExpiry: self.leaseExpiry,
-                address: self.address.advanced(by: offset)
+        return Self.singles(
+            self.operations,
+            deadline: self.deadline,
+            leaseExpiry: self.leaseExpiry,
+            address: self.address
+        )
+    }
+
+    private static func singles(
+        _ operations: ArraySlice<LeaseOperation>,
+        deadline: Uptime,
+        leaseExpiry: Uptime?,
+        address: ReplyAddress
+    ) -> [Submission] {
+        operations.indices.map { index in
+            var single = Submission(
+                [operations[index]],
+                deadline: deadline,
+                address: address.advanced(by: index - operations.startIndex)
             )
+            single.leaseExpiry = leaseExpiry
+            return single
         }
     }
 }

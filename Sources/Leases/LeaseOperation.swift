@@ -124,8 +124,8 @@ package struct LeaseOperation: Hashable, Sendable {
     package let operationClass: OperationClass
     /// Whether the operation is for a lease of the controllers themselves.
     package let isSingularController: Bool
-    /// Whether the requested lease lasts as long as the session of its holder.
-    package let isInSession: Bool
+    /// Whether the operation requests a lease with a time limit of its own, and not one that lasts as long as a session.
+    package let needsRenewal: Bool
     let isSession: Bool
     let commandBytes: Int32
 
@@ -134,7 +134,12 @@ package struct LeaseOperation: Hashable, Sendable {
     ///
     /// The covered extensions have the same lease and holder, and the same or an earlier `notAfter`. There are at most
     /// `LeaseLimits.coveredOperations`. Only an extension can cover others.
-    package var covers: [OperationID]
+    package var covers: [OperationID] {
+        get { self.coveredIDs ?? [] }
+        set { self.coveredIDs = newValue.isEmpty ? nil : newValue }
+    }
+    /// `covers`, or `nil` if that is empty. Copying even an empty array takes time.
+    private(set) var coveredIDs: [OperationID]?
 
     package init(
         id: OperationID,
@@ -147,7 +152,7 @@ package struct LeaseOperation: Hashable, Sendable {
         self.notAfter = notAfter
         self.command = command
         self.token = token
-        self.covers = covers
+        self.coveredIDs = covers.isEmpty ? nil : covers
         let (kind, key, otherBytes): (OperationKind, LeaseKey, Int) =
             switch command {
             case .claim(let key, let holder, _), .candidate(let key, let holder, _, _, _):
@@ -165,7 +170,7 @@ package struct LeaseOperation: Hashable, Sendable {
         self.isSingularController = key.isSingularController
         self.operationClass = self.isSingularController ? .critical : OperationClass(kind)
         self.isSession = key.isSession
-        self.isInSession = command.milliseconds == 0
+        self.needsRenewal = (command.milliseconds ?? 0) > 0
     }
 }
 

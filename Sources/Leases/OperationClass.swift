@@ -39,7 +39,7 @@ extension LeaseOperation {
 
     /// The approximate size of the operation in memory, in bytes. In a log entry, the encoded operation usually needs a
     /// third of this size, and never more than this size.
-    package var approximateBytes: Int { Int(self.commandBytes) + 16 * self.covers.count }
+    package var approximateBytes: Int { Int(self.commandBytes) + 16 * (self.coveredIDs?.count ?? 0) }
 
     /// Whether both operations extend the same lease for the same holder and token, so that they can be merged.
     package func extendsSame(as other: LeaseOperation) -> Bool {
@@ -61,4 +61,9 @@ extension LeaseOperation {
         operation.command = .extend(key, holder: holder, milliseconds: milliseconds)
         return operation
     }
+}
+
+extension ArraySlice<LeaseOperation> {
+    /// The total `approximateBytes` of the operations. A loop in another module would copy each operation.
+    package var approximateBytes: Int { self.indices.reduce(0) { $0 + self[$1].approximateBytes } }
 }

@@ -142,7 +142,8 @@ extension Simulation {
             ? client.clock.reading(at: self.now) + grant.remainingMilliseconds : current.firstSent + trusted - 250
         guard until > client.clock.reading(at: self.now) else { return }
         self.clients[index].leases.removeAll { $0.key == key }
-        let version = current.operation.isInSession ? grant.sessionVersion : nil
+        let version =
+            current.operation.kind.requestsLease && !current.operation.needsRenewal ? grant.sessionVersion : nil
         self.clients[index].leases.append(
             SimulatedClient.HeldLease(key: key, until: until, token: grant.token, sessionVersion: version)
         )

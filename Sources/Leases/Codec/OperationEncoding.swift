@@ -73,7 +73,7 @@ package struct OperationWriter {
         case .extend(let key, let holder, let milliseconds):
             self.writeStart(of: operation, .extend, key, duration: milliseconds, to: &bytes)
             bytes.append(text: holder.text)
-            guard !operation.covers.isEmpty else { return }
+            guard operation.coveredIDs != nil else { return }
             bytes.append(UInt8(truncatingIfNeeded: min(operation.covers.count, LeaseLimits.coveredOperations)))
             for id in operation.covers.prefix(LeaseLimits.coveredOperations) { bytes.append(id) }
         case .candidate(let key, let holder, let milliseconds, let priority, let requestsHandover):
@@ -107,7 +107,7 @@ package struct OperationWriter {
         to bytes: inout [UInt8]
     ) {
         let notAfter = operation.notAfter.milliseconds
-        let hasCovers = !operation.covers.isEmpty && kind == .extend
+        let hasCovers = operation.coveredIDs != nil && kind == .extend
         let hasNextID = operation.id == self.previous.nextID
         let hasSameNotAfter = notAfter == self.previous.notAfter
         let hasSameDuration = duration != nil && duration == self.previous.duration

@@ -261,10 +261,11 @@ enum ResultPriority: Int, CaseIterable, Sendable {
     case extend
     case critical
 
-    init(_ kind: OperationEncoding.Kind, _ group: OperationGroup) {
+    init(_ kind: OperationEncoding.Kind, _ group: borrowing OperationGroup) {
+        let (isSingularController, isSession) = (group.isSingularController, group.isSession)
         switch kind {
-        case .claim, .candidate: self = group.isSingularController ? .critical : .claim
-        case .extend: self = group.isSingularController || group.isSession ? .critical : .extend
+        case .claim, .candidate: self = isSingularController ? .critical : .claim
+        case .extend: self = isSingularController || isSession ? .critical : .extend
         case .revoke, .pin, .unpin, .resolve, .account: self = .critical
         }
     }

@@ -158,7 +158,8 @@ struct CurrentOperation {
     let fingerprint: UInt32
     /// The ids of the other extensions that this extension replaces. Its result is also stored under these ids; see
     /// `LeaseOperation.covers`.
-    let covers: [OperationID]
+    var covers: [OperationID] { self.item.covers(in: self.bytes) }
+    private let bytes: UnsafeRawBufferPointer
     /// For a `resolve`, the id of the operation whose result is requested. Nil for all other commands.
     let resolvedID: OperationID?
     /// The slot of the lease in `LeaseTable`, or nil while the lease is free.
@@ -169,7 +170,7 @@ struct CurrentOperation {
         _ item: EncodedOperations.Item,
         _ lookup: LeaseLookup,
         _ slot: Int?,
-        _ group: OperationGroup,
+        _ group: borrowing OperationGroup,
         _ bytes: UnsafeRawBufferPointer
     ) {
         self.item = item
@@ -178,7 +179,7 @@ struct CurrentOperation {
             item.holderOrEntity?.bytes(in: bytes) ?? UnsafeRawBufferPointer(start: nil, count: 0)
         self.keyHash = lookup.hash
         self.idHash = KeyedHash.process(item.id)
-        self.covers = item.covers(in: bytes)
+        self.bytes = bytes
         self.resolvedID = item.kind == .resolve ? item.id(0, in: bytes) : nil
         self.slot = slot
         var hash = group.fingerprint(of: item.kind)

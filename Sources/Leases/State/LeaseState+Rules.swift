@@ -83,6 +83,7 @@ extension LeaseState {
             notAfter: notAfter.milliseconds
         )
         if known == nil { self.results.insert(entry, hash: operation.idHash) }
+        guard operation.item.hasCovers else { return .stored(outcome) }
         for id in operation.covers where self.results[id] == nil {
             var covered = entry
             covered.id = id
@@ -162,10 +163,11 @@ extension LeaseState {
         let rejectedUntil = self.results.rejectedUntil[priority.rawValue]
         if notAfter <= rejectedUntil { return .refused(OperationResult.Limit.results) }
         // One of the extensions in `covers` may have been rejected before, because they can have an earlier `notAfter`.
-        if !operation.covers.isEmpty, !group.isOld, rejectedUntil > 0, self.globalTime.milliseconds <= rejectedUntil {
+        if operation.item.hasCovers, !group.isOld, rejectedUntil > 0, self.globalTime.milliseconds <= rejectedUntil {
             return .resolved(.forgotten)
         }
-        guard !self.results.hasCapacity(for: priority, count: 1 + operation.covers.count) else { return nil }
+        let count = operation.item.hasCovers ? 1 + operation.covers.count : 1
+        guard !self.results.hasCapacity(for: priority, count: count) else { return nil }
         let latest = self.globalTime.advanced(byMilliseconds: LeaseLimits.rejectionMilliseconds).milliseconds
         self.results.reject(priority, notAfter: min(notAfter, latest))
         return notAfter <= latest ? .refused(OperationResult.Limit.results) : .resolved(.forgotten)

@@ -223,11 +223,12 @@ final class OpenWorkload: Workload {
             sent: now,
             deadline: now + timeout
         )
+        let (threads, thread) = (self.loop.options.threads, self.loop.number)
         self.loop.send(call, on: connection) { owner in
             let isFresh = owner & Self.freshMark != 0
             return LeaseRequestWriter.Item(
                 group: UInt8(ascii: operation == .critical ? "s" : isFresh ? "c" : "x"),
-                lease: Int(owner & ~Self.freshMark) * self.loop.options.threads + self.loop.number,
+                lease: Int(owner & ~Self.freshMark) * threads + thread,
                 contender: 0,
                 duration: isFresh ? self.plan.newLeaseDuration : self.plan.claimTime,
                 token: operation == .extend && self.sendsTokens ? self.held.leases[Int(owner)].token : nil
@@ -241,7 +242,9 @@ final class OpenWorkload: Workload {
         if call.isPreparation { return self.prepared(call, answers, now) }
         if answers.contains(where: { $0.outcome == .applied }) { self.counted.endGap(at: now) }
         if call.operation == .extend {
-            for (position, answer) in answers.enumerated() { self.extended(call, call.owner(position), answer, now) }
+            let before = self.counted.extendsGranted
+            for position in answers.indices { self.extended(call, call.owner(position), answers[position], now) }
+            self.loop.counts[.extend].totals.granted += self.counted.extendsGranted - before
             return
         }
         let duration = call.operation == .critical ? self.plan.claimTime : self.plan.newLeaseDuration
@@ -264,7 +267,6 @@ final class OpenWorkload: Workload {
             let safeUntil = call.sent + SafeTime.of(duration)
             guard self.held.granted(index, token: answer.token ?? 0, safeUntil: safeUntil) else { return }
             self.counted.extendsGranted += 1
-            self.loop.counts[.extend].totals.granted += 1
         case .held: self.lose(index, "held by another")
         case .never where answer.reason == "not-held": self.lose(index, "not held")
         case .refused, .never, .unknown, .error, .free:

@@ -45,7 +45,7 @@ final class APIClient: Sendable {
     func authorize(_ operations: [LeaseOperation], raft: @autoclosure () -> (any RaftService)?) throws(RPCFailure) {
         guard let quota = self.quota else { return }
         // An operation costs more than its request, because each controller keeps it in its log, its history and its state.
-        _ = quota.requests.charge(4 * operations.reduce(0) { $0 + $1.approximateBytes })
+        _ = quota.requests.charge(4 * operations[...].approximateBytes)
         for operation in operations { try self.authorize(operation) }
         guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return }
         // Without the replica, the checks below are impossible.

@@ -79,8 +79,7 @@ final class AuditLog: Sendable {
 
     /// Whether `record` logs this operation.
     static func includes(_ operation: LeaseOperation) -> Bool {
-        guard !operation.kind.requestsLease else { return false }
-        return switch operation.command {
+        switch operation.command {
         case .revoke(_, nil, _), .pin, .unpin: true
         default: false
         }

@@ -101,7 +101,11 @@ extension APIServices {
         _ reply: RPCReply
     ) throws(RPCFailure) -> LeaseCall {
         try client.authorize(operations, raft: self.raft.current)
-        let (isAudited, isBrief) = (operations.contains(where: AuditLog.includes), client.wantsBriefResults)
+        // Check the kind first, because the call of `includes` copies the operation.
+        let isAudited = operations.indices.contains {
+            !operations[$0].kind.requestsLease && AuditLog.includes(operations[$0])
+        }
+        let isBrief = client.wantsBriefResults
         return LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) {
             operations,
             outcomes in

@@ -131,7 +131,7 @@ extension JSONWriter {
         }
         self.writeStaticString("{\"outcome\":\"applied\"")
         self.writeTerms(of: grant)
-        self.writeNextRenewal(of: grant, operation())
+        if operation().needsRenewal { self.writeNextRenewal(of: grant) }
         self.writeStaticString("}")
     }
 
@@ -179,8 +179,7 @@ extension JSONWriter {
     /// Recommends that the holder renews the lease after half of the remaining time. During an overload, leases last longer than
     /// requested, so their holders then renew less often.
     @inline(__always)
-    private mutating func writeNextRenewal(of grant: borrowing Grant, _ operation: borrowing LeaseOperation) {
-        guard operation.kind.requestsLease, !operation.isInSession else { return }
+    private mutating func writeNextRenewal(of grant: borrowing Grant) {
         self.writeMember(",\"next-renewal-in-ms\":", grant.remainingMilliseconds / 2)
     }
 
@@ -189,7 +188,7 @@ extension JSONWriter {
         case .granted(let grant):
             self.writeStaticString(",\"outcome\":\"applied\"")
             self.writeGrant(grant)
-            self.writeNextRenewal(of: grant, operation)
+            if operation.needsRenewal { self.writeNextRenewal(of: grant) }
         case .held(let grant):
             self.writeStaticString(",\"outcome\":\"held\"")
             self.writeGrant(grant)
