@@ -276,6 +276,11 @@ extension ByteBuffer {
             let bytes = UnsafeMutableRawBufferPointer(rebasing: readable[skipped..<skipped + length])
             let twice = (UInt64(mask) << 32 | UInt64(mask)).bigEndian
             var offset = 0
+            while bytes.count - offset >= 32 {
+                let words = bytes.loadUnaligned(fromByteOffset: offset, as: SIMD4<UInt64>.self)
+                bytes.storeBytes(of: words ^ twice, toByteOffset: offset, as: SIMD4<UInt64>.self)
+                offset += 32
+            }
             while bytes.count - offset >= 8 {
                 let word = bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
                 bytes.storeBytes(of: word ^ twice, toByteOffset: offset, as: UInt64.self)
