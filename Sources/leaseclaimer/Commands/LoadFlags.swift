@@ -44,7 +44,7 @@ struct LoadFlags: ParsableArguments {
     @Flag(help: "Revoke the leases at the end.")
     var revoke = false
 
-    @Option(help: "The number of operations in each call.")
+    @Option(help: "The number of operations in each call, at most 1000.")
     var bulk = 1
 
     @Option(
@@ -63,7 +63,8 @@ struct LoadFlags: ParsableArguments {
 
     @Flag(
         inversion: .prefixedNo,
-        help: "Retry and extend at the times that the controllers recommend."
+        help:
+            "Retry and extend at the times that the controllers recommend. Does not affect --rate, --schedule and --in-flight."
     )
     var obeyHints = true
 

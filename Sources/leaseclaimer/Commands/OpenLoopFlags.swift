@@ -21,7 +21,10 @@ struct OpenLoopFlags: ParsableArguments {
     @Option(help: "The distribution of the operations over time: poisson or constant.")
     var arrivals = Arrivals.Spacing.poisson
 
-    @Option(help: "The maximum number of unanswered operations. Further ones are not sent, but counted.")
+    @Option(
+        help:
+            "The maximum number of unanswered operations. Further ones are counted as not sent, and so are extensions while each lease has an unanswered one."
+    )
     var outstanding = 20_000
 
     @Option(help: "The time limit of each operation.")
