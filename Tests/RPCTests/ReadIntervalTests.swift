@@ -77,6 +77,12 @@ import Testing
         }
     }
 
+    @Test("a read of 4 KiB prevents pauses for two seconds", arguments: [(4_095, true), (4_096, false)])
+    func busyClient(bytes: Int, pausesEarly: Bool) throws {
+        try self.receive(bytes)
+        #expect(try [1_999, 2_000].map(self.pauses) == [pausesEarly, true])
+    }
+
     @Test("the interval zero prevents pauses")
     func zeroInterval() throws {
         self.handler.interval = .zero

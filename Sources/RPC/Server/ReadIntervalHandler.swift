@@ -15,6 +15,10 @@ final class ReadIntervalHandler: ChannelDuplexHandler {
     private static let unansweredTime = TimeAmount.milliseconds(40)
     /// How long the client then counts as steady.
     private static let steadyTime = TimeAmount.milliseconds(250)
+    /// A read of at least this many bytes prevents pauses for `busyTime`. A client that sends so much may have reached its limit for
+    /// unanswered requests. If several connections share that limit, the pauses themselves would make the client seem steady.
+    private static let busyBytes = 4 << 10
+    private static let busyTime = TimeAmount.seconds(2)
 
     /// Zero prevents pauses.
     var interval: TimeAmount
@@ -23,6 +27,7 @@ final class ReadIntervalHandler: ChannelDuplexHandler {
     /// The time of the first read after the latest response.
     private var unansweredSince: NIODeadline?
     private var steadyUntil = NIODeadline.distantPast
+    private var busyUntil = NIODeadline.distantPast
 
     init(interval: TimeAmount) { self.interval = interval }
 
@@ -33,8 +38,9 @@ final class ReadIntervalHandler: ChannelDuplexHandler {
         let since = self.unansweredSince ?? now
         self.unansweredSince = since
         if now - since >= Self.unansweredTime { self.steadyUntil = now + Self.steadyTime }
+        if Self.unwrapInboundIn(data).readableBytes >= Self.busyBytes { self.busyUntil = now + Self.busyTime }
         // After a read that has filled its buffer, the socket probably has more bytes. A pause would then limit the throughput.
-        let mayPause = now < self.steadyUntil && Self.unwrapInboundIn(data).writableBytes > 0
+        let mayPause = now >= self.busyUntil && now < self.steadyUntil && Self.unwrapInboundIn(data).writableBytes > 0
         // Pass the bytes on first, because a request can change the interval.
         context.fireChannelRead(data)
         guard mayPause, self.pause == nil, self.interval > .zero else { return }
