@@ -73,7 +73,7 @@ struct ClaimWindow: Sendable {
     /// The delay that clients should wait after a rejection, in milliseconds.
     static let retryAfterMilliseconds: UInt32 = 250
     /// A follower rejects large calls while it has this many claims in progress, even before the leader has rejected any. They are enough
-    /// to fill a log entry. At the start of an overload, further claims would keep the leader so busy that its report would arrive late.
+    /// to fill a log entry. At the start of an overload, further claims would keep the leader so busy that it would report the overload late.
     static let followerLimit = 4_096
 
     private var inProgress = 0

@@ -26,7 +26,7 @@ struct AppendBatcher: Sendable {
         (self.lastProposal, self.lagging) = (time, lagging)
     }
 
-    /// Delays no further entry until the next commit.
+    /// Makes `add` send all messages immediately, until the next call of `committed`.
     mutating func suspend() { self.lagging = [] }
 
     /// Delays a message, or passes it to `send`. The messages for each peer stay in order.

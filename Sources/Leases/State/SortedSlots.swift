@@ -3,7 +3,7 @@
 /// The slots are stored in short arrays, like the leaves of a B-tree. So a change moves few of them, and a copy shares all
 /// unchanged arrays with the original.
 struct SortedSlots: Sendable {
-    /// A position is valid until the next change.
+    /// A position is valid until the next call of `insert` or `remove`.
     typealias Position = (leaf: Int, index: Int)
 
     private static let leafCapacity = 512
