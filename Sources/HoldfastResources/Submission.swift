@@ -31,9 +31,17 @@ package struct Submission: Sendable {
     /// Receives the outcome of the first operation. Further operations have the same receiver and the following indices.
     package var address: ReplyAddress
 
+    // The next three properties are stored instead of computed, because other modules would copy the whole submission to call a getter.
+
+    /// The number of outcomes that the submission gets.
+    package let count: Int
+    package let isRead: Bool
+    package let isBulk: Bool
+
     private init(_ operations: ArraySlice<LeaseOperation>, deadline: Uptime, address: ReplyAddress) {
         self.operationClass = operations.isEmpty ? .read : operations[operations.startIndex].operationClass
         self.approximateBytes = max(operations.approximateBytes, 64)
+        (self.count, self.isRead, self.isBulk) = (max(operations.count, 1), operations.isEmpty, operations.count > 1)
         self.operations = operations
         self.deadline = deadline
         self.address = address
@@ -78,11 +86,6 @@ package struct Submission: Sendable {
     /// Gives all operations the same outcome.
     package func reply(_ outcome: OperationOutcome) { CollectionOfOne(self).reply(outcome) }
 
-    package var isRead: Bool { self.operationClass == .read }
-    package var isBulk: Bool { self.operations.count > 1 }
-    /// The number of outcomes that the submission gets.
-    package var count: Int { max(self.operations.count, 1) }
-
     /// The only operation, or `nil` for a read. Do not use this for a bulk submission.
     package var operation: LeaseOperation? {
         assert(!self.isBulk)
@@ -92,7 +95,9 @@ package struct Submission: Sendable {
     /// Calls `body` with each operation and the address for its outcome. For a read, calls it once with `nil`.
     package func forEachOperation(_ body: (LeaseOperation?, ReplyAddress) -> Void) {
         if self.isRead { body(nil, self.address) }
-        for (offset, operation) in self.operations.enumerated() { body(operation, self.address.advanced(by: offset)) }
+        for index in self.operations.indices {
+            body(self.operations[index], self.address.advanced(by: index - self.operations.startIndex))
+        }
     }
 
     /// One submission for each operation. Each has a copy of its operation, so that it does not keep the others in memory.

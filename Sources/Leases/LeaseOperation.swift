@@ -144,33 +144,39 @@ package struct LeaseOperation: Hashable, Sendable {
     package init(
         id: OperationID,
         notAfter: GlobalTime,
-        command: LeaseCommand,
+        command: consuming LeaseCommand,
         token: FencingToken? = nil,
         covers: [OperationID] = []
     ) {
         self.id = id
         self.notAfter = notAfter
-        self.command = command
         self.token = token
         self.coveredIDs = covers.isEmpty ? nil : covers
-        let (kind, key, otherBytes): (OperationKind, LeaseKey, Int) =
-            switch command {
-            case .claim(let key, let holder, _), .candidate(let key, let holder, _, _, _):
-                (.claim, key, holder.text.utf8.count)
-            case .extend(let key, let holder, _): (.extend, key, holder.text.utf8.count)
-            case .revoke(let key, let holder, _): (.revoke, key, holder?.text.utf8.count ?? 0)
-            case .pin(let key, let entity): (.pin, key, entity.utf8.count)
-            case .unpin(let key, let entity): (.unpin, key, entity?.utf8.count ?? 0)
-            case .resolve(let key, _, _): (.resolve, key, 32)
-            case .account(let key, let record): (.account, key, record?.utf8.count ?? 0)
-            }
-        let keyBytes = key.namespace.utf8.count + key.model.utf8.count + key.name.utf8.count
-        self.commandBytes = Int32(clamping: 64 + keyBytes + otherBytes)
-        self.kind = kind
-        self.isSingularController = key.isSingularController
-        self.operationClass = self.isSingularController ? .critical : OperationClass(kind)
-        self.isSession = key.isSession
+        (self.kind, self.commandBytes, self.isSingularController, self.isSession) = Self.summary(of: command)
+        self.operationClass = self.isSingularController ? .critical : OperationClass(self.kind)
         self.needsRenewal = (command.milliseconds ?? 0) > 0
+        self.command = command
+    }
+
+    private typealias Summary = (kind: OperationKind, bytes: Int32, isSingularController: Bool, isSession: Bool)
+
+    /// As a separate function, this reads the strings of the command without retaining them.
+    @inline(never)
+    private static func summary(of command: LeaseCommand) -> Summary {
+        func summary(_ kind: OperationKind, _ key: borrowing LeaseKey, _ otherBytes: Int?) -> Summary {
+            let keyBytes = key.namespace.utf8.count + key.model.utf8.count + key.name.utf8.count
+            return (kind, Int32(clamping: 64 + keyBytes + (otherBytes ?? 0)), key.isSingularController, key.isSession)
+        }
+        switch command {
+        case .claim(let key, let holder, _): return summary(.claim, key, holder.text.utf8.count)
+        case .candidate(let key, let holder, _, _, _): return summary(.claim, key, holder.text.utf8.count)
+        case .extend(let key, let holder, _): return summary(.extend, key, holder.text.utf8.count)
+        case .revoke(let key, let holder, _): return summary(.revoke, key, holder?.text.utf8.count)
+        case .pin(let key, let entity): return summary(.pin, key, entity.utf8.count)
+        case .unpin(let key, let entity): return summary(.unpin, key, entity?.utf8.count)
+        case .resolve(let key, _, _): return summary(.resolve, key, 32)
+        case .account(let key, let record): return summary(.account, key, record?.utf8.count)
+        }
     }
 }
 

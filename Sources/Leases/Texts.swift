@@ -6,12 +6,16 @@ import Glibc
 extension String {
     /// Calls `body` with the UTF-8 bytes. Copies them only if they are not stored contiguously.
     @inline(__always)
-    func withBytes<Value>(_ body: (UnsafeRawBufferPointer) -> Value) -> Value {
+    borrowing func withBytes<Value>(_ body: (UnsafeRawBufferPointer) -> Value) -> Value {
         if let value = self.utf8.withContiguousStorageIfAvailable({ body(UnsafeRawBufferPointer($0)) }) {
             return value
         }
-        return Array(self.utf8).withUnsafeBytes { body($0) }
+        return self.copyBytes().withUnsafeBytes { body($0) }
     }
+
+    /// If this were inlined, each call of `withBytes` would retain the string.
+    @inline(never)
+    private func copyBytes() -> [UInt8] { Array(self.utf8) }
 
     func hasSameBytes(as other: String) -> Bool {
         guard self.utf8.count == other.utf8.count else { return false }

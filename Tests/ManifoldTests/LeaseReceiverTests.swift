@@ -68,6 +68,15 @@ import Utilities
         try await worker.stop()
     }
 
+    @Test("each of several consecutive reads gets its own outcome")
+    func consecutiveReads() async throws {
+        let worker = try await self.start()
+        self.request([nil, nil, claim("a")])
+        self.operations.submissions.reply(.rejected(Rejection(.tryAgain)))
+        #expect(try await self.response().outcomes.map(\.index) == [0, 1, 2])
+        try await worker.stop()
+    }
+
     @Test("operations with different remaining times keep their own deadlines and indices")
     func severalCalls() async throws {
         let worker = try await self.start()

@@ -38,10 +38,13 @@ struct ChangeHistory: Sendable {
         }
         guard afterEntry > self.end else { return ([], gap) }
         self.end = afterEntry
-        for (offset, event) in entry.events.enumerated() {
-            let change = LeaseChange(event, cursor: WatchCursor(index: entry.index, offset: UInt32(offset) + 1))
+        for offset in entry.events.indices {
+            let change = LeaseChange(
+                entry.events[offset],
+                cursor: WatchCursor(index: entry.index, offset: UInt32(offset) + 1)
+            )
             self.textBytes += change.textBytes
-            self.changes.append(change)
+            self.changes.append(consume change)
         }
         while self.changes.count > self.limit || self.textBytes > 64 * self.limit {
             let oldest = self.changes.removeFirst()
@@ -220,8 +223,8 @@ extension WatchQuery {
 }
 
 extension LeaseChange {
-    init(_ event: LeaseEvent, cursor: WatchCursor) {
-        switch event {
+    init(_ event: consuming LeaseEvent, cursor: WatchCursor) {
+        switch consume event {
         case .claimed(let key, let holder, let token):
             self.init(kind: .claimed, key: key, holder: holder, token: token, cursor: cursor)
         case .expired(let key, let holder, let token):

@@ -15,6 +15,9 @@ struct LeaseRequest: Hashable, Sendable {
         /// The time from sending the request to the deadline of this item. The deadline itself is not sent, because the
         /// clocks of the controllers differ.
         var remainingMilliseconds: UInt32
+
+        /// Whether `operation` is `nil`. A comparison with `nil` would copy the operation.
+        var isRead: Bool { if case .none = self.operation { true } else { false } }
     }
 
     /// The maximum number of items in one request.
@@ -23,6 +26,19 @@ struct LeaseRequest: Hashable, Sendable {
     /// The id of the request. It is unique among the requests of one controller.
     var id: UInt64
     var items: [Item]
+
+    /// Calls `body` with the indices of each series of consecutive items that have the same kind (operation or read) and remaining time.
+    func forEachSeries(_ body: (Range<Int>) -> Void) {
+        var rest = self.items.indices
+        while let first = rest.first {
+            let (isRead, remaining) = (self.items[first].isRead, self.items[first].remainingMilliseconds)
+            let series = rest.prefix {
+                self.items[$0].isRead == isRead && self.items[$0].remainingMilliseconds == remaining
+            }
+            body(series)
+            rest.removeFirst(series.count)
+        }
+    }
 }
 
 /// Outcomes of some items of a request, sent as soon as they are known.
@@ -56,20 +72,17 @@ extension LeaseRequest {
     var encoded: [UInt8] {
         var header = ByteBuffer()
         header.writeMultipleIntegers(FormatVersion.leaseMessage.written, self.id, UInt16(self.items.count))
-        var rest = self.items[...]
-        while let first = rest.first {
-            let run = rest.prefix {
-                $0.remainingMilliseconds == first.remainingMilliseconds
-                    && ($0.operation == nil) == (first.operation == nil)
-            }
-            let kind = first.operation == nil ? Kind.read : .operation
-            header.writeMultipleIntegers(kind.rawValue, first.remainingMilliseconds, UInt16(run.count))
-            rest = rest.dropFirst(run.count)
+        self.forEachSeries { series in
+            let first = self.items[series.lowerBound]
+            let kind = first.isRead ? Kind.read : .operation
+            header.writeMultipleIntegers(kind.rawValue, first.remainingMilliseconds, UInt16(series.count))
         }
         var bytes = Array(header.readableBytesView)
-        bytes.reserveCapacity(bytes.count + 64 * self.items.count)
+        bytes.reserveCapacity(bytes.count + 96 * self.items.count)
         var writer = OperationWriter()
-        for item in self.items { if let operation = item.operation { writer.write(operation, to: &bytes) } }
+        for index in self.items.indices {
+            if let operation = self.items[index].operation { writer.write(operation, to: &bytes) }
+        }
         return bytes
     }
 

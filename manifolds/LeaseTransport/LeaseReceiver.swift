@@ -103,16 +103,19 @@ final class LeaseReceiver: Worker {
             }
         }
         let now = self.clock.now
-        var (submissions, rest) = ([Submission](), request.items[...])
-        while let first = rest.first {
-            // Consecutive operations with the same deadline may form a bulk submission.
-            let series = rest.prefix { $0.operation != nil && $0.remainingMilliseconds == first.remainingMilliseconds }
-            submissions += Submission.submissions(
-                for: series.compactMap(\.operation)[...],
-                deadline: now + min(.milliseconds(Int64(first.remainingMilliseconds)), Self.longestWait),
-                address: ReplyAddress(receiver, index: rest.startIndex)
-            )
-            rest = rest.dropFirst(max(series.count, 1))
+        var submissions: [Submission] = []
+        request.forEachSeries { series in
+            let first = request.items[series.lowerBound]
+            let deadline = now + min(.milliseconds(Int64(first.remainingMilliseconds)), Self.longestWait)
+            // The operations may form a bulk submission, but each read needs its own.
+            let operations = series.compactMap { request.items[$0].operation }
+            for index in first.isRead ? series : series.prefix(1) {
+                submissions += Submission.submissions(
+                    for: operations[...],
+                    deadline: deadline,
+                    address: ReplyAddress(receiver, index: index)
+                )
+            }
         }
         self.operations.submit(submissions, expiriesFrom: self.raft, now: now)
     }

@@ -41,7 +41,7 @@ package struct LeaseBatchWriter {
     private var writer = OperationWriter()
 
     package init(clock: GlobalTime, date: UInt64, durationPercent: Int, count: Int) {
-        self.bytes.reserveCapacity(64 + 64 * count)
+        self.bytes.reserveCapacity(64 + 96 * count)
         self.bytes.append(UInt8(ascii: "L"))
         self.bytes.append(UInt8(ascii: "B"))
         self.bytes.append(FormatVersion.logEntry.written)

@@ -40,9 +40,11 @@ extension LeaseState {
                 )
             }
             self.table.findSlots(of: &lookups, in: groups)
+            // Fetch the group only when it changes, because each fetch retains it.
+            var group = groups[lookups[0].group]
             for offset in lookups.indices {
                 let (item, lookup) = (all[start + offset], lookups[offset])
-                let group = groups[item.group]
+                if offset > 0, item.group != lookups[offset - 1].group { group = groups[item.group] }
                 let slot = self.slot(lookup, group).flatMap { self.endIfSessionHasEnded($0, &events) }
                 var operation = CurrentOperation(item, lookup, slot, group, bytes)
                 let decision = self.apply(&operation, group, &events)

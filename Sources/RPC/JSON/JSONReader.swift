@@ -374,8 +374,8 @@ extension UnsafeBufferPointer<UInt8> {
 
     /// Whether the buffer contains exactly the UTF-8 bytes of `text`.
     package func equals(string text: String) -> Bool {
-        var text = text
-        return text.withUTF8 { self.equals($0) }
+        self.count == text.utf8.count
+            && (text.utf8.withContiguousStorageIfAvailable { self.equals($0) } ?? self.elementsEqual(text.utf8))
     }
 
     @inlinable @inline(__always)

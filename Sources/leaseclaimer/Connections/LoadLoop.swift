@@ -226,6 +226,7 @@ final class LoadLoop {
         if isFirstTimeout { self.scheduleTimeouts(of: connection) }
         self.counts[call.operation].totals.started += call.count
         if call.operation.isMeasured { self.outstanding += call.count }
+        if !connection.needsFlush { connection.outgoing.reserveCapacity(max(4_096, 128 * call.count)) }
         self.write(.text, on: connection) { payload in payload.writeJSON { write(id, &$0) } }
         return id
     }
@@ -233,7 +234,6 @@ final class LoadLoop {
     /// Adds a WebSocket frame to the data that the next `flush` sends.
     func write(_ kind: WebSocketFrameKind, on connection: LoadConnection, payload: (inout ByteBuffer) -> Void) {
         let mask = UInt32(truncatingIfNeeded: self.random.next())
-        if !connection.needsFlush { connection.outgoing.reserveCapacity(4_096) }
         connection.outgoing.writeWebSocketFrame(kind, mask: mask, payload)
         guard !connection.needsFlush else { return }
         connection.needsFlush = true
