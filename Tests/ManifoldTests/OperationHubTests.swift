@@ -47,6 +47,15 @@ private final class Consumer: OperationConsumer {
         #expect(outcomes.count == 1)
     }
 
+    @Test("the load reports a full queue until the queue has space again")
+    func loadOfFullQueue() {
+        let (hub, outcomes) = (self.hub(), Outcomes())
+        while outcomes.count == 0 { hub.submit([self.submission(outcomes)]) }
+        #expect(hub.load.claimRetryAfterMilliseconds != nil)
+        hub.rejectAll(Rejection(.tryAgain))
+        #expect(hub.load == OperationLoad())
+    }
+
     @Test("if the consumer is too slow, an operation is rejected with deadlineExceeded at its deadline")
     func withConsumer() async throws {
         let hub = self.hub()

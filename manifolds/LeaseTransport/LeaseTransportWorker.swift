@@ -36,6 +36,8 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
     private let timers: Timers
     private let nextCheck: SoonestTimer
     private let pending: NIOLockedValueBox<PendingRequests>
+    /// A copy of `pending.load`, so that a rejection does not wait for the lock of `pending`.
+    private let reportedLoad = NIOLockedValueBox(ReportedLoad())
 
     init(
         kind: LeaseTransportKind,
@@ -56,10 +58,7 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
 
     // MARK: For the lease manager
 
-    var load: OperationLoad {
-        let now = self.now
-        return self.pending.withLockedValue { $0.load(now: now) }
-    }
+    var load: OperationLoad { self.reportedLoad.withLockedValue { $0 }.current(now: self.now) }
 
     var statistics: LeaseTransportStatistics {
         var statistics = self.pending.withLockedValue { $0.statistics }
@@ -103,7 +102,8 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
     private func update<Value>(_ body: (inout PendingRequests, Uptime) -> Value) -> Value {
         let now = self.now
         let (value, replies) = self.pending.withLockedValue { pending in
-            (body(&pending, now), pending.takeReplies())
+            defer { self.reportedLoad.withLockedValue { $0 = pending.load } }
+            return (body(&pending, now), pending.takeReplies())
         }
         var batcher = ReplyBatcher()
         for reply in replies { batcher.reply(reply.outcome, to: reply.address) }

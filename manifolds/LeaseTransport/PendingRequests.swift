@@ -60,9 +60,7 @@ struct PendingRequests: Sendable {
     private var leader: Leader?
     private var queue: [Submission] = []
     private var requests: [UInt64: Request] = [:]
-    /// Which operations `leader` accepts, according to its latest response, and when this response arrived. `nil` if
-    /// there was no response yet.
-    private var load: (OperationLoad, received: Uptime)?
+    private(set) var load = ReportedLoad()
     private var isStopped = false
     private(set) var statistics = LeaseTransportStatistics()
     /// Outcomes that `LeaseTransportWorker` has to deliver.
@@ -75,13 +73,6 @@ struct PendingRequests: Sendable {
     init(limit: Int = 65_536, firstID: UInt64 = .random(in: 0...UInt64.max)) {
         self.limit = limit
         self.nextID = firstID
-    }
-
-    /// Which operations the leader accepts at present, according to its last response. If there was no response within
-    /// the time `loadValidity`, the result says that all operations are accepted.
-    func load(now: Uptime) -> OperationLoad {
-        guard let (load, received) = self.load, now - received < Self.loadValidity else { return OperationLoad() }
-        return load
     }
 
     var hasRequestsInFlight: Bool { !self.requests.isEmpty }
@@ -105,7 +96,7 @@ struct PendingRequests: Sendable {
             // The previous leader may never respond. So operations that were sent to it get the outcome `unknown`.
             self.endRequests(exceptTo: leader.id, now: now)
             self.leader = leader
-            self.load = nil
+            self.load = ReportedLoad()
         }
         let wasEmpty = self.queue.isEmpty
         for submission in submissions {
@@ -208,7 +199,7 @@ struct PendingRequests: Sendable {
             self.statistics.strayResponses += 1
             return
         }
-        if peer == self.leader?.id { self.load = (response.load, now) }
+        if peer == self.leader?.id { self.load = ReportedLoad(load: response.load, received: now) }
         if response.outcomes.isEmpty { self.setAllOutcomes(of: response.id, .unknown(Rejection(.tryAgain)), now: now) }
         for outcome in response.outcomes {
             let result: LeaseTransportStatistics.Result =
@@ -296,5 +287,16 @@ struct PendingRequests: Sendable {
             self.statistics.ended(.init(operation), result, after: .zero)
             self.replies.append((address, .rejected(rejection)))
         }
+    }
+}
+
+/// Which operations the leader accepts according to its latest response, and when this response arrived.
+struct ReportedLoad: Sendable {
+    var load = OperationLoad()
+    var received = Uptime.zero
+
+    /// Returns the load. After `PendingRequests.loadValidity`, the result says that all operations are accepted.
+    func current(now: Uptime) -> OperationLoad {
+        now - self.received < PendingRequests.loadValidity ? self.load : OperationLoad()
     }
 }

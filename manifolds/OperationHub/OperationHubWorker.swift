@@ -39,6 +39,8 @@ final class OperationHubWorker: Worker, OperationHub {
     private let count = Atomic<Int>(0)
     private let bytes = Atomic<Int>(0)
     private let mayShedExtensions = Atomic<Bool>(false)
+    /// `nil` while the queue is empty, because the load then depends on the time.
+    private let lastLoad = Mutex<OperationLoad?>(nil)
     /// The limits of a log entry. Both values are zero until `nextBatch` is called for the first time.
     private let operationsPerEntry = Atomic<Int>(0)
     private let bytesPerEntry = Atomic<Int>(0)
@@ -56,6 +58,8 @@ final class OperationHubWorker: Worker, OperationHub {
                 self.count.store(state.queue.count, ordering: .releasing)
                 self.bytes.store(state.queue.bytes, ordering: .relaxed)
                 self.mayShedExtensions.store(state.queue.mayShedExtensions, ordering: .relaxed)
+                let load = state.queue.isEmpty ? nil : state.queue.load(now: self.timers.clock.now)
+                self.lastLoad.withLock { $0 = load }
             }
             return body(&state)
         }
@@ -76,7 +80,7 @@ final class OperationHubWorker: Worker, OperationHub {
                 && (submission.leaseExpiry == nil || !self.keepsWhole(submission))
         }
         let submissions =
-            submissions.contains(where: mustSplit)
+            submissions.indices.contains { submissions[$0].isBulk && mustSplit(submissions[$0]) }
             ? submissions.flatMap { mustSplit($0) ? $0.singles : [$0] } : submissions
         // Do this before acquiring the lock, because it hashes the names of the leases. This takes longer than adding
         // the operations to the queue.
@@ -138,8 +142,7 @@ final class OperationHubWorker: Worker, OperationHub {
     }
 
     var load: OperationLoad {
-        let now = self.timers.clock.now
-        return self.state.withLockedValue { $0.queue.load(now: now) }
+        self.lastLoad.withLock { $0 } ?? self.state.withLockedValue { $0.queue.load(now: self.timers.clock.now) }
     }
 
     var statistics: OperationStatistics { self.state.withLockedValue { $0.queue.statistics } }
