@@ -59,9 +59,10 @@ extension [LoadResult] {
 extension LoadResult {
     /// One sentence that describes the load of the run.
     package var summary: String {
+        let loop = self.settings["in-flight"] == nil ? "Open" : "Closed"
         let load =
             self.mode == .open
-            ? "Open loop, \(self.leases) leases held" : "\(self.contenders) contenders for \(self.leases) leases"
+            ? "\(loop) loop, \(self.leases) leases held" : "\(self.contenders) contenders for \(self.leases) leases"
         let duration = Quantity.seconds.text((Double(self.elapsedMilliseconds) / 1_000).rounded())
         let settings = self.settings.sorted { $0.key < $1.key }.map { "; \($0.key) \($0.value)" }.joined()
         return "\(load), \(self.controllers) controllers, \(self.connections) connections, \(duration)\(settings)."

@@ -38,7 +38,6 @@ struct OpenLoopFlags: ParsableArguments {
     /// The rate or the schedule as text, such as `400.0/s` or `10s:1000.0,30s:10000.0`.
     var text: String {
         if let rate = self.rate { return "\(rate)/s" }
-        if let inFlight = self.inFlight { return "\(inFlight) in flight" }
         let phases = self.schedule?.phases ?? []
         return phases.map { "\(LineWriter.text($0.duration)):\($0.rate)" }.joined(separator: ",")
     }

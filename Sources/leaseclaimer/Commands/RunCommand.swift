@@ -128,9 +128,13 @@ struct RunCommand: AsyncParsableCommand {
         settings["read-interval"] = load.readInterval?.text
         if self.open.isUsed {
             settings["mix"] = self.open.mix.text
-            settings["schedule"] = self.open.text
-            settings["arrivals"] = self.open.arrivals.rawValue
-            settings["outstanding"] = "\(self.open.outstanding)"
+            if let inFlight = self.open.inFlight {
+                settings["in-flight"] = "\(inFlight)"
+            } else {
+                settings["schedule"] = self.open.text
+                settings["arrivals"] = self.open.arrivals.rawValue
+                settings["outstanding"] = "\(self.open.outstanding)"
+            }
         } else {
             settings["renew-time"] = LineWriter.text(load.renewDuration)
             settings["contenders-a-lease"] = "\(load.contenders)"
