@@ -15,10 +15,12 @@ struct RenewalBenchmark {
             func start(_ arguments: String) async throws -> LoadProcess {
                 try await LoadProcess(arguments.split(separator: " ").map(String.init), on: cluster, self.children)
             }
-            let claims = "--mix claim=1 --rate 20 --for 20s"
+            let claims = "--mix claim=1 --rate 20 --for 50s"
             let idle = try await start(claims).result().latency(of: "claim")
             let rates = self.isMixed ? "--mix extend=250,claim=1 --rate 5020" : "--mix extend=1 --rate 5000"
             let load = try await start("\(rates) --leases 20000 --claim-time 8s --for \(self.minutes)m")
+            // Leave out the first seconds, in which the load claims its 20,000 leases.
+            try await Task.sleep(for: .seconds(5))
             let otherClient = self.isMixed ? nil : try await start(claims).result()
             let result = try await load.result()
             let busy = try (otherClient ?? result).latency(of: "claim")
