@@ -17,6 +17,11 @@ package struct LeaseCall: Sendable {
     ///
     /// Called exactly once, from any thread. Must not block.
     package var completion: @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
+    /// Set this for `LeaseService.performTogether`. About four times a second until the call ends, it receives the operations and
+    /// their outcomes, with `nil` for an operation that has none yet. Both arrays are empty if the call has just ended.
+    ///
+    /// Called from any thread, possibly at the same time as `completion` or just after it. Must not block.
+    package var progress: (@Sendable ([LeaseOperation], [OperationOutcome?]) -> Void)?
 
     package init(
         operations: [LeaseOperation],
@@ -110,10 +115,18 @@ package protocol LeaseService: Sendable {
     /// lasts longer than its extension requests, this controller may grant the extension without asking the leader.
     func perform(_ call: LeaseCall)
 
-    /// Rejects claims that the caller has not parsed, if the leader is too busy for claims, or if this controller
-    /// already has too many claims in progress during an overload. Returns `nil` if the claims may proceed.
+    /// Performs the operations of separate requests as one call, which needs less processor time.
     ///
-    /// - Parameter count: called only during an overload. Returns the number of claims, or `nil` if they must not be rejected.
+    /// There must be at least one operation. They must be all claims, all heartbeats or all other extensions, and none may be critical.
+    ///
+    /// - Returns: false if the operations need separate calls, for example during an overload. The lease manager has then performed nothing
+    ///   and does not call `completion`. The caller must pass each operation to `perform` separately.
+    func performTogether(_ call: LeaseCall) -> Bool
+
+    /// Rejects claims that the caller has not parsed, if the leader is too busy for claims, or if this controller
+    /// already has too many claims in progress. Returns `nil` if the claims may proceed.
+    ///
+    /// - Parameter count: called only in these cases. Returns the number of claims, or `nil` if they must not be rejected.
     func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)?
 
     /// Returns the current holder of each lease, or `nil` for a free lease without pins. Linearizable: the result includes all

@@ -35,6 +35,14 @@ import Utilities
         #expect(batcher.add(0, now: self.time(200)).ready.isEmpty)
     }
 
+    @Test("a combined call counts as the calls that it contains")
+    func combinedCalls() {
+        var batcher = self.batcher(after: 49)
+        _ = batcher.add(0, countingAs: 15, now: self.time(0))
+        let started = (0..<10).map { batcher.add($0, countingAs: 15, now: self.time(100)).ready }
+        #expect(started.filter { !$0.isEmpty } == [Array(0..<9)])
+    }
+
     @Test("calls that arrive slowly wait even if they are many, until a burst follows")
     func steadyLoad() {
         var batcher = self.batcher(after: 64)

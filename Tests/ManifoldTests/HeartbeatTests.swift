@@ -68,6 +68,23 @@ import Testing
         #expect(test.beating(Self.heartbeat()).all == [.rejected(Rejection(.stopping))])
     }
 
+    @Test("heartbeats share a call only if the controller can answer all of them", arguments: [true, false])
+    func together(canAnswer: Bool) async throws {
+        let test = try await self.followerAfterRead()
+        let (before, outcomes) = (test.transport.count, Outcomes())
+        let operations = [32_000, canAnswer ? 32_000 : 34_000].map { (milliseconds: UInt64) in
+            var heartbeat = operation(Self.heartbeat(for: milliseconds))
+            heartbeat.token = FencingToken(1)
+            return heartbeat
+        }
+        let call = LeaseCall(operations: operations, timeout: .seconds(5)) {
+            for outcome in $1 { outcomes.append(outcome) }
+        }
+        #expect(test.manager.performTogether(call) == canAnswer)
+        #expect(outcomes.count == (canAnswer ? 2 : 0) && test.transport.count == before)
+        try await test.stop()
+    }
+
     @Test("a controller stops answering heartbeats one second after it has requested its last successful read")
     func withoutLeader() async throws {
         let test = try await self.followerAfterRead()

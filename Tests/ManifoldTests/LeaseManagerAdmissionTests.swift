@@ -208,18 +208,53 @@ import Testing
         try await test.stop()
     }
 
-    @Test("only a follower limits its claims in progress before the first rejection", arguments: [1, 2] as [UInt64])
-    func followerLimit(leader: UInt64) async throws {
+    @Test("a controller limits its claims in progress even before the first rejection", arguments: [1, 2] as [UInt64])
+    func fixedLimit(leader: UInt64) async throws {
         let test = try await ManagerUnderTest(leader: leader)
-        for first in stride(from: 0, to: ClaimWindow.followerLimit, by: 512) {
+        for first in stride(from: 0, to: ClaimWindow.fixedLimit, by: 512) {
             #expect(test.manager.rejectClaims { 512 } == nil)
             let operations = (first..<first + 512).map { operation(claim("lease-\($0)"), id: UInt64($0)) }
             test.manager.perform(LeaseCall(operations: operations, timeout: .seconds(60)) { _, _ in })
         }
-        #expect((test.manager.rejectClaims { 512 } == nil) == (leader == 1))
+        #expect(test.manager.rejectClaims { 512 } != nil)
         for call in test.manager.calls.all.filter({ $0.bulkClaims > 0 }).prefix(1) { call.finish(.abandoned) }
         #expect(test.manager.rejectClaims { 512 } == nil)
         try await test.stop()
+    }
+
+    @Test(
+        "during an overload, bulk calls are registered immediately, and up to a limit are sent in the background",
+        arguments: [true, false]
+    )
+    func backgroundStart(isOverloaded: Bool) async throws {
+        let test = try await ManagerUnderTest(leader: 2)
+        if isOverloaded { test.transport.set(OperationLoad(claimRetryAfterMilliseconds: 1_000)) }
+        let operations = (0..<LeaseManagerWorker.backgroundLimit / 8).map {
+            operation(extend("lease-\($0)"), id: UInt64($0))
+        }
+        // While this timer runs, the lease manager's task cannot send anything.
+        let counts = await withCheckedContinuation { continuation in
+            test.manager.timers.schedule(at: test.manager.now) {
+                for _ in 0..<9 {
+                    test.manager.perform(LeaseCall(operations: operations, timeout: .seconds(5)) { _, _ in })
+                }
+                continuation.resume(returning: (open: test.manager.calls.count, sent: test.transport.count))
+            }
+        }
+        #expect(counts.open == 9 && counts.sent == operations.count * (isOverloaded ? 1 : 9))
+        _ = try await test.transport.submittedItem(9 * operations.count - 1)
+        try await test.stop()
+    }
+
+    @Test("the window is busy with 1,024 claims in progress, and after a rejection")
+    func busyWindow() {
+        var window = ClaimWindow()
+        window.started(1_023)
+        #expect(!window.isBusy)
+        window.started(1)
+        #expect(window.isBusy)
+        window.ended(repeatElement(.shed, count: 1_024))
+        #expect(window.isBusy)
     }
 
     @Test("without further rejections, the limit for claims in progress doubles a few times and then ends")
@@ -228,10 +263,10 @@ import Testing
         window.started(200)
         window.ended(repeatElement(.shed, count: 100))
         window.ended(repeatElement(.unknown, count: 100))
-        for expected in [1, 1, 1, 2, 4, 8, 16, 1_000] {
+        for expected in [1, 1, 1, 2, 4, 8, 16, ClaimWindow.fixedLimit / 100 + 1] {
             window.tick()
             var (copy, calls) = (window, 0)
-            while copy.admitsCall, calls < 1_000 {
+            while copy.admitsCall {
                 copy.started(100)
                 calls += 1
             }

@@ -1,5 +1,4 @@
 import HoldfastResources
-import NIOConcurrencyHelpers
 import RPC
 import Synchronization
 import Utilities
@@ -9,23 +8,38 @@ import Utilities
 /// All calls of unknown methods are counted together. Otherwise clients could create any number of metrics by calling
 /// methods that do not exist.
 final class APIMeter: Sendable {
-    private final class Method: Sendable {
-        let name: RPCCallName
-        let succeeded = Atomic<UInt64>(0)
+    fileprivate struct Counts {
+        var inFlight = 0
+        var succeeded: UInt64 = 0
         /// The number of failed calls for each error code. Errors without a code are counted as `error`.
-        let failed = NIOLockedValueBox<[String: UInt64]>([:])
-
+        var failed: [String: UInt64] = [:]
         /// The durations of successful and failed calls, in seconds.
-        let durations = NIOLockedValueBox(Distribution(bounds: Distribution.callSeconds))
+        var durations = Distribution(bounds: Distribution.callSeconds)
+    }
+
+    fileprivate final class Method: Sendable {
+        let name: RPCCallName
+        let counts = Mutex(Counts())
 
         init(_ name: RPCCallName) { self.name = name }
+    }
 
-        func ended(_ result: Result<RPCResult, RPCFailure>, after time: Duration) {
-            self.durations.withLockedValue { $0.record(time.inSeconds) }
-            switch result {
-            case .success: self.succeeded.wrappingAdd(1, ordering: .relaxed)
-            case .failure(let failure):
-                self.failed.withLockedValue { $0[failure.code.isEmpty ? "error" : failure.code, default: 0] += 1 }
+    /// Measures calls of one method that began at the same time.
+    struct Measurement: Sendable {
+        fileprivate let method: Method
+        fileprivate let begun = Uptime.sinceBoot()
+
+        /// Counts the results of this many calls. They were successful if `errorCode` is `nil`.
+        func end(calls: Int = 1, errorCode: String? = nil) {
+            let seconds = (Uptime.sinceBoot() - self.begun).inSeconds
+            self.method.counts.withLock { counts in
+                counts.inFlight -= calls
+                counts.durations.record(seconds, times: UInt64(calls))
+                if let errorCode {
+                    counts.failed[errorCode.isEmpty ? "error" : errorCode, default: 0] += UInt64(calls)
+                } else {
+                    counts.succeeded += UInt64(calls)
+                }
             }
         }
     }
@@ -42,7 +56,6 @@ final class APIMeter: Sendable {
     private let controller = Endpoint()
     private let model = Endpoint()
     private let http = Endpoint()
-    private let inFlight = Atomic<Int>(0)
 
     init(_ registry: FacadeRegistry) {
         let names = registry.list.flatMap { facade in
@@ -72,15 +85,23 @@ final class APIMeter: Sendable {
 
     // MARK: Calls
 
+    /// Counts new calls. The caller must report the end of each one to the returned value.
+    func begin(_ name: RPCCallName, calls: Int = 1) -> Measurement {
+        let method = self.frequent.first { $0.name == name } ?? self.methods[name] ?? self.other
+        method.counts.withLock { $0.inFlight += calls }
+        return Measurement(method: method)
+    }
+
     /// Counts a new call. The method must send its result to the returned `RPCReply`, which counts the result and
     /// passes it on to `reply`.
     func counting(_ name: RPCCallName, _ reply: RPCReply) -> RPCReply {
-        let method = self.frequent.first { $0.name == name } ?? self.methods[name] ?? self.other
-        self.inFlight.wrappingAdd(1, ordering: .relaxed)
-        let begun = Uptime.sinceBoot()
+        let measurement = self.begin(name)
         return RPCReply { result in
-            self.inFlight.wrappingSubtract(1, ordering: .relaxed)
-            method.ended(result, after: .sinceBoot() - begun)
+            if case .failure(let failure) = result {
+                measurement.end(errorCode: failure.code)
+            } else {
+                measurement.end()
+            }
             reply.complete(result)
         }
     }
@@ -96,7 +117,6 @@ final class APIMeter: Sendable {
                 opened: endpoint.opened.load(ordering: .relaxed)
             )
         }
-        statistics.callsInFlight = self.inFlight.load(ordering: .relaxed)
         for method in Array(self.methods.values) + [self.other] {
             func add(_ code: String, _ count: UInt64) {
                 let name = method.name
@@ -110,15 +130,15 @@ final class APIMeter: Sendable {
                     )
                 )
             }
+            let counts = method.counts.withLock { $0 }
+            statistics.callsInFlight += counts.inFlight
             // Report only results that have occurred, and durations only for methods that have replied to a call.
-            let succeeded = method.succeeded.load(ordering: .relaxed)
-            if succeeded > 0 { add("", succeeded) }
-            for (code, count) in method.failed.withLockedValue({ $0 }) { add(code, count) }
-            let times = method.durations.withLockedValue { $0 }
-            guard times.count > 0 else { continue }
+            if counts.succeeded > 0 { add("", counts.succeeded) }
+            for (code, count) in counts.failed { add(code, count) }
+            guard counts.durations.count > 0 else { continue }
             let name = method.name
             statistics.times.append(
-                .init(facade: name.facade, version: name.version, method: name.method, seconds: times)
+                .init(facade: name.facade, version: name.version, method: name.method, seconds: counts.durations)
             )
         }
         statistics.times.sort { ($0.facade, $0.version, $0.method) < ($1.facade, $1.version, $1.method) }

@@ -72,20 +72,21 @@ struct ClaimWindow: Sendable {
     static let quietTicks = 8
     /// The delay that clients should wait after a rejection, in milliseconds.
     static let retryAfterMilliseconds: UInt32 = 250
-    /// A follower rejects large calls while it has this many claims in progress, even before the leader has rejected any. They are enough
+    /// A controller rejects large calls while it has this many claims in progress, even before the leader has rejected any. They are enough
     /// to fill a log entry. At the start of an overload, further claims would keep the leader so busy that it would report the overload late.
-    static let followerLimit = 4_096
+    static let fixedLimit = 4_096
 
     private var inProgress = 0
     private var limit: Double?
     private var ticksLeft = 0
 
-    /// Whether another bulk call may start. If none is in progress, one always may, so that the limit can grow again.
-    var admitsCall: Bool { Double(self.inProgress) < self.limit ?? .infinity }
+    /// Whether there is a limit, or so many claims are in progress that an overload may be beginning.
+    var isBusy: Bool { self.limit != nil || self.inProgress >= Self.fixedLimit / 4 }
 
-    func admitsCall(by route: Route) -> Bool {
-        self.admitsCall && (route == .here || self.inProgress < Self.followerLimit)
-    }
+    private var isBelowLimit: Bool { Double(self.inProgress) < self.limit ?? .infinity }
+
+    /// Whether another bulk call may start. If none is in progress, one always may, so that the limit can grow again.
+    var admitsCall: Bool { self.isBelowLimit && self.inProgress < Self.fixedLimit }
 
     mutating func started(_ count: Int) { self.inProgress += count }
 
@@ -109,7 +110,7 @@ struct ClaimWindow: Sendable {
 
     /// Call this every `LeaseManagerWorker.checkInterval`.
     mutating func tick() {
-        guard self.admitsCall else { return }
+        guard self.isBelowLimit else { return }
         self.ticksLeft = max(self.ticksLeft - 1, 0)
         if self.ticksLeft == 0 { self.limit = nil }
         guard self.ticksLeft <= Self.quietTicks / 2 else { return }

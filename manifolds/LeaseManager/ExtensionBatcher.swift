@@ -9,8 +9,8 @@ struct ExtensionBatcher<Call: Sendable>: Sendable {
     /// Calls wait only if the previous period had at least this many.
     static var fewestCalls: Int { 64 }
     /// The number of calls that form a burst if they arrive within a quarter of a period. After a burst, all waiting calls start
-    /// immediately, because their clients may need the responses before they send more. `add` checks for a burst each time the
-    /// number of waiting calls reaches a multiple of this number.
+    /// immediately, because their clients may need the responses before they send more. `add` checks for a burst each time
+    /// this many further calls are waiting.
     static var burst: Int { 128 }
 
     private var waiting: [Call] = []
@@ -20,12 +20,14 @@ struct ExtensionBatcher<Call: Sendable>: Sendable {
     private var lastArrival = Uptime.zero
     /// When the first call of the latest group of `burst` waiting calls arrived.
     private var groupStart = Uptime.zero
+    private var groupCount = 0
     private var suspendedUntil = Uptime.zero
 
     /// Adds a call.
     ///
+    /// - Parameter count: the number of client calls that were combined into this one.
     /// - Returns: the calls to start now, and the time at which the caller must call `takeWaiting`, if that is necessary.
-    mutating func add(_ call: Call, now: Uptime) -> (ready: [Call], timer: Uptime?) {
+    mutating func add(_ call: Call, countingAs count: Int = 1, now: Uptime) -> (ready: [Call], timer: Uptime?) {
         var timer: Uptime?
         if now >= self.end {
             self.isDelaying =
@@ -33,11 +35,12 @@ struct ExtensionBatcher<Call: Sendable>: Sendable {
             (self.end, self.count) = (now + Self.period, 0)
             if self.isDelaying { timer = self.end }
         }
-        self.count += 1
+        self.count += count
         self.lastArrival = now
-        if self.waiting.count.isMultiple(of: Self.burst) { self.groupStart = now }
+        if self.waiting.isEmpty || self.groupCount >= Self.burst { (self.groupStart, self.groupCount) = (now, 0) }
+        self.groupCount += count
         self.waiting.append(call)
-        let isBurst = self.waiting.count.isMultiple(of: Self.burst) && now < self.groupStart + Self.period / 4
+        let isBurst = self.groupCount >= Self.burst && now < self.groupStart + Self.period / 4
         return (self.isDelaying && !isBurst ? [] : exchange(&self.waiting, with: []), timer)
     }
 

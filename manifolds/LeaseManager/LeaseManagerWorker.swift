@@ -48,6 +48,9 @@ final class LeaseManagerWorker: Worker, LeaseService {
     static let sessionDelay = Duration.seconds(1)
     /// When this many calls extend sessions, they are sent without further delay.
     static let sessionBatch = 1_024
+    /// While this many operations wait for a start in the background, further calls start immediately.
+    /// The limit keeps the waiting ones from delaying timers for long.
+    static let backgroundLimit = 8_192
 
     let operations: any OperationHub
     let timers: Timers
@@ -64,6 +67,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let eventRequests = Atomic<UInt64>(0)
     /// The value of `eventRequests` when `check` last found no wait and no watch, or `.max` if it found some.
     let quietRequests = Atomic<UInt64>(0)
+    private let backgroundOperations = Atomic(0)
     private let isPingingLeader = Atomic(false)
     private let extensions = NIOLockedValueBox(ExtensionBatcher<PendingCall>())
 
@@ -175,19 +179,11 @@ final class LeaseManagerWorker: Worker, LeaseService {
         var call = call
         let handling = call.operations.allSatisfy(\.extendsSession) ? self.handleHeartbeats(&call) : .send
         guard handling != .answered else { return }
-        let timeout = min(max(call.timeout, .zero), Self.longestTimeout)
-        let pending = PendingOperations(
-            call.operations,
-            deadline: self.now + timeout,
-            notAfterMargin: timeout + Self.retryWindow
-        )
-        let pendingCall = PendingCall(
-            pending,
-            manager: self,
-            cancellation: call.cancellation,
-            completion: call.completion
-        )
+        let pendingCall = self.makePendingCall(call)
         if call.isPart { return pendingCall.start() }
+        if call.operations.count >= Submission.smallestBulk, handling == .send, self.isOverloaded {
+            return self.startInBackground(pendingCall, operations: call.operations.count)
+        }
         guard handling == .collect else {
             return self.mayWait(call) ? self.delay(pendingCall) : pendingCall.start()
         }
@@ -198,7 +194,60 @@ final class LeaseManagerWorker: Worker, LeaseService {
             return calls.count
         }
         if count >= Self.sessionBatch || self.calls.isClosed { return self.startSessionCalls() }
-        self.sessionTimer.arm(self.now + min(Self.sessionDelay, timeout / 8)) { [weak self] in self?.startSessionCalls()
+        self.sessionTimer.arm(self.now + min(Self.sessionDelay, call.timeout / 8)) { [weak self] in
+            self?.startSessionCalls()
+        }
+    }
+
+    func performTogether(_ call: LeaseCall) -> Bool {
+        if call.operations[0].kind == .claim {
+            self.perform(call)
+            return true
+        }
+        if call.operations[0].extendsSession {
+            var call = call
+            return self.handleHeartbeats(&call) == .answered
+        }
+        // During an overload, the retry of one extension would have to wait for the outcomes of the others.
+        guard !self.isOverloaded, self.mayWait(call) else { return false }
+        self.delay(self.makePendingCall(call), requests: call.operations.count)
+        return true
+    }
+
+    private func makePendingCall(_ call: LeaseCall) -> PendingCall {
+        let timeout = min(max(call.timeout, .zero), Self.longestTimeout)
+        var pending = PendingOperations(
+            call.operations,
+            deadline: self.now + timeout,
+            notAfterMargin: timeout + Self.retryWindow
+        )
+        pending.isCombined = call.progress != nil
+        return PendingCall(
+            pending,
+            manager: self,
+            cancellation: call.cancellation,
+            progress: call.progress,
+            completion: call.completion
+        )
+    }
+
+    /// Whether the leader rejects some operations, or may soon do so.
+    private var isOverloaded: Bool {
+        self.calls.withClaimWindow { $0.isBusy }
+            || !AdmissionControl.acceptsAll(self.load(by: self.routing.state().state.route))
+    }
+
+    /// Registers a call now, and sends its operations from this worker's task unless too many are waiting for that task.
+    ///
+    /// Sending needs the locks of the replica and the queue, which Raft holds for milliseconds during an overload. If the caller waited
+    /// for them, it would delay the rejections on all connections of its event loop.
+    private func startInBackground(_ call: PendingCall, operations count: Int) {
+        guard self.backgroundOperations.load(ordering: .relaxed) < Self.backgroundLimit else { return call.start() }
+        guard call.register() else { return }
+        self.backgroundOperations.add(count, ordering: .relaxed)
+        self.timers.schedule(at: self.now) {
+            self.backgroundOperations.subtract(count, ordering: .relaxed)
+            call.proceed()
         }
     }
 
@@ -208,15 +257,15 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     /// Whether a call is small and only extends leases, and neither its time-out nor one of these leases ends within a second.
     private func mayWait(_ call: LeaseCall) -> Bool {
-        call.operations.count < 16 && call.timeout >= .seconds(1)
+        call.operations.count < Submission.smallestBulk && call.timeout >= .seconds(1)
             && call.operations.allSatisfy {
                 $0.operationClass == .extend && self.leaseExpiry($0, now: .zero) ?? .seconds(1) >= .seconds(1)
             }
     }
 
-    private func delay(_ call: PendingCall) {
+    private func delay(_ call: PendingCall, requests: Int = 1) {
         // Read the clock under the lock. With an earlier time, the call could join a period whose timer has already fired.
-        let (ready, timer) = self.extensions.withLockedValue { $0.add(call, now: self.now) }
+        let (ready, timer) = self.extensions.withLockedValue { $0.add(call, countingAs: requests, now: self.now) }
         if let timer { self.timers.schedule(at: timer) { [weak self] in self?.startExtensions() } }
         // After the worker has stopped, no timer fires any more.
         if self.calls.isClosed { self.startExtensions() }
@@ -287,7 +336,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? {
         guard let route = self.routing.state().state.route,
             let retryAfter = self.load(by: route).claimRetryAfterMilliseconds
-                ?? self.calls.withClaimWindow({ $0.admitsCall(by: route) ? nil : ClaimWindow.retryAfterMilliseconds }),
+                ?? self.calls.withClaimWindow({ $0.admitsCall ? nil : ClaimWindow.retryAfterMilliseconds }),
             let count = count()
         else { return nil }
         self.calls.count { statistics in

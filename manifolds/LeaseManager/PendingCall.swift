@@ -31,6 +31,7 @@ final class PendingCall: Sendable {
     let isCounted: Bool
     /// The number of claims that `ClaimWindow` counts.
     let bulkClaims: Int
+    private let progress: (@Sendable ([LeaseOperation], [OperationOutcome?]) -> Void)?
     private let completion: @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
     private let state: NIOLockedValueBox<State>
 
@@ -42,6 +43,7 @@ final class PendingCall: Sendable {
         manager: LeaseManagerWorker,
         cancellation: CancellationToken?,
         isCounted: Bool = true,
+        progress: (@Sendable ([LeaseOperation], [OperationOutcome?]) -> Void)? = nil,
         completion: @escaping @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
     ) {
         self.manager = manager
@@ -51,6 +53,7 @@ final class PendingCall: Sendable {
         self.isCounted = isCounted
         let claims = pending.entries.count { $0.isClaim }
         self.bulkClaims = claims >= ClaimWindow.bulkClaims && !pending.isSingularController ? claims : 0
+        self.progress = progress
         self.completion = completion
         self.state = .init(State(pending: pending))
     }
@@ -58,14 +61,14 @@ final class PendingCall: Sendable {
     var isCancelled: Bool { self.cancellation?.isCancelled ?? false }
 
     /// Registers the call and sends its operations. Call this once.
-    func start() { if let effect = self.register() { self.perform(effect) } }
+    func start() { if self.register() { self.proceed() } }
 
     /// Starts several calls of one lease manager, and sends their operations together.
     static func start(_ calls: [PendingCall]) {
         guard calls.count > 1 else { return calls.first?.start() ?? () }
         var outgoing: [(route: Route, submissions: [Submission])] = []
-        for call in calls {
-            switch call.register() {
+        for call in calls where call.register() {
+            switch call.nextStep() {
             case .send(let submissions, let route):
                 if outgoing.last?.route != route { outgoing.append((route, [])) }
                 outgoing[outgoing.count - 1].submissions += submissions
@@ -78,14 +81,14 @@ final class PendingCall: Sendable {
         for call in calls { call.checkForMissedChange() }
     }
 
-    /// Adds the call to the open calls, and returns its first step.
-    private func register() -> Effect? {
+    /// Adds the call to the open calls. If that is not possible, ends the call and returns false.
+    func register() -> Bool {
         switch self.manager.calls.add(self, limit: self.limit) {
-        case .accepted: return self.nextStep()
+        case .accepted: return true
         case .closed: self.finish(.stopping)
         case .full: self.finish(.overloaded)
         }
-        return nil
+        return false
     }
 
     /// Call this when Raft's status or the lease transport has changed. If the operations were sent to a former leader
@@ -96,10 +99,13 @@ final class PendingCall: Sendable {
     }
 
     /// Ends the call if the client has disconnected, or if outcomes are still missing 100 ms after the deadline
-    /// (`LeaseManagerWorker.grace`).
+    /// (`LeaseManagerWorker.grace`). Otherwise, reports the outcomes so far to `LeaseCall.progress`.
     func checkOverdue(now: Uptime) {
         if self.isCancelled { return self.finish(.abandoned) }
-        if now >= self.deadline + LeaseManagerWorker.grace { self.finish(.tryAgain) }
+        if now >= self.deadline + LeaseManagerWorker.grace { return self.finish(.tryAgain) }
+        guard let progress = self.progress else { return }
+        let pending = self.state.withLockedValue { $0.pending }
+        progress(pending.operations, zip(pending.entries, pending.outcomes).map { $0.isSettled ? $1 : nil })
     }
 
     /// Ends the call immediately. Operations that have no outcome yet are reported as rejected, or as unknown if they
@@ -117,11 +123,8 @@ final class PendingCall: Sendable {
         var isRoundOver = false
         let finish = self.state.withLockedValue { state -> Effect? in
             let route = state.pending.lastRoute
-            for outcome in outcomes {
-                isRoundOver =
-                    state.pending.receive(outcome.outcome, for: outcome.index, round: round) {
-                        self.manager.mayRetry($0, after: $1, by: route, deadline: self.deadline, now: self.manager.now)
-                    } || isRoundOver
+            isRoundOver = state.pending.receive(outcomes, round: round) {
+                self.manager.mayRetry($0, after: $1, by: route, deadline: self.deadline, now: self.manager.now)
             }
             // Usually, all operations have an outcome now. The call then needs neither the time nor the route to finish.
             return isRoundOver && state.pending.finishIfSettled() ? Self.finish(&state) : nil
@@ -131,7 +134,8 @@ final class PendingCall: Sendable {
 
     // MARK: Steps
 
-    private func proceed() { if let effect = self.nextStep() { self.perform(effect) } }
+    /// Performs the next step. After `register` has returned true, the caller must call this once.
+    func proceed() { if let effect = self.nextStep() { self.perform(effect) } }
 
     /// Chooses the next step: send operations, wait, or finish the call.
     ///

@@ -13,7 +13,7 @@ import Utilities
 ///   avoid, for example because the controller was not the leader. It keeps its id, so the replicated state applies it
 ///   only once.
 /// - An operation that was rejected because of overload is sent again up to three times, but only if it is not a claim
-///   and is the only operation of its call. In a bulk call, a retry would delay the outcomes of the other operations.
+///   and is the only operation of its client's request. In a bulk call, a retry would delay the outcomes of the other operations.
 /// - If an earlier attempt may be in the Raft log, the cluster may still apply the operation. A rejection is then
 ///   reported as *unknown* (guarantee 3 in docs/guarantees.md).
 struct PendingOperations: Sendable {
@@ -90,6 +90,8 @@ struct PendingOperations: Sendable {
     }
 
     let deadline: Uptime
+    /// Whether each operation comes from a request of its own; see `LeaseService.performTogether`.
+    var isCombined = false
     /// The lease manager adds this time to the global time of the local replica when it chooses a `notAfter`. In
     /// milliseconds.
     private let notAfterMargin: UInt64
@@ -204,6 +206,16 @@ struct PendingOperations: Sendable {
         return .wait(until: min(instant, self.deadline), orChange: orChange)
     }
 
+    /// Records several outcomes; see `receive(_:for:round:mayRetry:)`.
+    ///
+    /// This method is not inlined, because the compiler would then retain the values that `mayRetry` captures once for each outcome.
+    @inline(never)
+    mutating func receive(_ outcomes: [IndexedOutcome], round: UInt32, mayRetry: (LeaseOperation?, Duration) -> Bool)
+        -> Bool
+    {
+        outcomes.reduce(false) { self.receive($1.outcome, for: $1.index, round: round, mayRetry: mayRetry) || $0 }
+    }
+
     /// Records the outcome of an operation that was sent in `round`. Returns true if `next` must be called now.
     ///
     /// If this round is already over, the outcome is ignored unless the operation was applied.
@@ -260,12 +272,14 @@ struct PendingOperations: Sendable {
                 self.settle(index, rejection)
             case .overloaded:
                 let delay = Duration.milliseconds(Int64(min(rejection.retryAfterMilliseconds ?? 250, 60_000)))
-                guard self.entries.count == 1, !self.entries[index].isClaim,
-                    self.entries[index].overloads < Self.overloadRetries, mayRetry(self.operations.first, delay)
+                guard self.entries.count == 1 || self.isCombined, !self.entries[index].isClaim,
+                    self.entries[index].overloads < Self.overloadRetries,
+                    mayRetry(self.operations.isEmpty ? nil : self.operations[index], delay)
                 else { return self.settle(index, rejection) }
                 self.entries[index].overloads += 1
                 self.lastRejections[index] = rejection
-                self.roundRejections?.retryAfter = delay
+                let shortest = min(self.roundRejections?.retryAfter ?? delay, delay)
+                self.roundRejections?.retryAfter = shortest
             }
         }
     }

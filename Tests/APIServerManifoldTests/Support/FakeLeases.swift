@@ -28,6 +28,7 @@ final class FakeLeases: LeaseService {
         var isFree: Bool? = true
         /// Whether `perform` completes its calls.
         var completes = true
+        var performsTogether = true
         var rejectionOfClaims: Rejection?
     }
 
@@ -35,6 +36,7 @@ final class FakeLeases: LeaseService {
         var script: Script
         var operations: [LeaseOperation] = []
         var timeouts: [Duration] = []
+        var openCalls: [LeaseCall] = []
         var queries: [LeaseQuery] = []
         var watched: [WatchQuery] = []
         var callers: [CancellationToken] = []
@@ -56,6 +58,8 @@ final class FakeLeases: LeaseService {
 
     var operations: [LeaseOperation] { self.state.withLockedValue { $0.operations } }
     var timeouts: [Duration] { self.state.withLockedValue { $0.timeouts } }
+    /// The calls that `perform` has not completed.
+    var openCalls: [LeaseCall] { self.state.withLockedValue { $0.openCalls } }
     var queries: [LeaseQuery] { self.state.withLockedValue { $0.queries } }
     var watched: [WatchQuery] { self.state.withLockedValue { $0.watched } }
     /// The cancellation tokens that were passed to `perform` and `whenFree`, in the order of the calls.
@@ -67,6 +71,12 @@ final class FakeLeases: LeaseService {
         }
     }
 
+    func performTogether(_ call: LeaseCall) -> Bool {
+        guard self.state.withLockedValue({ $0.script.performsTogether }) else { return false }
+        self.perform(call)
+        return true
+    }
+
     func perform(_ call: LeaseCall) {
         let script = self.state.withLockedValue { state in
             state.operations += call.operations
@@ -74,7 +84,7 @@ final class FakeLeases: LeaseService {
             if let caller = call.cancellation { state.callers.append(caller) }
             return state.script
         }
-        guard script.completes else { return }
+        guard script.completes else { return self.state.withLockedValue { $0.openCalls.append(call) } }
         var operations = call.operations
         for index in operations.indices where operations[index].notAfter == .zero {
             operations[index].notAfter = script.notAfter

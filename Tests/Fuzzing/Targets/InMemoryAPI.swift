@@ -83,6 +83,8 @@
 
         func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? { nil }
 
+        func performTogether(_ call: LeaseCall) -> Bool { false }
+
         func perform(_ call: LeaseCall) {
             let entry = LeaseBatch(clock: .zero, operations: call.operations.map { Self.withTimeLimit($0) }).encoded()
             guard let results = try? self.state.withLockedValue({ try $0.apply(entry: entry).results }) else {

@@ -77,7 +77,8 @@ extension Facade.Method {
                     token: try item.fields.token()
                 )
             }
-            let leaseCall = try call.services.makeCall(
+            try call.client.authorize(operations, raft: call.services.raft.current)
+            call.services.perform(
                 operations,
                 invalid,
                 by: call.client,
@@ -85,28 +86,26 @@ extension Facade.Method {
                 cancellation: call.cancellation,
                 reply
             )
-            call.services.perform(leaseCall, by: call.client)
         }
     }
 }
 
 extension APIServices {
-    /// Returns a call that performs the valid operations and replies with the outcomes of all items. Throws if one is not permitted.
-    func makeCall(
+    /// Performs operations that are already authorized, and replies with the outcomes of all items.
+    func perform(
         _ operations: [LeaseOperation],
         _ invalid: InvalidItems = InvalidItems(),
         by client: APIClient,
         timeout: Duration,
         cancellation: CancellationToken,
         _ reply: RPCReply
-    ) throws(RPCFailure) -> LeaseCall {
-        try client.authorize(operations, raft: self.raft.current)
+    ) {
         // Check the kind first, because the call of `includes` copies the operation.
         let isAudited = operations.indices.contains {
             !operations[$0].kind.requestsLease && AuditLog.includes(operations[$0])
         }
         let isBrief = client.wantsBriefResults
-        return LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) {
+        let call = LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) {
             operations,
             outcomes in
             // Do not encode the response or log here, because the current thread is often Raft's event loop, which must
@@ -127,9 +126,6 @@ extension APIServices {
                 reply.complete(.success(result))
             }
         }
-    }
-
-    func perform(_ call: LeaseCall, by client: APIClient) {
         if client.quota == nil { self.perform(call) } else { self.performInParts(call) }
     }
 }

@@ -18,6 +18,8 @@ struct BulkFastPath {
             }
             self = call.method == "Extend" ? .extend : .claim
         }
+
+        var name: RPCCallName { RPCCallName(facade: "Lease", version: 1, method: self == .extend ? "Extend" : "Claim") }
     }
 
     /// In calls with more bytes than this, `read` copies the name of the model, so that threads do not contend for the
@@ -171,27 +173,25 @@ struct BulkFastPath {
             notAfter = GlobalTime(milliseconds: UInt64(limit))
             self.latestNotAfter = max(self.latestNotAfter, notAfter)
         }
+        guard item.token.map((1...LeaseCallLimits.largestInteger).contains) ?? true else { return nil }
         let namespace = item.namespace.map { Self.string($0, last: &self.lastNamespace) }
         let key = LeaseKey(
             namespace: namespace ?? LeaseCallLimits.defaultNamespace,
             model: self.model,
             name: String(decoding: lease, as: UTF8.self)
         )
-        let holder = Holder(
-            Self.string(name, last: &self.lastHolder),
-            instance: item.instance.map { String(decoding: $0, as: UTF8.self) }
-        )
-        let command: LeaseCommand =
-            switch self.method {
-            case .claim: .claim(key, holder: holder, milliseconds: UInt64(duration))
-            case .extend: .extend(key, holder: holder, milliseconds: UInt64(duration))
-            }
-        var operation = LeaseOperation(id: id ?? self.ids.next(), notAfter: notAfter, command: command)
-        if let token = item.token {
-            guard (1...LeaseCallLimits.largestInteger).contains(token) else { return nil }
-            operation.token = FencingToken(UInt64(token))
+        var holder = Holder(text: Self.string(name, last: &self.lastHolder))
+        if let instance = item.instance {
+            holder = Holder(self.lastHolder, instance: String(decoding: instance, as: UTF8.self))
         }
-        return operation
+        return LeaseOperation(
+            id: id ?? self.ids.next(),
+            notAfter: notAfter,
+            command: self.method == .claim
+                ? .claim(consume key, holder: consume holder, milliseconds: UInt64(duration))
+                : .extend(consume key, holder: consume holder, milliseconds: UInt64(duration)),
+            token: item.token.map { FencingToken(UInt64($0)) }
+        )
     }
 
     private static func string(_ bytes: UnsafeBufferPointer<UInt8>, last: inout String) -> String {

@@ -24,7 +24,7 @@ final class APISession: RPCHandler {
     private let cancellation = CancellationToken()
     /// This token is cancelled when the connection closes or the server stops.
     private let waitCancellation = CancellationToken()
-    private let claims: ClaimCombiner
+    private let combiner: CallCombiner
     private let readInterval = NIOLockedValueBox(AutomaticReadInterval())
     private let timer = NIOLockedValueBox<Scheduled<Void>?>(nil)
 
@@ -37,11 +37,14 @@ final class APISession: RPCHandler {
     ) {
         self.connection = connection
         self.route = route
-        self.model = services.identity.model
+        // Copy the name, so that the threads of different connections do not contend for the reference count of one string.
+        self.model = String(decoding: Array(services.identity.model.utf8), as: UTF8.self)
         self.services = services
         self.registry = registry
         self.state = NIOLockedValueBox(StateMachine(limits: limits, now: .now()))
-        self.claims = ClaimCombiner(eventLoop: connection.eventLoop) { services.perform($0) }
+        self.combiner = CallCombiner(eventLoop: connection.eventLoop) { [cancellation] in
+            services.perform($0, cancellation: cancellation)
+        }
         services.meter.opened(route)
         self.checkTimeout()
         services.gate.add(connection.id) { [state, waitCancellation] in
@@ -53,7 +56,7 @@ final class APISession: RPCHandler {
     // MARK: Requests
 
     func handle(_ request: RPCRequest, reply: RPCReply) {
-        self.claims.startWaiting()
+        self.combiner.startWaiting()
         self.updateReadInterval(canWait: false)
         let name = RPCCallName(facade: request.facade, version: request.version, method: request.method)
         let reply = self.services.meter.counting(name, reply)
@@ -129,20 +132,13 @@ final class APISession: RPCHandler {
         else { return nil }
         self.updateReadInterval(canWait: AutomaticReadInterval.canWait(operations, timeout: timeout))
         return { reply in
-            let reply = self.services.meter.counting(call, reply)
-            do throws(RPCFailure) {
-                let leaseCall = try self.services.makeCall(
-                    operations,
-                    by: client,
-                    timeout: timeout,
-                    cancellation: self.cancellation,
-                    reply
-                )
-                if !self.claims.add(leaseCall) { self.services.perform(leaseCall, by: client) }
-            } catch {
-                self.services.audit.record(error, client, method: "\(call.facade).\(call.method)")
-                reply.fail(error)
+            do throws(RPCFailure) { try client.authorize(operations, raft: self.services.raft.current) } catch {
+                self.services.audit.record(error, client, method: "Lease.\(method.name.method)")
+                return self.services.meter.counting(method.name, reply).fail(error)
             }
+            if self.combiner.add(operations, timeout: timeout, isBrief: client.wantsBriefResults, reply) { return }
+            let reply = self.services.meter.counting(method.name, reply)
+            self.services.perform(operations, by: client, timeout: timeout, cancellation: self.cancellation, reply)
         }
     }
 
