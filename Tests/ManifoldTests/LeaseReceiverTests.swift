@@ -68,6 +68,24 @@ import Utilities
         try await worker.stop()
     }
 
+    @Test("the transport of a follower reports the load from the leader's response")
+    func reportedLoad() async throws {
+        let receiver = try await self.start()
+        let transport = LeaseTransportWorker(kind: .direct, route: self.route.follower, clock: self.clock)
+        // Disconnect `responses`, so that `isComplete` shows when the transport has begun to receive.
+        let disconnect = self.route.follower.receive { _, _ in }
+        disconnect()
+        let running = RunningWorker(transport)
+        try await eventually { self.route.isComplete }
+        self.operations.set(OperationLoad(claimRetryAfterMilliseconds: 5))
+        let read = Submission(operation: nil, deadline: self.clock.now + .seconds(5)) { _ in }
+        transport.submit([read], to: Leader(id: 1, address: ""))
+        self.operations.submissions.reply(.applied(nil, index: 1))
+        #expect(transport.load == self.operations.load)
+        try await running.stop()
+        try await receiver.stop()
+    }
+
     @Test("each of several consecutive reads gets its own outcome")
     func consecutiveReads() async throws {
         let worker = try await self.start()
