@@ -12,7 +12,10 @@ struct OpenLoopFlags: ParsableArguments {
     @Option(help: "A rate that changes: durations with operations per second, such as 10s:1000,30s:10000,20s:1000.")
     var schedule: RateSchedule?
 
-    @Option(help: "Instead of a rate: keep this many operations unanswered, to measure the highest rate.")
+    @Option(
+        help:
+            "Instead of a rate: keep this many operations unanswered, to measure the highest rate. Each of the --leases has at most one unanswered extension."
+    )
     var inFlight: Int?
 
     @Option(help: "The mix of operations: claims of new leases, extensions, and claims of the controllers' own leases.")

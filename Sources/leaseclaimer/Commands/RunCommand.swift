@@ -27,7 +27,7 @@ struct RunCommand: AsyncParsableCommand {
     @OptionGroup(title: "Load")
     var load: LoadFlags
 
-    @OptionGroup(title: "Open loop")
+    @OptionGroup(title: "Open or closed loop")
     var open: OpenLoopFlags
 
     @OptionGroup(title: "Juju")
