@@ -38,6 +38,20 @@ import Testing
         try await test.stop()
     }
 
+    @Test("an extension of a shared call is not retried if its own lease ends before the retry")
+    func retryAfterExpiry() async throws {
+        let test = try await ManagerUnderTest(leader: 2)
+        test.raft.apply([operation(claim("db"), id: 9)])
+        test.raft.apply(clock: 29_000)
+        var call = self.call(extend("other"), extend("db"))
+        call.progress = { _, _ in }
+        try #require(test.manager.performTogether(call))
+        test.transport.submitted[0].submission.reply(.applied(granted, index: 8))
+        test.transport.submitted[1].submission.reply(.rejected(Rejection(.overloaded, retryAfterMilliseconds: 2_000)))
+        #expect(test.manager.calls.count == 0)
+        try await test.stop()
+    }
+
     @Test("each extension of a shared call counts towards the load at which extensions wait")
     func batching() async throws {
         let test = try await ManagerUnderTest(leader: 2)

@@ -232,17 +232,21 @@ import Testing
         let operations = (0..<LeaseManagerWorker.backgroundLimit / 8).map {
             operation(extend("lease-\($0)"), id: UInt64($0))
         }
-        // While this timer runs, the lease manager's task cannot send anything.
-        let counts = await withCheckedContinuation { continuation in
-            test.manager.timers.schedule(at: test.manager.now) {
-                for _ in 0..<9 {
-                    test.manager.perform(LeaseCall(operations: operations, timeout: .seconds(5)) { _, _ in })
+        // The second round shows that calls no longer count towards the limit after they were sent.
+        for round in 0..<2 {
+            let before = test.transport.count
+            // While this timer runs, the lease manager's task cannot send anything.
+            let counts = await withCheckedContinuation { continuation in
+                test.manager.timers.schedule(at: test.manager.now) {
+                    for _ in 0..<9 {
+                        test.manager.perform(LeaseCall(operations: operations, timeout: .seconds(5)) { _, _ in })
+                    }
+                    continuation.resume(returning: (open: test.manager.calls.count, sent: test.transport.count))
                 }
-                continuation.resume(returning: (open: test.manager.calls.count, sent: test.transport.count))
             }
+            #expect(counts.open == 9 * (round + 1) && counts.sent - before == operations.count * (isOverloaded ? 1 : 9))
+            _ = try await test.transport.submittedItem(before + 9 * operations.count - 1)
         }
-        #expect(counts.open == 9 && counts.sent == operations.count * (isOverloaded ? 1 : 9))
-        _ = try await test.transport.submittedItem(9 * operations.count - 1)
         try await test.stop()
     }
 
