@@ -19,7 +19,7 @@ struct RenewalBenchmark {
             let idle = try await start(claims).result().latency(of: "claim")
             let rates = self.isMixed ? "--mix extend=250,claim=1 --rate 5020" : "--mix extend=1 --rate 5000"
             let load = try await start("\(rates) --leases 20000 --claim-time 8s --for \(self.minutes)m")
-            // Leave out the first seconds, in which the load claims its 20,000 leases.
+            // Give the load generator time to claim its 20,000 leases before the measured claims begin.
             try await Task.sleep(for: .seconds(5))
             let otherClient = self.isMixed ? nil : try await start(claims).result()
             let result = try await load.result()

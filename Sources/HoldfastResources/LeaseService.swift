@@ -17,8 +17,9 @@ package struct LeaseCall: Sendable {
     ///
     /// Called exactly once, from any thread. Must not block.
     package var completion: @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
-    /// Set this for `LeaseService.performTogether`. About four times a second until the call ends, it receives the operations and
-    /// their outcomes, with `nil` for an operation that has none yet. Both arrays are empty if the call has just ended.
+    /// Receives the operations and their outcomes about four times a second, so that the caller can answer some requests early.
+    ///
+    /// Set this only for `LeaseService.performTogether`. An outcome is `nil` until it is known. Both arrays are empty if the call has just ended.
     ///
     /// Called from any thread, possibly at the same time as `completion` or just after it. Must not block.
     package var progress: (@Sendable ([LeaseOperation], [OperationOutcome?]) -> Void)?
@@ -126,7 +127,8 @@ package protocol LeaseService: Sendable {
     /// Rejects claims that the caller has not parsed, if the leader is too busy for claims, or if this controller
     /// already has too many claims in progress. Returns `nil` if the claims may proceed.
     ///
-    /// - Parameter count: called only in these cases. Returns the number of claims, or `nil` if they must not be rejected.
+    /// - Parameter count: returns the number of claims, or `nil` if they must not be rejected. The lease manager calls it only
+    ///   when it is about to reject them.
     func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)?
 
     /// Returns the current holder of each lease, or `nil` for a free lease without pins. Linearizable: the result includes all

@@ -160,7 +160,7 @@ package struct LeaseOperation: Hashable, Sendable {
 
     private typealias Summary = (kind: OperationKind, bytes: Int32, isSingularController: Bool, isSession: Bool)
 
-    /// As a separate function, this reads the strings of the command without retaining them.
+    /// Computes the properties that depend on the command. `@inline(never)` avoids reference counting for its strings.
     @inline(never)
     private static func summary(of command: LeaseCommand) -> Summary {
         func summary(_ kind: OperationKind, _ key: borrowing LeaseKey, _ otherBytes: Int?) -> Summary {

@@ -13,7 +13,7 @@ extension String {
         return self.copyBytes().withUnsafeBytes { body($0) }
     }
 
-    /// If this were inlined, each call of `withBytes` would retain the string.
+    /// Returns a copy of the UTF-8 bytes. `@inline(never)` avoids reference counting in each call of `withBytes`.
     @inline(never)
     private func copyBytes() -> [UInt8] { Array(self.utf8) }
 

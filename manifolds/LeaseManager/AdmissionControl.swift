@@ -80,7 +80,7 @@ struct ClaimWindow: Sendable {
     private var limit: Double?
     private var ticksLeft = 0
 
-    /// Whether there is a limit, or so many claims are in progress that an overload may be beginning.
+    /// Whether rejections by the leader have caused a limit, or so many claims are in progress that an overload may be beginning.
     var isBusy: Bool { self.limit != nil || self.inProgress >= Self.fixedLimit / 4 }
 
     private var isBelowLimit: Bool { Double(self.inProgress) < self.limit ?? .infinity }

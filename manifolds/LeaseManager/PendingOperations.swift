@@ -90,7 +90,7 @@ struct PendingOperations: Sendable {
     }
 
     let deadline: Uptime
-    /// Whether each operation comes from a request of its own; see `LeaseService.performTogether`.
+    /// Whether this call combines several client requests with one operation each; see `LeaseService.performTogether`.
     var isCombined = false
     /// The lease manager adds this time to the global time of the local replica when it chooses a `notAfter`. In
     /// milliseconds.
@@ -208,7 +208,7 @@ struct PendingOperations: Sendable {
 
     /// Records several outcomes; see `receive(_:for:round:mayRetry:)`.
     ///
-    /// This method is not inlined, because the compiler would then retain the values that `mayRetry` captures once for each outcome.
+    /// `@inline(never)` avoids reference counting in each iteration of the loop.
     @inline(never)
     mutating func receive(_ outcomes: [IndexedOutcome], round: UInt32, mayRetry: (LeaseOperation?, Duration) -> Bool)
         -> Bool

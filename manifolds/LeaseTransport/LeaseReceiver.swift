@@ -107,7 +107,7 @@ final class LeaseReceiver: Worker {
         request.forEachSeries { series in
             let first = request.items[series.lowerBound]
             let deadline = now + min(.milliseconds(Int64(first.remainingMilliseconds)), Self.longestWait)
-            // The operations may form a bulk submission, but each read needs its own.
+            // The operations may form a bulk submission, but each read needs a separate submission.
             let operations = series.compactMap { request.items[$0].operation }
             for index in first.isRead ? series : series.prefix(1) {
                 submissions += Submission.submissions(

@@ -36,7 +36,7 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
     private let timers: Timers
     private let nextCheck: SoonestTimer
     private let pending: NIOLockedValueBox<PendingRequests>
-    /// A copy of `pending.load`, so that a rejection does not wait for the lock of `pending`.
+    /// A copy of `pending.load`. The lease manager can read it while another thread holds the lock of `pending`.
     private let reportedLoad = NIOLockedValueBox(ReportedLoad())
 
     init(

@@ -39,7 +39,7 @@ final class OperationHubWorker: Worker, OperationHub {
     private let count = Atomic<Int>(0)
     private let bytes = Atomic<Int>(0)
     private let mayShedExtensions = Atomic<Bool>(false)
-    /// `nil` while the queue is empty, because the load then depends on the time.
+    /// The load after the latest change of the queue. `nil` while the queue is empty, because the load then depends on the time.
     private let lastLoad = Mutex<OperationLoad?>(nil)
     /// The limits of a log entry. Both values are zero until `nextBatch` is called for the first time.
     private let operationsPerEntry = Atomic<Int>(0)

@@ -9,7 +9,7 @@ import Synchronization
 ///
 /// Each call to the lease manager has a fixed cost, which is several times that of one operation. Only calls that have already arrived are combined.
 final class CallCombiner: Sendable {
-    /// With more operations, the lease manager would apply its limits for bulk calls.
+    /// The maximum size of a group. With more operations, the lease manager would apply its limits for bulk calls.
     static let mostCalls = Submission.smallestBulk - 1
 
     /// The properties that all calls of a group have in common.
