@@ -57,6 +57,7 @@ import Testing
         let response = try? await session.call("Admin", 3, "Login", login)
         #expect((response != nil) == isValid)
         #expect(session.readInterval.withLockedValue { $0 } == expected)
+        #expect(session.serverNumber.withLockedValue { $0 } == (isValid ? agent.services.identity.id : nil))
     }
 
     /// Sends single extensions, and returns the read interval after them.
@@ -94,6 +95,7 @@ import Testing
         _ = try await session.lease(method, parameters)
         #expect(try await self.readInterval(of: session, afterExtensions: 511) == nil)
         #expect(try await self.readInterval(of: session, afterExtensions: 1) == .milliseconds(50))
+        #expect(session.serverNumber.withLockedValue { $0 } == agent.services.identity.id)
         _ = try await session.lease(method, parameters)
         #expect(try await self.readInterval(of: session, afterExtensions: 513) == .zero)
     }

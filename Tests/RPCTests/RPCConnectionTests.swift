@@ -13,7 +13,7 @@ struct RPCConnectionTests {
     @Test("a thousand simultaneous calls each get their own response", arguments: [false, true])
     func pipelined(hasReadInterval: Bool) async throws {
         let router = ServerFixture.serving { connection in
-            if hasReadInterval { connection.setReadInterval(.milliseconds(1)) }
+            if hasReadInterval { connection.setReadInterval(.milliseconds(1), 0) }
             return ClosureHandler { $1.succeed($0.params) }
         }
         try await ServerFixture.with(router: router) { fixture in

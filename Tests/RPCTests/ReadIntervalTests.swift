@@ -16,10 +16,13 @@ import Testing
 
     private let reads = ReadCounter()
     private let channel: EmbeddedChannel
-    private let handler = ReadIntervalHandler(interval: .milliseconds(50))
+    private let handler: ReadIntervalHandler
+
+    init() throws { try self.init(serverNumber: 0) }
 
     /// Begins with an unanswered request at the time 0.
-    init() throws {
+    private init(serverNumber: UInt64) throws {
+        self.handler = ReadIntervalHandler(interval: .milliseconds(50), serverNumber: serverNumber)
         self.channel = EmbeddedChannel(handlers: [self.reads, self.handler])
         try self.receive(1)
     }
@@ -45,6 +48,19 @@ import Testing
         #expect(self.reads.count == 0)
         self.advance(to: 100)
         #expect(self.reads.count == 1)
+    }
+
+    @Test(
+        "servers with different numbers read at different times",
+        arguments: [(1, 81), (2, 62), (3, 93), (.max, 54)] as [(UInt64, UInt64)]
+    )
+    func phases(serverNumber: UInt64, time: UInt64) throws {
+        let server = try Self(serverNumber: serverNumber)
+        #expect(try server.pauses(at: 50))
+        server.advance(to: time - 1)
+        #expect(server.reads.count == 0)
+        server.advance(to: time)
+        #expect(server.reads.count == 1)
     }
 
     @Test("after a read that has filled its buffer, the next one does not wait")

@@ -127,13 +127,16 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     }
 
     /// See `RPCConnectionInfo.setReadInterval`.
-    func setReadInterval(_ interval: TimeAmount) {
+    func setReadInterval(_ interval: TimeAmount, serverNumber: UInt64) {
         let pipeline = self.context?.pipeline.syncOperations
         if let handler = try? pipeline?.handler(type: ReadIntervalHandler.self) {
             handler.interval = interval
         } else if interval > .zero {
             // This fails only if the connection is closed.
-            try? pipeline?.addHandler(ReadIntervalHandler(interval: interval), position: .first)
+            try? pipeline?.addHandler(
+                ReadIntervalHandler(interval: interval, serverNumber: serverNumber),
+                position: .first
+            )
         }
     }
 

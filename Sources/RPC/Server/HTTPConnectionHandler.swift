@@ -213,9 +213,11 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
             eventLoop: eventLoop,
             close: close,
             logIn: { limiter.value.logIn(budget: $0) },
-            setReadInterval: { interval in
-                if limiter.eventLoop.inEventLoop { return limiter.value.setReadInterval(interval) }
-                limiter.eventLoop.execute { limiter.value.setReadInterval(interval) }
+            setReadInterval: { interval, number in
+                if limiter.eventLoop.inEventLoop {
+                    return limiter.value.setReadInterval(interval, serverNumber: number)
+                }
+                limiter.eventLoop.execute { limiter.value.setReadInterval(interval, serverNumber: number) }
             }
         )
     }

@@ -84,7 +84,9 @@ package struct RPCConnectionInfo: Sendable {
     /// if that is `nil`. Call this on `eventLoop`.
     package var logIn: @Sendable (ClientBudget?) -> Void
     /// Sets how long the server may leave requests unread; see `ReadIntervalHandler`. At first this is zero. Any thread may call it.
-    package var setReadInterval: @Sendable (TimeAmount) -> Void
+    ///
+    /// Servers with different numbers read at different times within the interval.
+    package var setReadInterval: @Sendable (TimeAmount, _ serverNumber: UInt64) -> Void
 
     package init(
         id: UInt64,
@@ -93,7 +95,7 @@ package struct RPCConnectionInfo: Sendable {
         eventLoop: any EventLoop,
         close: @escaping @Sendable (_ reason: String) -> Void,
         logIn: @escaping @Sendable (ClientBudget?) -> Void,
-        setReadInterval: @escaping @Sendable (TimeAmount) -> Void = { _ in }
+        setReadInterval: @escaping @Sendable (TimeAmount, UInt64) -> Void = { _, _ in }
     ) {
         self.id = id
         self.peerCertificate = peerCertificate

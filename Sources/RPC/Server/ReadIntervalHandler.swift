@@ -3,7 +3,8 @@ import NIOCore
 /// Reads a connection once in each interval, and not whenever bytes arrive. Must be the first handler of the pipeline.
 ///
 /// Waking a thread and reading from a socket costs more than handling a small request. All connections with the same interval are
-/// read at the same time, so their requests share one wake-up.
+/// read at the same time, so their requests share one wake-up. Each server uses another time within the interval, because servers on one
+/// machine would otherwise occupy all its processors at once and delay other requests.
 ///
 /// The handler pauses only while the client is *steady*: it keeps sending requests although it gets no responses. Pauses would lower
 /// the throughput of a client that waits for responses before it sends more.
@@ -22,6 +23,8 @@ final class ReadIntervalHandler: ChannelDuplexHandler {
 
     /// Zero prevents pauses.
     var interval: TimeAmount
+    /// When the handler reads, in thousandths of the interval.
+    private let phase: UInt64
     private var pause: Scheduled<Void>?
     private var isReadPostponed = false
     /// The time of the first read after the latest response.
@@ -29,7 +32,11 @@ final class ReadIntervalHandler: ChannelDuplexHandler {
     private var steadyUntil = NIODeadline.distantPast
     private var busyUntil = NIODeadline.distantPast
 
-    init(interval: TimeAmount) { self.interval = interval }
+    init(interval: TimeAmount, serverNumber: UInt64) {
+        self.interval = interval
+        // Multiples of the golden ratio are spread almost evenly for any number of servers.
+        self.phase = serverNumber % 1_000 * 618 % 1_000
+    }
 
     func handlerRemoved(context: ChannelHandlerContext) { self.pause.take()?.cancel() }
 
@@ -45,7 +52,8 @@ final class ReadIntervalHandler: ChannelDuplexHandler {
         context.fireChannelRead(data)
         guard mayPause, self.pause == nil, self.interval > .zero else { return }
         let interval = UInt64(self.interval.nanoseconds)
-        let end = NIODeadline.uptimeNanoseconds((now.uptimeNanoseconds / interval + 1) * interval)
+        let elapsed = (now.uptimeNanoseconds + interval - interval * self.phase / 1_000) % interval
+        let end = now + .nanoseconds(Int64(interval - elapsed))
         self.pause = context.eventLoop.assumeIsolated().scheduleTask(deadline: end) {
             self.pause = nil
             // Ask all handlers again, because they may have stopped reading in the meantime.

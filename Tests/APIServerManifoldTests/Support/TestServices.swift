@@ -119,6 +119,7 @@ struct TestSession {
     let eventLoop: any EventLoop
     /// Yields a reason when the session asks the server to close the connection.
     let closed: AsyncStream<String>
+    let serverNumber = NIOLockedValueBox<UInt64?>(nil)
     let readInterval = NIOLockedValueBox<TimeAmount?>(nil)
 
     init(services: APIServices, route: APIRoute, limits: SessionLimits) {
@@ -136,7 +137,10 @@ struct TestSession {
                 eventLoop: eventLoop,
                 close: { closing.yield($0) },
                 logIn: { _ in },
-                setReadInterval: { [readInterval] interval in readInterval.withLockedValue { $0 = interval } }
+                setReadInterval: { [readInterval, serverNumber] interval, number in
+                    readInterval.withLockedValue { $0 = interval }
+                    serverNumber.withLockedValue { $0 = number }
+                }
             ),
             route: route,
             services: services,

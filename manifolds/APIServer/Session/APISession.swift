@@ -144,7 +144,7 @@ final class APISession: RPCHandler {
 
     private func updateReadInterval(canWait: Bool) {
         guard let interval = self.readInterval.withLockedValue({ $0.received(canWait: canWait) }) else { return }
-        self.connection.setReadInterval(interval)
+        self.connection.setReadInterval(interval, self.services.identity.id)
     }
 
     // MARK: Plain HTTP
@@ -254,7 +254,7 @@ final class APISession: RPCHandler {
             self.connection.logIn(client.quota?.requests)
             if let interval = login.readInterval {
                 self.readInterval.withLockedValue { $0.disable() }
-                self.connection.setReadInterval(.milliseconds(interval))
+                self.connection.setReadInterval(.milliseconds(interval), self.services.identity.id)
             }
             // The timer is still set to the time limit for the log-in. Set it again: an agent must now call
             // `Pinger.Ping` in time, and a user has no time limit.
