@@ -7,9 +7,9 @@ package struct LeaseTransportStatistics: Sendable, Hashable {
     package enum Operation: Int, Sendable, Hashable, CaseIterable {
         case claim, extend, revoke, pin, unpin, resolve, account, read
 
-        package init(_ operation: LeaseOperation?) {
-            switch operation?.command {
-            case .claim, .candidate: self = .claim
+        package init(_ kind: OperationKind?) {
+            switch kind {
+            case .claim: self = .claim
             case .extend: self = .extend
             case .revoke: self = .revoke
             case .pin: self = .pin
@@ -72,11 +72,11 @@ package struct LeaseTransportStatistics: Sendable, Hashable {
         self.ends[operation.rawValue * Result.allCases.count + result.rawValue]
     }
 
-    /// Counts one operation. `duration` is the time from sending it until it had an outcome. Pass zero if it was not
+    /// Counts one operation. `milliseconds` is the time from sending it until it had an outcome. Pass zero if it was not
     /// sent.
-    package mutating func ended(_ operation: Operation, _ result: Result, after duration: Duration) {
+    package mutating func ended(_ operation: Operation, _ result: Result, milliseconds: Int64) {
         let index = operation.rawValue * Result.allCases.count + result.rawValue
         self.ends[index].count += 1
-        self.ends[index].milliseconds += UInt64(clamping: duration.wholeMilliseconds)
+        self.ends[index].milliseconds += UInt64(clamping: milliseconds)
     }
 }

@@ -92,9 +92,7 @@ extension Submission {
             self.operations.map { operation -> Uptime in
                 // Use the deadline if the client does not hold the lease, or if the operation is a `resolve`. With `nil`, the queue
                 // would propose this operation before all extensions.
-                guard case .extend(let key, let holder, _) = operation.command,
-                    let remaining = state.remainingMilliseconds(of: key, heldBy: holder)
-                else { return self.deadline }
+                guard let remaining = state.remainingMilliseconds(before: operation) else { return self.deadline }
                 return now + .milliseconds(Int64(clamping: remaining))
             }
         }

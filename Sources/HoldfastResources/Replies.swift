@@ -51,7 +51,8 @@ package struct ReplyAddress: Sendable {
 
     package var needsHolders: Bool { self.receiver.needsHolders }
 
-    func advanced(by offset: Int) -> ReplyAddress { ReplyAddress(self.receiver, index: self.index + offset) }
+    /// Returns the address of a later operation of the same submission.
+    package func advanced(by offset: Int) -> ReplyAddress { ReplyAddress(self.receiver, index: self.index + offset) }
 
     fileprivate func reply(_ outcome: OperationOutcome) {
         self.receiver.receive([IndexedOutcome(index: self.index, outcome: outcome)])

@@ -92,12 +92,9 @@ package struct Submission: Sendable {
         return self.operations.first
     }
 
-    /// Calls `body` with each operation and the address for its outcome. For a read, calls it once with `nil`.
-    package func forEachOperation(_ body: (LeaseOperation?, ReplyAddress) -> Void) {
-        if self.isRead { body(nil, self.address) }
-        for index in self.operations.indices {
-            body(self.operations[index], self.address.advanced(by: index - self.operations.startIndex))
-        }
+    /// The kind of each operation. For a read, the only element is `nil`.
+    package var kinds: [OperationKind?] {
+        self.isRead ? [nil] : self.operations.indices.map { self.operations[$0].kind }
     }
 
     /// One submission for each operation. Each has a copy of its operation, so that it does not keep the others in memory.
@@ -118,8 +115,10 @@ package struct Submission: Sendable {
         address: ReplyAddress
     ) -> [Submission] {
         operations.indices.map { index in
+            var operation = operations[index]
+            operation.unpack()
             var single = Submission(
-                [operations[index]],
+                [consume operation],
                 deadline: deadline,
                 address: address.advanced(by: index - operations.startIndex)
             )

@@ -68,14 +68,15 @@ package import Leases
             self.init(.read, bytes: 64, deadline: deadline)
             return
         }
-        let key = operation.command.key
+        let command = operation.command
+        let key = command.key
         let keyHash = key.stableHash
         var (modelHash, leaseAndHolderHash) = (StableHash(), StableHash())
         if operation.kind == .claim { modelHash.combine(key.model) }
         // An extension with ids in `covers` already replaces others. Do not merge it again, because the result could
         // have too many ids in `covers`.
         var canMerge = false
-        if case .extend(_, let holder, _) = operation.command, operation.covers.isEmpty {
+        if case .extend(_, let holder, _) = command, operation.covers.isEmpty {
             canMerge = true
             leaseAndHolderHash.combine(keyHash)
             leaseAndHolderHash.combine(holder.text)

@@ -98,16 +98,35 @@ package indirect enum LeaseCommand: Hashable, Sendable {
 
 /// A lease command with the information that replicas need to apply it at most once.
 package struct LeaseOperation: Hashable, Sendable {
+    /// The command in one of two forms. Comparisons ignore the form.
+    enum Storage: Hashable, Sendable {
+        case plain(LeaseCommand)
+        case packed(PackedExtension)
+
+        var command: LeaseCommand {
+            switch self {
+            case .plain(let command): command
+            case .packed(let packed): packed.command
+            }
+        }
+
+        static func == (left: Self, right: Self) -> Bool { left.command == right.command }
+        func hash(into hasher: inout Hasher) { hasher.combine(self.command) }
+    }
+
     package var id: OperationID
     /// The last global time at which the operation can be applied. The result of the operation is stored until this
     /// time, and then for another `LeaseLimits.resolveWindowMilliseconds`.
     package var notAfter: GlobalTime
+    private(set) var storage: Storage
+    /// The command. For an extension of a bulk call, each read allocates memory until `unpack` is called; see `PackedExtension`.
     package var command: LeaseCommand {
-        didSet {
+        get { self.storage.command }
+        set {
             self = Self(
                 id: self.id,
                 notAfter: self.notAfter,
-                command: self.command,
+                command: newValue,
                 token: self.token,
                 covers: self.covers
             )
@@ -148,34 +167,61 @@ package struct LeaseOperation: Hashable, Sendable {
         token: FencingToken? = nil,
         covers: [OperationID] = []
     ) {
+        let (summary, needsRenewal) = (Self.summary(of: command), (command.milliseconds ?? 0) > 0)
+        self.init(id: id, notAfter: notAfter, token: token, .plain(command), summary, needsRenewal: needsRenewal)
+        if !covers.isEmpty { self.coveredIDs = covers }
+    }
+
+    @inline(__always)
+    init(
+        id: OperationID,
+        notAfter: GlobalTime,
+        token: FencingToken?,
+        _ storage: Storage,
+        _ summary: Summary,
+        needsRenewal: Bool
+    ) {
         self.id = id
         self.notAfter = notAfter
         self.token = token
-        self.coveredIDs = covers.isEmpty ? nil : covers
-        (self.kind, self.commandBytes, self.isSingularController, self.isSession) = Self.summary(of: command)
+        self.storage = storage
+        (self.kind, self.commandBytes, self.isSingularController, self.isSession) = summary
         self.operationClass = self.isSingularController ? .critical : OperationClass(self.kind)
-        self.needsRenewal = (command.milliseconds ?? 0) > 0
-        self.command = command
+        self.needsRenewal = needsRenewal
     }
 
-    private typealias Summary = (kind: OperationKind, bytes: Int32, isSingularController: Bool, isSession: Bool)
+    /// Gives the operation its own copy of the command, if it shares memory with other extensions.
+    package mutating func unpack() {
+        if case .packed(let packed) = self.storage { self.storage = .plain(packed.command) }
+    }
+
+    /// The name of the lease. Reading it takes less time than reading `command`.
+    package var leaseName: String {
+        switch self.storage {
+        case .plain(let command): command.key.name
+        case .packed(let packed): packed.text(packed.name)
+        }
+    }
+
+    typealias Summary = (kind: OperationKind, bytes: Int32, isSingularController: Bool, isSession: Bool)
+
+    static func summary(_ kind: OperationKind, _ key: borrowing LeaseKey, _ otherBytes: Int?) -> Summary {
+        let keyBytes = key.namespace.utf8.count + key.model.utf8.count + key.name.utf8.count
+        return (kind, Int32(clamping: 64 + keyBytes + (otherBytes ?? 0)), key.isSingularController, key.isSession)
+    }
 
     /// Computes the properties that depend on the command. `@inline(never)` avoids reference counting for its strings.
     @inline(never)
     private static func summary(of command: LeaseCommand) -> Summary {
-        func summary(_ kind: OperationKind, _ key: borrowing LeaseKey, _ otherBytes: Int?) -> Summary {
-            let keyBytes = key.namespace.utf8.count + key.model.utf8.count + key.name.utf8.count
-            return (kind, Int32(clamping: 64 + keyBytes + (otherBytes ?? 0)), key.isSingularController, key.isSession)
-        }
         switch command {
-        case .claim(let key, let holder, _): return summary(.claim, key, holder.text.utf8.count)
-        case .candidate(let key, let holder, _, _, _): return summary(.claim, key, holder.text.utf8.count)
-        case .extend(let key, let holder, _): return summary(.extend, key, holder.text.utf8.count)
-        case .revoke(let key, let holder, _): return summary(.revoke, key, holder?.text.utf8.count)
-        case .pin(let key, let entity): return summary(.pin, key, entity.utf8.count)
-        case .unpin(let key, let entity): return summary(.unpin, key, entity?.utf8.count)
-        case .resolve(let key, _, _): return summary(.resolve, key, 32)
-        case .account(let key, let record): return summary(.account, key, record?.utf8.count)
+        case .claim(let key, let holder, _): return self.summary(.claim, key, holder.text.utf8.count)
+        case .candidate(let key, let holder, _, _, _): return self.summary(.claim, key, holder.text.utf8.count)
+        case .extend(let key, let holder, _): return self.summary(.extend, key, holder.text.utf8.count)
+        case .revoke(let key, let holder, _): return self.summary(.revoke, key, holder?.text.utf8.count)
+        case .pin(let key, let entity): return self.summary(.pin, key, entity.utf8.count)
+        case .unpin(let key, let entity): return self.summary(.unpin, key, entity?.utf8.count)
+        case .resolve(let key, _, _): return self.summary(.resolve, key, 32)
+        case .account(let key, let record): return self.summary(.account, key, record?.utf8.count)
         }
     }
 }

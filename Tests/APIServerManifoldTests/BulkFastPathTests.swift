@@ -87,6 +87,38 @@ import Utilities
         #expect(self.read(text.replacing("ITEM", with: item)) == nil)
     }
 
+    @Test(
+        "a large call of Extend gives the same operations and the same log entry as its items alone",
+        arguments: [3, 511, 512]
+    )
+    func largeCall(instanceBytes: Int) throws {
+        let extras = [
+            "", #","namespace":"session","token":7"#, #","namespace":"session""#, #","not-after-ms":5"#,
+            #","namespace":"singular-controller""#, #","instance":"\#(String(repeating: "i", count: instanceBytes))""#,
+        ]
+        let items = (0..<24).map { number in
+            let holder = number == 5 ? String(repeating: "h", count: 512) : "h\(number)"
+            return
+                #"{"lease":"l\#(number)","holder":"\#(holder)","duration-ms":\#(2_000 + number),"operation-id":"\#(Self.id)"\#(extras[number % 6])}"#
+        }
+        // Read the items as claims, because the parser never packs claims.
+        let expected = try items.map { item in
+            let text = #"{"leases":[\#(item.replacing(#","token":7"#, with: ""))]}"#
+            var operation = try #require(self.read(text, .claim)).operations[0]
+            if case .claim(let key, let holder, let time) = operation.command {
+                operation.command = .extend(key, holder: holder, milliseconds: time)
+            }
+            if item.contains("token") { operation.token = FencingToken(7) }
+            return operation
+        }
+        let operations = try #require(self.read(#"{"leases":[\#(items.joined(separator: ","))]}"#)).operations
+        #expect(operations == expected)
+        #expect(
+            LeaseBatch(clock: .zero, operations: operations).encoded()
+                == LeaseBatch(clock: .zero, operations: expected).encoded()
+        )
+    }
+
     @Test("operations without an id get consecutive ids that start at a random value")
     func missingIDs() throws {
         let item = #"{"lease":"a","holder":"h","duration-ms":2000}"#

@@ -191,11 +191,52 @@ import Utilities
         #expect(pending.statistics.queued == (count == 28 ? 28 : 0))
     }
 
-    @Test("a follower forwards each operation of a bulk submission")
-    func forwarded() {
+    private func forward(_ submissions: [Submission], with pending: inout PendingRequests) -> [LeaseRequest] {
+        _ = pending.submit(submissions, to: Leader(id: 1, address: ""), now: self.clock.now)
+        return pending.nextRequests(now: self.clock.now).requests
+    }
+
+    @Test(
+        "a follower keeps each bulk submission separate, and combines single operations with the same class and deadline"
+    )
+    func forwarded() throws {
         var pending = PendingRequests()
-        _ = pending.submit(self.submissions(self.extensions(16)), to: Leader(id: 1, address: ""), now: self.clock.now)
-        let items = pending.nextRequests(now: self.clock.now).requests.flatMap(\.items)
-        #expect(items.map(\.operation?.command) == self.extensions(16))
+        let calls = [
+            [claim("a")], self.extensions(2), self.extensions(1), self.extensions(16), self.extensions(17),
+            self.extensions(2), [], [],
+        ]
+        var submissions = calls.flatMap { self.submissions($0) }
+        submissions[7].deadline += .seconds(1)
+        let items = try LeaseRequest(decoding: self.forward(submissions, with: &pending)[0].encoded).items
+        #expect(items.map(\.operations.count) == [1, 3, 16, 17, 1, 1, 0, 0])
+        #expect(items.flatMap(\.operations).map(\.command) == Array(calls.joined()))
+    }
+
+    @Test(
+        "a follower splits a bulk submission only if no request can hold it",
+        arguments: [(1_008, [1_024]), (1_009, [16, 1_009]), (1_025, [1_024, 17])]
+    )
+    func fullRequest(count: Int, expected: [Int]) {
+        var pending = PendingRequests()
+        let requests = self.forward([16, count].flatMap { self.submissions(self.extensions($0)) }, with: &pending)
+        #expect(requests.map(\.count) == expected)
+    }
+
+    @Test("the operations of forwarded bulk submissions get their own outcomes and time-outs")
+    func forwardedOutcomes() {
+        var pending = PendingRequests(firstID: 1)
+        let other = RecordingReceiver()
+        var submissions = self.submissions(self.extensions(16)) + self.submissions(self.extensions(16), to: other)
+        submissions[0].deadline += .seconds(9)
+        _ = self.forward(submissions, with: &pending)
+        let outcomes = [3, 31, 31, 32].map { IndexedOutcome(index: $0, outcome: .applied(granted, index: 1)) }
+        pending.receive(LeaseResponse(id: 1, outcomes: outcomes), from: 1, now: self.clock.now)
+        _ = pending.check(now: self.clock.now + .seconds(6))
+        var batcher = ReplyBatcher()
+        for reply in pending.takeReplies() { batcher.reply(reply.outcome, to: reply.address) }
+        batcher.flush()
+        #expect(self.receiver.slots == [[103]])
+        #expect(other.slots == [[115] + Array(100..<115)])
+        #expect(pending.statistics.inFlight == 15)
     }
 }

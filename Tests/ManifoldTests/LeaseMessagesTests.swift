@@ -7,7 +7,10 @@ import Testing
 @Suite struct LeaseMessagesTests {
     private static func item(_ command: LeaseCommand?, _ number: UInt64 = 1, remaining: UInt32 = 9) -> LeaseRequest.Item
     {
-        LeaseRequest.Item(operation: command.map { operation($0, id: number) }, remainingMilliseconds: remaining)
+        LeaseRequest.Item(
+            operations: command.map { [operation($0, id: number)] } ?? [],
+            remainingMilliseconds: remaining
+        )
     }
 
     static let requests = [
@@ -41,6 +44,16 @@ import Testing
     func roundTrip() throws {
         for request in Self.requests { #expect(try LeaseRequest(decoding: request.encoded) == request) }
         for response in Self.responses { #expect(try LeaseResponse(decoding: response.encoded) == response) }
+    }
+
+    @Test("a record for several reads, as earlier versions send it, gives one item for each read")
+    func severalReads() throws {
+        var bytes = LeaseRequest(id: 1, items: [Self.item(nil)]).encoded
+        // These are the lower bytes of the request's count and of the record's count.
+        (bytes[10], bytes[17]) = (3, 3)
+        #expect(try LeaseRequest(decoding: bytes).items == Array(repeating: Self.item(nil), count: 3))
+        bytes[17] = 4
+        #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: bytes) }
     }
 
     @Test("a truncated message, or one with additional bytes, is rejected")
@@ -80,7 +93,7 @@ import Testing
         var other = Self.requests[1].encoded
         other[0] = 99
         #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: other) }
-        let many = LeaseRequest(id: 1, items: Array(repeating: Self.item(nil), count: LeaseRequest.itemLimit + 1))
+        let many = LeaseRequest(id: 1, items: Array(repeating: Self.item(nil), count: LeaseRequest.countLimit + 1))
         #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: many.encoded) }
     }
 }

@@ -37,7 +37,7 @@ import Utilities
     private func request(_ commands: [LeaseCommand?], id: UInt64 = 1, remaining: UInt32 = 700) {
         let items = commands.enumerated().map { index, command in
             LeaseRequest.Item(
-                operation: command.map { operation($0, id: UInt64(index)) },
+                operations: command.map { [operation($0, id: UInt64(index))] } ?? [],
                 remainingMilliseconds: remaining
             )
         }
@@ -98,16 +98,14 @@ import Utilities
     @Test("operations with different remaining times keep their own deadlines and indices")
     func severalCalls() async throws {
         let worker = try await self.start()
-        let items = (0..<40).map { number in
-            LeaseRequest.Item(
-                operation: number == 20 ? nil : operation(extend("lease-\(number)"), id: UInt64(number)),
-                remainingMilliseconds: number < 18 ? 700 : 900
-            )
+        let operations = (0..<39).map { operation(extend("lease-\($0)"), id: UInt64($0)) }
+        let items = [0..<18, 18..<20, 20..<20, 20..<39].map {
+            LeaseRequest.Item(operations: operations[$0], remainingMilliseconds: $0.lowerBound == 0 ? 700 : 900)
         }
         _ = self.route.follower.send(LeaseRequest(id: 1, items: items).encoded, 1)
         let submissions = self.operations.submissions
-        #expect(submissions.map(\.operation) == items.map(\.operation))
-        #expect(submissions.map(\.deadline) == items.map { self.clock.now + .milliseconds($0.remainingMilliseconds) })
+        #expect(submissions.compactMap(\.operation) == operations && submissions[20].isRead)
+        #expect(submissions.map(\.deadline) == (0..<40).map { self.clock.now + .milliseconds($0 < 18 ? 700 : 900) })
         #expect(self.operations.bulkCounts == [18, 19])
         #expect(submissions.allSatisfy { $0.address.needsHolders }, "controllers of earlier versions need them")
         submissions.reply(.rejected(Rejection(.tryAgain)))

@@ -44,7 +44,7 @@ private let third = Leader(id: 3, address: "controller-3:17070")
         let (requests, leader) = pending.nextRequests(now: self.now)
         #expect(leader == 2 && requests.map(\.id) == [7])
         #expect(requests[0].items.map(\.remainingMilliseconds) == [5_000, 5_000, 5_000])
-        #expect(requests[0].items.map { $0.operation == nil } == [false, false, true])
+        #expect(requests[0].items.map { $0.operations.isEmpty } == [false, false, true])
         let load = OperationLoad(claimRetryAfterMilliseconds: 9)
         let first = LeaseResponse(id: 7, outcomes: [.init(index: 1, outcome: .applied(granted, index: 4))], load: load)
         pending.receive(first, from: 2, now: self.now)
@@ -77,7 +77,7 @@ private let third = Leader(id: 3, address: "controller-3:17070")
             self.submission(for: .zero), self.submission(cancellation: cancelled), self.submission(for: .seconds(1)),
         ]
         _ = pending.submit(submissions, to: second, now: self.now)
-        #expect(pending.nextRequests(now: self.now).requests.map(\.items.count) == [1])
+        #expect(pending.nextRequests(now: self.now).requests.map(\.count) == [1])
         #expect(self.outcomes(&pending) == [.rejected(Rejection(.deadlineExceeded)), .rejected(Rejection(.abandoned))])
         #expect(pending.statistics[.claim, .deliveryTimeout].count == 1)
         _ = pending.check(now: self.now + .seconds(1))
@@ -159,12 +159,12 @@ private let third = Leader(id: 3, address: "controller-3:17070")
     @Test("a call that is too large for one request is divided")
     func division() {
         var pending = PendingRequests()
-        let many = LeaseRequest.itemLimit + 44
+        let many = LeaseRequest.countLimit + 44
         _ = pending.submit((0..<many).map { _ in self.submission(nil) }, to: second, now: self.now)
-        #expect(pending.nextRequests(now: self.now).requests.map(\.items.count) == [LeaseRequest.itemLimit, 44])
+        #expect(pending.nextRequests(now: self.now).requests.map(\.count) == [LeaseRequest.countLimit, 44])
         let holder = Holder(String(repeating: "h", count: PendingRequests.bytesPerRequest / 2))
         _ = pending.submit((0..<3).map { _ in self.submission(claim("a", by: holder)) }, to: second, now: self.now)
-        #expect(pending.nextRequests(now: self.now).requests.map(\.items.count) == [1, 1, 1])
+        #expect(pending.nextRequests(now: self.now).requests.map(\.count) == [1, 1, 1])
     }
 
     @Test(

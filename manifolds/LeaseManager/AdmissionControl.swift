@@ -30,6 +30,7 @@ enum AdmissionControl {
         now: Uptime,
         leaseExpiry: () -> Uptime? = { nil }
     ) -> Rejection? {
+        guard operation.kind != .extend || load.admittedBuckets < 128 else { return nil }
         switch operation.command {
         case .revoke, .pin, .unpin, .resolve, .account: return nil
         case .claim(let key, _, _), .candidate(let key, _, _, _, _):

@@ -412,9 +412,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     /// Returns when the lease of an extension expires, according to the local replica. Returns `nil` if `operation` is
     /// not an extension, if the client does not hold the lease, or if Raft is not running.
     private func leaseExpiry(_ operation: LeaseOperation, now: Uptime) -> Uptime? {
-        guard case .extend(let key, let holder, _) = operation.command,
-            let raft = self.routing.raft.current,
-            let remaining = raft.read({ $0.remainingMilliseconds(of: key, heldBy: holder) })
+        guard let remaining = self.routing.raft.current?.read({ $0.remainingMilliseconds(before: operation) })
         else { return nil }
         return now + .milliseconds(Int64(clamping: remaining))
     }

@@ -9,43 +9,35 @@ import Utilities
 /// it does not respond now, because it sends the outcomes of the earlier request later. If it is not, it sends a
 /// response without outcomes.
 struct LeaseRequest: Hashable, Sendable {
+    /// Consecutive operations with the same deadline, or one linearizable read. The leader queues the operations as one bulk
+    /// submission if it can.
     struct Item: Hashable, Sendable {
-        /// The operation to apply, or `nil` for a linearizable read.
-        var operation: LeaseOperation?
+        /// The operations to apply. Empty for a read.
+        var operations: ArraySlice<LeaseOperation>
         /// The time from sending the request to the deadline of this item. The deadline itself is not sent, because the
         /// clocks of the controllers differ.
         var remainingMilliseconds: UInt32
 
-        /// Whether `operation` is `nil`. A comparison with `nil` would copy the operation.
-        var isRead: Bool { if case .none = self.operation { true } else { false } }
+        /// The number of outcomes that the item gets.
+        var count: Int { max(self.operations.count, 1) }
     }
 
-    /// The maximum number of items in one request.
-    static let itemLimit = 1_024
+    /// The maximum number of operations and reads in one request.
+    static let countLimit = 1_024
 
     /// The id of the request. It is unique among the requests of one controller.
     var id: UInt64
     var items: [Item]
 
-    /// Calls `body` with the indices of each series of consecutive items that have the same kind (operation or read) and remaining time.
-    func forEachSeries(_ body: (Range<Int>) -> Void) {
-        var rest = self.items.indices
-        while let first = rest.first {
-            let (isRead, remaining) = (self.items[first].isRead, self.items[first].remainingMilliseconds)
-            let series = rest.prefix {
-                self.items[$0].isRead == isRead && self.items[$0].remainingMilliseconds == remaining
-            }
-            body(series)
-            rest.removeFirst(series.count)
-        }
-    }
+    /// The number of operations and reads.
+    var count: Int { self.items.reduce(0) { $0 + $1.count } }
 }
 
-/// Outcomes of some items of a request, sent as soon as they are known.
+/// Outcomes of some operations and reads of a request, sent as soon as they are known.
 struct LeaseResponse: Hashable, Sendable {
     /// The id of the request.
     var id: UInt64
-    /// Each outcome contains the position of its item in the request. If the list is empty, the leader is not working
+    /// Each outcome contains the position of its operation or read in the request. If the list is empty, the leader is not working
     /// on the request, for example because it never arrived or all its outcomes were sent before.
     var outcomes: [IndexedOutcome]
     /// Which operations the leader accepts at present, and which it rejects because of overload.
@@ -67,46 +59,42 @@ extension LeaseRequest {
 
     /// The request as bytes: first a header, and then the operations in the format of a log entry.
     ///
-    /// The header contains records. A record describes consecutive items of the same kind (operation or read) with the
-    /// same remaining time. So the operations of a bulk call usually need only one record.
+    /// The header contains the kind, the remaining time and the count of each item. One such record can also stand for several reads.
     var encoded: [UInt8] {
         var header = ByteBuffer()
-        header.writeMultipleIntegers(FormatVersion.leaseMessage.written, self.id, UInt16(self.items.count))
-        self.forEachSeries { series in
-            let first = self.items[series.lowerBound]
-            let kind = first.isRead ? Kind.read : .operation
-            header.writeMultipleIntegers(kind.rawValue, first.remainingMilliseconds, UInt16(series.count))
+        header.writeMultipleIntegers(FormatVersion.leaseMessage.written, self.id, UInt16(self.count))
+        for item in self.items {
+            let kind = item.operations.isEmpty ? Kind.read : .operation
+            header.writeMultipleIntegers(kind.rawValue, item.remainingMilliseconds, UInt16(item.count))
         }
         var bytes = Array(header.readableBytesView)
-        bytes.reserveCapacity(bytes.count + 96 * self.items.count)
+        bytes.reserveCapacity(bytes.count + 96 * self.count)
         var writer = OperationWriter()
-        for index in self.items.indices {
-            if let operation = self.items[index].operation { writer.write(operation, to: &bytes) }
-        }
+        for item in self.items { writer.write(item.operations, to: &bytes) }
         return bytes
     }
 
     init(decoding bytes: [UInt8]) throws {
         var header = ByteBuffer(bytes: bytes)
         guard let (version, id, count) = header.readMultipleIntegers(as: (UInt8, UInt64, UInt16).self),
-            FormatVersion.leaseMessage.readable.contains(version), count <= Self.itemLimit
+            FormatVersion.leaseMessage.readable.contains(version), count <= Self.countLimit
         else { throw LeaseMessageError() }
-        self.init(id: id, items: [])
-        self.items.reserveCapacity(Int(count))
-        var operationIndices: [Int] = []
-        while self.items.count < count {
+        var records: [(kind: Kind, remaining: UInt32, count: Int)] = []
+        var missing = count
+        while missing > 0 {
             guard let (kind, remaining, run) = header.readMultipleIntegers(as: (UInt8, UInt32, UInt16).self),
-                let kind = Kind(rawValue: kind), run > 0, self.items.count + Int(run) <= count
+                let kind = Kind(rawValue: kind), (1...missing).contains(run)
             else { throw LeaseMessageError() }
-            if kind == .operation { operationIndices += self.items.count..<self.items.count + Int(run) }
-            self.items += repeatElement(Item(operation: nil, remainingMilliseconds: remaining), count: Int(run))
+            records.append((kind, remaining, Int(run)))
+            missing -= run
         }
-        let operations = try [LeaseOperation](
-            decoding: bytes,
-            from: header.readerIndex,
-            count: operationIndices.count
-        )
-        for (index, operation) in zip(operationIndices, operations) { self.items[index].operation = operation }
+        let counts = records.map { $0.kind == .operation ? $0.count : 0 }
+        let lists = try LeaseOperation.lists(decoding: bytes, from: header.readerIndex, counts: counts)
+        self.init(id: id, items: [])
+        for (record, operations) in zip(records, lists) {
+            let item = Item(operations: operations[...], remainingMilliseconds: record.remaining)
+            self.items += repeatElement(item, count: record.kind == .read ? record.count : 1)
+        }
     }
 }
 
@@ -151,7 +139,7 @@ extension LeaseResponse {
         guard
             let (version, id, claimRetryAfter, buckets, percent, count) = header.readMultipleIntegers(
                 as: (UInt8, UInt64, UInt32, UInt8, UInt16, UInt16).self
-            ), FormatVersion.leaseMessage.readable.contains(version), count <= LeaseRequest.itemLimit
+            ), FormatVersion.leaseMessage.readable.contains(version), count <= LeaseRequest.countLimit
         else { throw LeaseMessageError() }
         let load = OperationLoad(
             claimRetryAfterMilliseconds: claimRetryAfter == .max ? nil : claimRetryAfter,

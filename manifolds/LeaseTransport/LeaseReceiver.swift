@@ -82,9 +82,9 @@ final class LeaseReceiver: Worker {
             return self.reject(request, Rejection(.notLeader, leader: status.leader), to: id, route)
         }
         let isAccepted = self.pending.withLockedValue { pending in
-            guard pending.operations + request.items.count <= self.pendingLimit else { return false }
-            pending.requests[id] = request.items.count
-            pending.operations += request.items.count
+            guard pending.operations + request.count <= self.pendingLimit else { return false }
+            pending.requests[id] = request.count
+            pending.operations += request.count
             return true
         }
         guard isAccepted else {
@@ -104,24 +104,20 @@ final class LeaseReceiver: Worker {
         }
         let now = self.clock.now
         var submissions: [Submission] = []
-        request.forEachSeries { series in
-            let first = request.items[series.lowerBound]
-            let deadline = now + min(.milliseconds(Int64(first.remainingMilliseconds)), Self.longestWait)
-            // The operations may form a bulk submission, but each read needs a separate submission.
-            let operations = series.compactMap { request.items[$0].operation }
-            for index in first.isRead ? series : series.prefix(1) {
-                submissions += Submission.submissions(
-                    for: operations[...],
-                    deadline: deadline,
-                    address: ReplyAddress(receiver, index: index)
-                )
-            }
+        var index = 0
+        for item in request.items {
+            submissions += Submission.submissions(
+                for: item.operations,
+                deadline: now + min(.milliseconds(Int64(item.remainingMilliseconds)), Self.longestWait),
+                address: ReplyAddress(receiver, index: index)
+            )
+            index += item.count
         }
         self.operations.submit(submissions, expiriesFrom: self.raft, now: now)
     }
 
     private func reject(_ request: LeaseRequest, _ rejection: Rejection, to id: RequestID, _ route: LeaseRoute) {
-        let outcomes = request.items.indices.map { IndexedOutcome(index: $0, outcome: .rejected(rejection)) }
+        let outcomes = (0..<request.count).map { IndexedOutcome(index: $0, outcome: .rejected(rejection)) }
         self.respond(outcomes, to: id, route)
     }
 

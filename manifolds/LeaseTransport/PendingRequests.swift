@@ -37,14 +37,16 @@ struct PendingRequests: Sendable {
 
     /// An operation that was sent and has no outcome yet.
     private struct Operation: Sendable {
-        let address: ReplyAddress
-        let deadline: Uptime
+        /// The index of its submission in `Request.submissions`, and its position in that submission.
+        let submission: UInt16
+        let offset: UInt16
         let kind: LeaseTransportStatistics.Operation
     }
 
     private struct Request: Sendable {
         let leader: UInt64
         let sent: Uptime
+        let submissions: [(address: ReplyAddress, deadline: Uptime)]
         /// The operations in the order of the request. `nil` replaces an operation that already has an outcome.
         var operations: [Operation?]
         let earliestDeadline: Uptime
@@ -134,9 +136,16 @@ struct PendingRequests: Sendable {
         let submissions = self.takeQueue()
         guard let leader = self.leader?.id else { return ([], 0) }
         var requests: [LeaseRequest] = []
-        var items: [LeaseRequest.Item] = []
-        var operations: [Operation?] = []
-        var bytes = 0
+        var (next, count, bytes): ([Submission], Int, Int) = ([], 0, 0)
+        func add(_ submission: Submission) {
+            if !next.isEmpty, !Self.fits(count: count + submission.count, bytes: bytes + submission.approximateBytes) {
+                requests.append(self.begin(next, leader, now: now))
+                (next, count, bytes) = ([], 0, 0)
+            }
+            next.append(submission)
+            count += submission.count
+            bytes += submission.approximateBytes
+        }
         for submission in submissions {
             if submission.deadline <= now {
                 self.reject(submission, Rejection(.deadlineExceeded), .deliveryTimeout)
@@ -146,20 +155,18 @@ struct PendingRequests: Sendable {
                 self.reject(submission, Rejection(.abandoned))
                 continue
             }
-            let remaining = UInt32(clamping: (submission.deadline - now).wholeMilliseconds)
-            submission.forEachOperation { operation, address in
-                let size = operation?.approximateBytes ?? submission.approximateBytes
-                if items.count == LeaseRequest.itemLimit || bytes + size > Self.bytesPerRequest, !items.isEmpty {
-                    requests.append(self.begin(items, operations, leader, now: now))
-                    (items, operations, bytes) = ([], [], 0)
-                }
-                bytes += size
-                items.append(LeaseRequest.Item(operation: operation, remainingMilliseconds: remaining))
-                operations.append(Operation(address: address, deadline: submission.deadline, kind: .init(operation)))
+            if Self.fits(count: submission.count, bytes: submission.approximateBytes) {
+                add(submission)
+            } else {
+                for single in submission.singles { add(single) }
             }
         }
-        if !items.isEmpty { requests.append(self.begin(items, operations, leader, now: now)) }
+        if !next.isEmpty { requests.append(self.begin(next, leader, now: now)) }
         return (requests, leader)
+    }
+
+    private static func fits(count: Int, bytes: Int) -> Bool {
+        count <= LeaseRequest.countLimit && bytes <= Self.bytesPerRequest
     }
 
     private mutating func takeQueue() -> [Submission] {
@@ -167,19 +174,39 @@ struct PendingRequests: Sendable {
         return exchange(&self.queue, with: [])
     }
 
-    private mutating func begin(
-        _ items: [LeaseRequest.Item],
-        _ operations: [Operation?],
-        _ leader: UInt64,
-        now: Uptime
-    ) -> LeaseRequest {
+    /// Returns the items of a request. Each bulk submission gets its own item, so that the leader can queue it as a whole. Consecutive single
+    /// operations share an item if they have the same class and remaining time.
+    private static func items(_ submissions: [Submission], now: Uptime) -> [LeaseRequest.Item] {
+        var items: [LeaseRequest.Item] = []
+        var previous: (operationClass: OperationClass, remaining: UInt32)?
+        for submission in submissions {
+            let remaining = UInt32(clamping: (submission.deadline - now).wholeMilliseconds)
+            let isSingle = submission.operations.count == 1
+            if isSingle, let previous, previous == (submission.operationClass, remaining) {
+                items[items.count - 1].operations += submission.operations
+            } else {
+                items.append(LeaseRequest.Item(operations: submission.operations, remainingMilliseconds: remaining))
+            }
+            previous = isSingle ? (submission.operationClass, remaining) : nil
+        }
+        return items
+    }
+
+    private mutating func begin(_ submissions: [Submission], _ leader: UInt64, now: Uptime) -> LeaseRequest {
+        var operations: [Operation?] = []
+        for index in submissions.indices {
+            for (offset, kind) in submissions[index].kinds.enumerated() {
+                operations.append(Operation(submission: UInt16(index), offset: UInt16(offset), kind: .init(kind)))
+            }
+        }
         let id = self.nextID
         self.nextID &+= 1
         self.requests[id] = Request(
             leader: leader,
             sent: now,
+            submissions: submissions.map { ($0.address, $0.deadline) },
             operations: operations,
-            earliestDeadline: operations.lazy.compactMap { $0?.deadline }.min() ?? now,
+            earliestDeadline: submissions.lazy.map(\.deadline).min() ?? now,
             missing: operations.count,
             nextQuestion: now + Self.firstQuestion,
             questionInterval: Self.firstQuestion
@@ -187,7 +214,7 @@ struct PendingRequests: Sendable {
         self.statistics.requests += 1
         self.statistics.sentOperations += UInt64(operations.count)
         self.statistics.inFlight += operations.count
-        return LeaseRequest(id: id, items: items)
+        return LeaseRequest(id: id, items: Self.items(submissions, now: now))
     }
 
     // MARK: Outcomes
@@ -201,14 +228,12 @@ struct PendingRequests: Sendable {
         }
         if peer == self.leader?.id { self.load = ReportedLoad(load: response.load, received: now) }
         if response.outcomes.isEmpty { self.setAllOutcomes(of: response.id, .unknown(Rejection(.tryAgain)), now: now) }
-        for outcome in response.outcomes {
-            let result: LeaseTransportStatistics.Result =
-                switch outcome.outcome {
-                case .applied: .success
-                case .rejected: .rejectedByLeader
-                case .unknown: .rejectedLocallyOrUnknown
-                }
-            self.setOutcome(outcome.index, of: response.id, outcome.outcome, result, now: now)
+        self.setOutcomes(response.outcomes, of: response.id, now: now) { outcome in
+            switch outcome {
+            case .applied: .success
+            case .rejected: .rejectedByLeader
+            case .unknown: .rejectedLocallyOrUnknown
+            }
         }
     }
 
@@ -223,10 +248,12 @@ struct PendingRequests: Sendable {
         var questions: [(LeaseRequest, UInt64)] = []
         for id in Array(self.requests.keys) {
             if let request = self.requests[id], request.earliestDeadline + Self.grace <= now {
-                for (index, operation) in request.operations.enumerated() {
-                    guard let operation, operation.deadline + Self.grace <= now else { continue }
-                    self.setOutcome(index, of: id, .unknown(Rejection(.deadlineExceeded)), .responseTimeout, now: now)
+                let late = request.operations.enumerated().compactMap { index, operation -> IndexedOutcome? in
+                    guard let operation, request.submissions[Int(operation.submission)].deadline + Self.grace <= now
+                    else { return nil }
+                    return IndexedOutcome(index: index, outcome: .unknown(Rejection(.deadlineExceeded)))
                 }
+                self.setOutcomes(late, of: id, now: now) { _ in .responseTimeout }
             }
             guard let request = self.requests[id], request.nextQuestion <= now else { continue }
             let interval = min(request.questionInterval * 2, Self.longestQuestionInterval)
@@ -253,28 +280,30 @@ struct PendingRequests: Sendable {
 
     private mutating func setAllOutcomes(of id: UInt64, _ outcome: OperationOutcome, now: Uptime) {
         let indices = self.requests[id]?.operations.indices ?? 0..<0
-        for index in indices { self.setOutcome(index, of: id, outcome, .rejectedLocallyOrUnknown, now: now) }
+        let outcomes = indices.map { IndexedOutcome(index: $0, outcome: outcome) }
+        self.setOutcomes(outcomes, of: id, now: now) { _ in .rejectedLocallyOrUnknown }
     }
 
-    /// Gives one operation its outcome, unless it already has one.
-    private mutating func setOutcome(
-        _ index: Int,
+    /// Gives operations of a request their outcomes, unless they already have one.
+    ///
+    /// - Parameter result: returns how the statistics count an outcome.
+    private mutating func setOutcomes(
+        _ outcomes: [IndexedOutcome],
         of id: UInt64,
-        _ outcome: OperationOutcome,
-        _ result: LeaseTransportStatistics.Result,
-        now: Uptime
+        now: Uptime,
+        result: (OperationOutcome) -> LeaseTransportStatistics.Result
     ) {
-        // Change the request in place, because copying all its operations for each outcome would take too long.
-        guard let position = self.requests.index(forKey: id),
-            self.requests.values[position].operations.indices.contains(index),
-            let operation = self.requests.values[position].operations[index]
-        else { return }
-        self.requests.values[position].operations[index] = nil
-        self.requests.values[position].missing -= 1
-        self.statistics.inFlight -= 1
-        self.statistics.ended(operation.kind, result, after: now - self.requests.values[position].sent)
-        self.replies.append((operation.address, outcome))
-        if self.requests.values[position].missing == 0 { self.requests.remove(at: position) }
+        guard var request = self.requests.removeValue(forKey: id) else { return }
+        let milliseconds = (now - request.sent).wholeMilliseconds
+        for outcome in outcomes where request.operations.indices.contains(outcome.index) {
+            guard let operation = request.operations[outcome.index].take() else { continue }
+            request.missing -= 1
+            self.statistics.inFlight -= 1
+            self.statistics.ended(operation.kind, result(outcome.outcome), milliseconds: milliseconds)
+            let address = request.submissions[Int(operation.submission)].address.advanced(by: Int(operation.offset))
+            self.replies.append((address, outcome.outcome))
+        }
+        if request.missing > 0 { self.requests[id] = request }
     }
 
     /// Gives the outcome `rejected` to the operations of a submission that was never sent.
@@ -283,9 +312,9 @@ struct PendingRequests: Sendable {
         _ rejection: Rejection,
         _ result: LeaseTransportStatistics.Result = .rejectedLocallyOrUnknown
     ) {
-        submission.forEachOperation { operation, address in
-            self.statistics.ended(.init(operation), result, after: .zero)
-            self.replies.append((address, .rejected(rejection)))
+        for (offset, kind) in submission.kinds.enumerated() {
+            self.statistics.ended(.init(kind), result, milliseconds: 0)
+            self.replies.append((submission.address.advanced(by: offset), .rejected(rejection)))
         }
     }
 }

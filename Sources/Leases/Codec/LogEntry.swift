@@ -52,13 +52,14 @@ package struct LeaseBatchWriter {
     }
 
     package mutating func write(_ operations: ArraySlice<LeaseOperation>) {
-        for operation in operations { self.write(operation) }
+        self.writer.write(operations, to: &self.bytes)
+        for index in operations.indices where operations[index].kind != .extend {
+            self.raiseVersion(for: operations[index].command)
+        }
     }
 
-    private mutating func write(_ operation: LeaseOperation) {
-        self.writer.write(operation, to: &self.bytes)
-        guard operation.kind != .extend else { return }
-        switch operation.command {
+    private mutating func raiseVersion(for command: LeaseCommand) {
+        switch command {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _):
             // Only entries with a value get the newer version. So controllers of the previous release can read all
             // entries until a client uses values.

@@ -62,10 +62,38 @@ extension OperationID {
 package struct OperationWriter {
     private var previous = OperationEncoding.Previous()
     private var groups = NamespaceModelTable()
+    /// The buffer of the last packed extension, and the number of its namespace and model.
+    private var lastTexts: PackedExtension.Texts?
+    private var lastGroup = 0
 
     package init() {}
 
-    package mutating func write(_ operation: LeaseOperation, to bytes: inout [UInt8]) {
+    package mutating func write(_ operations: ArraySlice<LeaseOperation>, to bytes: inout [UInt8]) {
+        operations.withUnsafeBufferPointer { for index in $0.indices { self.write($0[index], to: &bytes) } }
+    }
+
+    @inline(__always)
+    private mutating func write(_ operation: LeaseOperation, to bytes: inout [UInt8]) {
+        guard case .packed(let packed) = operation.storage, operation.coveredIDs == nil,
+            max(packed.name.count, packed.holder.count) <= [UInt8].longestText
+        else {
+            return self.writeCommand(of: operation, to: &bytes)
+        }
+        self.writeHeader(of: operation, .extend, duration: packed.milliseconds, to: &bytes)
+        if packed.texts === self.lastTexts {
+            bytes.append(varint: UInt64(self.lastGroup))
+        } else {
+            (self.lastTexts, self.lastGroup) = (packed.texts, self.writeGroup(of: packed.texts.group, to: &bytes))
+        }
+        packed.withBytes { name, holder in
+            bytes.append(text: name)
+            if let token = operation.token { bytes.append(varint: token.rawValue) }
+            bytes.append(text: holder)
+        }
+    }
+
+    @inline(never)
+    private mutating func writeCommand(of operation: LeaseOperation, to bytes: inout [UInt8]) {
         switch operation.command {
         case .claim(let key, let holder, let milliseconds):
             self.writeStart(of: operation, .claim, key, duration: milliseconds, to: &bytes)
@@ -106,6 +134,19 @@ package struct OperationWriter {
         duration: UInt64? = nil,
         to bytes: inout [UInt8]
     ) {
+        self.writeHeader(of: operation, kind, duration: duration, to: &bytes)
+        _ = self.writeGroup(of: key, to: &bytes)
+        bytes.append(text: key.name)
+        if let token = operation.token { bytes.append(varint: token.rawValue) }
+    }
+
+    /// Writes the fields before the key.
+    private mutating func writeHeader(
+        of operation: borrowing LeaseOperation,
+        _ kind: OperationEncoding.Kind,
+        duration: UInt64?,
+        to bytes: inout [UInt8]
+    ) {
         let notAfter = operation.notAfter.milliseconds
         let hasCovers = operation.coveredIDs != nil && kind == .extend
         let hasNextID = operation.id == self.previous.nextID
@@ -125,14 +166,13 @@ package struct OperationWriter {
         self.previous.nextID = operation.id.next
         self.previous.notAfter = notAfter
         self.previous.duration = duration ?? self.previous.duration
-        self.write(key, to: &bytes)
-        if let token = operation.token { bytes.append(varint: token.rawValue) }
     }
 
-    private mutating func write(_ key: LeaseKey, to bytes: inout [UInt8]) {
+    /// Writes the namespace and the model of a key, and returns their number.
+    private mutating func writeGroup(of key: LeaseKey, to bytes: inout [UInt8]) -> Int {
         if let number = self.groups.number(of: key) {
             bytes.append(varint: UInt64(number))
-            return bytes.append(text: key.name)
+            return number
         }
         // Cut texts that are too long before looking up the number of this pair. Two different pairs can be the same
         // after the cut. If they had different numbers, the reader would find the same pair twice and reject the data.
@@ -143,6 +183,6 @@ package struct OperationWriter {
             bytes.append(text: group.namespace)
             bytes.append(text: group.model)
         }
-        bytes.append(text: key.name)
+        return number
     }
 }

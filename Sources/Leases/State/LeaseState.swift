@@ -83,12 +83,22 @@ extension LeaseState {
         self.table.endedSession(of: slot) != nil && !self.table.leases[slot].isPinned
     }
 
-    /// The remaining time of a lease in milliseconds, or nil if `holder` does not hold it.
-    package func remainingMilliseconds(of key: LeaseKey, heldBy holder: Holder) -> UInt64? {
-        guard let slot = self.table.slot(of: key), holder.text.withBytes({ self.table.isHeld(slot, by: $0) }) else {
-            return nil
+    /// Returns the remaining time of the lease that `operation` extends, in milliseconds. Returns nil if the operation is not an
+    /// extension, or if its holder does not hold the lease.
+    package func remainingMilliseconds(before operation: LeaseOperation) -> UInt64? {
+        func remaining(_ name: UnsafeRawBufferPointer, in group: LeaseKey, _ holder: UnsafeRawBufferPointer) -> UInt64?
+        {
+            let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
+            guard let slot = self.table.slot(of: name, in: group, hash: hash), self.table.isHeld(slot, by: holder)
+            else { return nil }
+            return self.remaining(self.table.endTime(of: slot))
         }
-        return self.remaining(self.table.endTime(of: slot))
+        return switch operation.storage {
+        case .packed(let packed): packed.withBytes { remaining($0, in: packed.texts.group, $1) }
+        case .plain(.extend(let key, let holder, _)):
+            key.name.withBytes { name in holder.text.withBytes { remaining(name, in: key, $0) } }
+        case .plain: nil
+        }
     }
 
     /// Returns a lease if `holder` could extend it now. The holder's `value` must be the same as in its claim.

@@ -82,13 +82,14 @@ final class APIClient: Sendable {
     }
 
     private func authorize(_ operation: LeaseOperation) throws(RPCFailure) {
-        let namespace = operation.command.key.namespace
+        let command = operation.command
+        let namespace = command.key.namespace
         let isReserved = [LeaseNamespace.singularController, LeaseNamespace.applicationLeadership].contains(namespace)
         guard !isReserved || self.role == .operator && !operation.kind.requestsLease else {
             throw .permissionDenied("the namespace \(namespace) is reserved for Juju's agents")
         }
         guard self.role == .user else { return }
-        switch operation.command {
+        switch command {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _),
             .revoke(_, let holder?, _):
             guard !self.owns(holder.text) else { return }

@@ -136,10 +136,12 @@ extension JSONWriter {
     }
 
     private mutating func writeCompleteOutcome(_ outcome: OperationOutcome, of operation: LeaseOperation) {
-        self.writeMember("{\"lease\":", operation.command.key.name)
+        self.writeMember("{\"lease\":", operation.leaseName)
         var id = operation.id
         var notAfter: GlobalTime? = operation.notAfter == .zero ? nil : operation.notAfter
-        if case .resolve(_, let queried, _) = operation.command { (id, notAfter) = (queried, nil) }
+        if operation.kind == .resolve, case .resolve(_, let queried, _) = operation.command {
+            (id, notAfter) = (queried, nil)
+        }
         switch outcome {
         case .applied(let result, _):
             self.writeResult(result?.completed(with: operation), of: operation)

@@ -22,14 +22,14 @@ struct BulkFastPath {
         var name: RPCCallName { RPCCallName(facade: "Lease", version: 1, method: self == .extend ? "Extend" : "Claim") }
     }
 
-    /// In calls with more bytes than this, `read` copies the name of the model, so that threads do not contend for the
-    /// reference count of one string.
+    /// The extensions of a call with more bytes than this share memory; see `OperationListBuilder`.
     private static let smallCallBytes = 1_024
 
     private var cursor: JSONReader
     private let method: Method
     private let model: String
     private let ids: OperationIDs
+    private let packs: Bool
     // The namespace and the holder of the previous item. The next item usually has the same ones, and then shares these
     // strings.
     private var lastNamespace = LeaseCallLimits.defaultNamespace
@@ -71,10 +71,13 @@ struct BulkFastPath {
         now: @autoclosure () -> GlobalTime?,
         ids: OperationIDs
     ) -> (operations: [LeaseOperation], timeout: Duration)? {
-        // In large calls, many operations refer to the name of the model. Copy the name, because otherwise all threads
-        // contend for the reference count of one string.
-        let model = bytes.count > Self.smallCallBytes ? String(decoding: Array(model.utf8), as: UTF8.self) : model
-        var reader = BulkFastPath(cursor: JSONReader(bytes), method: method, model: model, ids: ids)
+        var reader = BulkFastPath(
+            cursor: JSONReader(bytes),
+            method: method,
+            model: model,
+            ids: ids,
+            packs: method == .extend && bytes.count > Self.smallCallBytes
+        )
         guard let call = reader.readCall() else { return nil }
         guard reader.latestNotAfter > .zero, let now = now() else { return call }
         return reader.latestNotAfter > now.advanced(byMilliseconds: LeaseLimits.notAfterHorizonMilliseconds)
@@ -103,14 +106,15 @@ struct BulkFastPath {
 
     private mutating func readItems() -> [LeaseOperation]? {
         guard self.cursor.skip(UInt8(ascii: "[")) else { return nil }
-        var operations: [LeaseOperation] = []
         // An item usually has at least 64 bytes.
-        operations.reserveCapacity(min(self.cursor.remainingCount / 64, LeaseCallLimits.itemsPerCall))
+        var operations = OperationListBuilder(
+            capacity: min(self.cursor.remainingCount / 64, LeaseCallLimits.itemsPerCall)
+        )
+        if self.packs { operations.beginGroup(namespace: self.lastNamespace, model: self.model) }
         repeat {
-            guard operations.count < LeaseCallLimits.itemsPerCall, let operation = self.readItem() else { return nil }
-            operations.append(operation)
+            guard operations.count < LeaseCallLimits.itemsPerCall, self.readItem(into: &operations) else { return nil }
         } while self.cursor.skip(UInt8(ascii: ","))
-        return self.cursor.skip(UInt8(ascii: "]")) ? operations : nil
+        return self.cursor.skip(UInt8(ascii: "]")) ? operations.take() : nil
     }
 
     private struct Item {
@@ -125,13 +129,13 @@ struct BulkFastPath {
         var notAfter: Int64?
     }
 
-    private mutating func readItem() -> LeaseOperation? {
-        guard self.cursor.skip(UInt8(ascii: "{")) else { return nil }
+    private mutating func readItem(into operations: inout OperationListBuilder) -> Bool {
+        guard self.cursor.skip(UInt8(ascii: "{")) else { return false }
         var item = Item()
         repeat {
-            guard let key = self.cursor.plainKey(), self.readMember(key, of: &item) else { return nil }
+            guard let key = self.cursor.plainKey(), self.readMember(key, of: &item) else { return false }
         } while self.cursor.skip(UInt8(ascii: ","))
-        return self.cursor.skip(UInt8(ascii: "}")) ? self.operation(item) : nil
+        return self.cursor.skip(UInt8(ascii: "}")) && self.append(item, to: &operations)
     }
 
     private mutating func readMember(_ key: UnsafeBufferPointer<UInt8>, of item: inout Item) -> Bool {
@@ -161,41 +165,58 @@ struct BulkFastPath {
         return true
     }
 
-    private mutating func operation(_ item: Item) -> LeaseOperation? {
+    private mutating func append(_ item: Item, to operations: inout OperationListBuilder) -> Bool {
         guard let lease = item.lease, let name = item.holder, let duration = item.duration,
             LeaseCallLimits.durationMilliseconds.contains(duration), item.model?.equals(string: self.model) ?? true
-        else { return nil }
+        else { return false }
         let id = item.operationID.flatMap { OperationID(hexadecimal: $0) }
-        guard (id == nil) == (item.operationID == nil) else { return nil }
+        guard (id == nil) == (item.operationID == nil) else { return false }
         var notAfter = GlobalTime.zero
         if let limit = item.notAfter {
-            guard id != nil, (1...LeaseCallLimits.largestInteger).contains(limit) else { return nil }
+            guard id != nil, (1...LeaseCallLimits.largestInteger).contains(limit) else { return false }
             notAfter = GlobalTime(milliseconds: UInt64(limit))
             self.latestNotAfter = max(self.latestNotAfter, notAfter)
         }
-        guard item.token.map((1...LeaseCallLimits.largestInteger).contains) ?? true else { return nil }
-        let namespace = item.namespace.map { Self.string($0, last: &self.lastNamespace) }
+        guard item.token.map((1...LeaseCallLimits.largestInteger).contains) ?? true else { return false }
+        let token = item.token.map { FencingToken(UInt64($0)) }
+        if !(item.namespace?.equals(string: self.lastNamespace)
+            ?? (self.lastNamespace == LeaseCallLimits.defaultNamespace))
+        {
+            self.lastNamespace =
+                item.namespace.map { String(decoding: $0, as: UTF8.self) } ?? LeaseCallLimits.defaultNamespace
+            if self.packs { operations.beginGroup(namespace: self.lastNamespace, model: self.model) }
+        }
+        if self.packs {
+            operations.appendExtension(
+                id: id ?? self.ids.next(),
+                notAfter: notAfter,
+                name: .init(lease),
+                holder: .init(name),
+                instance: item.instance.map { .init($0) },
+                milliseconds: UInt64(duration),
+                token: token
+            )
+            return true
+        }
         let key = LeaseKey(
-            namespace: namespace ?? LeaseCallLimits.defaultNamespace,
+            namespace: self.lastNamespace,
             model: self.model,
             name: String(decoding: lease, as: UTF8.self)
         )
-        var holder = Holder(text: Self.string(name, last: &self.lastHolder))
+        if !name.equals(string: self.lastHolder) { self.lastHolder = String(decoding: name, as: UTF8.self) }
+        var holder = Holder(text: self.lastHolder)
         if let instance = item.instance {
             holder = Holder(self.lastHolder, instance: String(decoding: instance, as: UTF8.self))
         }
-        return LeaseOperation(
+        let operation = LeaseOperation(
             id: id ?? self.ids.next(),
             notAfter: notAfter,
             command: self.method == .claim
                 ? .claim(consume key, holder: consume holder, milliseconds: UInt64(duration))
                 : .extend(consume key, holder: consume holder, milliseconds: UInt64(duration)),
-            token: item.token.map { FencingToken(UInt64($0)) }
+            token: token
         )
-    }
-
-    private static func string(_ bytes: UnsafeBufferPointer<UInt8>, last: inout String) -> String {
-        if !bytes.equals(string: last) { last = String(decoding: bytes, as: UTF8.self) }
-        return last
+        operations.append(consume operation)
+        return true
     }
 }
