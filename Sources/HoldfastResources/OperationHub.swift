@@ -92,7 +92,9 @@ extension Submission {
             self.operations.map { operation -> Uptime in
                 // Use the deadline if the client does not hold the lease, or if the operation is a `resolve`. With `nil`, the queue
                 // would propose this operation before all extensions.
-                guard let remaining = state.remainingMilliseconds(before: operation) else { return self.deadline }
+                guard let remaining = state.remainingMilliseconds(ofLeaseExtendedBy: operation) else {
+                    return self.deadline
+                }
                 return now + .milliseconds(Int64(clamping: remaining))
             }
         }

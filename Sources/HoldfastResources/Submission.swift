@@ -9,7 +9,7 @@ package import Utilities
 /// Frequent loops over submissions use their indices, because a loop over the elements would copy each of them.
 package struct Submission: Sendable {
     /// Fewer extensions than this do not form a bulk submission, so that the queue can merge them with others.
-    package static let smallestBulk = 16
+    package static let smallestBulk = OperationListBuilder.fewestToPack
 
     /// The operations to apply. Empty for a linearizable read.
     ///
@@ -65,7 +65,9 @@ package struct Submission: Sendable {
         let isBulk =
             operations.count >= Self.smallestBulk
             && operations.indices.allSatisfy { operations[$0].operationClass == .extend }
-        if isBulk || operations.count <= 1 { return [Submission(operations, deadline: deadline, address: address)] }
+        if isBulk || operations.isEmpty || operations.count == 1 && !operations[operations.startIndex].isPacked {
+            return [Submission(operations, deadline: deadline, address: address)]
+        }
         return Self.singles(operations, deadline: deadline, leaseExpiry: nil, address: address)
     }
 
@@ -92,9 +94,10 @@ package struct Submission: Sendable {
         return self.operations.first
     }
 
-    /// The kind of each operation. For a read, the only element is `nil`.
-    package var kinds: [OperationKind?] {
-        self.isRead ? [nil] : self.operations.indices.map { self.operations[$0].kind }
+    /// Calls `body` with the position and the kind of each operation. For a read, calls it once with the kind `nil`.
+    package func forEachKind(_ body: (_ offset: Int, OperationKind?) -> Void) {
+        if self.isRead { body(0, nil) }
+        for (offset, index) in self.operations.indices.enumerated() { body(offset, self.operations[index].kind) }
     }
 
     /// One submission for each operation. Each has a copy of its operation, so that it does not keep the others in memory.

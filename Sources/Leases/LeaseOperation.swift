@@ -190,12 +190,35 @@ package struct LeaseOperation: Hashable, Sendable {
         self.needsRenewal = needsRenewal
     }
 
-    /// Gives the operation its own copy of the command, if it shares memory with other extensions.
+    /// Whether the operation shares memory with other extensions.
+    package var isPacked: Bool { if case .packed = self.storage { true } else { false } }
+
+    /// Gives the operation its own copy of the command, if it is packed.
     package mutating func unpack() {
         if case .packed(let packed) = self.storage { self.storage = .plain(packed.command) }
     }
 
-    /// The name of the lease. Reading it takes less time than reading `command`.
+    // Reading one of the next three properties takes less time than reading `command`.
+
+    package var namespace: String {
+        switch self.storage {
+        case .plain(let command): command.key.namespace
+        case .packed(let packed): packed.texts.group.namespace
+        }
+    }
+
+    /// The holder that the command names, if any.
+    package var holder: Holder? {
+        switch self.storage {
+        case .packed(let packed): Holder(text: packed.text(packed.holder))
+        case .plain(.claim(_, let holder, _)), .plain(.candidate(_, let holder, _, _, _)),
+            .plain(.extend(_, let holder, _)),
+            .plain(.revoke(_, let holder?, _)):
+            holder
+        case .plain: nil
+        }
+    }
+
     package var leaseName: String {
         switch self.storage {
         case .plain(let command): command.key.name

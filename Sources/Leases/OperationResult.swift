@@ -59,13 +59,7 @@ package enum OperationResult: Hashable, Sendable {
     /// copying it would need a memory allocation for each result.
     package func completed(with operation: LeaseOperation) -> OperationResult {
         guard case .granted(var grant) = self, grant.holder.text.isEmpty else { return self }
-        switch operation.storage {
-        case .packed(let packed): grant.holder = Holder(text: packed.text(packed.holder))
-        case .plain(.claim(_, let holder, _)), .plain(.candidate(_, let holder, _, _, _)),
-            .plain(.extend(_, let holder, _)):
-            grant.holder = holder
-        case .plain: break
-        }
+        if operation.kind.requestsLease, let holder = operation.holder { grant.holder = holder }
         return .granted(grant)
     }
 

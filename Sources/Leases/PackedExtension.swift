@@ -39,6 +39,9 @@ package struct OperationListBuilder {
         milliseconds: UInt64
     )
 
+    /// Callers should not pack shorter lists, because the queue unpacks their extensions again.
+    package static let fewestToPack = 16
+
     private var operations: [LeaseOperation] = []
     private var group = LeaseKey(namespace: "", model: "", name: "")
     /// The extensions that are not in `operations` yet. Their texts are in `bytes`.
@@ -60,7 +63,7 @@ package struct OperationListBuilder {
         self.group = LeaseKey(namespace: namespace, model: model, name: "")
     }
 
-    /// Appends an extension, and copies its texts.
+    /// Appends an extension, and copies its texts. Call `beginGroup` before the first one.
     ///
     /// Each text must be valid UTF-8, and have at most 1,024 bytes.
     package mutating func appendExtension(
@@ -72,7 +75,7 @@ package struct OperationListBuilder {
         milliseconds: UInt64,
         token: FencingToken?
     ) {
-        if self.count == 0 {
+        if self.waiting.capacity == 0 {
             self.waiting.reserveCapacity(self.operations.capacity)
             self.bytes.reserveCapacity(64 * self.operations.capacity)
         }

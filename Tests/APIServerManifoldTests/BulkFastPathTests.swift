@@ -112,7 +112,7 @@ import Utilities
             return operation
         }
         let operations = try #require(self.read(#"{"leases":[\#(items.joined(separator: ","))]}"#)).operations
-        #expect(operations == expected)
+        #expect(operations == expected && operations.allSatisfy(\.isPacked))
         #expect(
             LeaseBatch(clock: .zero, operations: operations).encoded()
                 == LeaseBatch(clock: .zero, operations: expected).encoded()

@@ -41,6 +41,9 @@ import Testing
         let packed = try self.decoded(plain)
         #expect(packed.count(where: \.isPacked) == 53)
         #expect(packed == plain && Set(packed) == Set(plain))
+        #expect(
+            packed.map(\.namespace) == plain.map(\.command.key.namespace) && packed.map(\.holder) == plain.map(\.holder)
+        )
         #expect(packed.map(\.leaseName) == plain.map(\.command.key.name))
         #expect(self.entry(packed) == self.entry(plain))
     }
@@ -77,8 +80,4 @@ import Testing
         let plain = scene.operation(.extend(key, holder: holder, milliseconds: 9_000))
         #expect(try [plain, self.packed(plain)].map(scene.state.remainingMilliseconds) == [expected, expected])
     }
-}
-
-extension LeaseOperation {
-    fileprivate var isPacked: Bool { if case .packed = self.storage { true } else { false } }
 }

@@ -184,11 +184,15 @@ import Utilities
             to: Leader(id: 1, address: ""),
             now: self.clock.now
         )
+        self.deliverOutcomes(of: &pending)
+        #expect(self.receiver.slots == (count == 28 ? [] : [Array(100..<129)]))
+        #expect(pending.statistics.queued == (count == 28 ? 28 : 0))
+    }
+
+    private func deliverOutcomes(of pending: inout PendingRequests) {
         var batcher = ReplyBatcher()
         for reply in pending.takeReplies() { batcher.reply(reply.outcome, to: reply.address) }
         batcher.flush()
-        #expect(self.receiver.slots == (count == 28 ? [] : [Array(100..<129)]))
-        #expect(pending.statistics.queued == (count == 28 ? 28 : 0))
     }
 
     private func forward(_ submissions: [Submission], with pending: inout PendingRequests) -> [LeaseRequest] {
@@ -222,6 +226,30 @@ import Utilities
         #expect(requests.map(\.count) == expected)
     }
 
+    @Test("a bulk submission with too many bytes is sent in several requests, and its outcomes keep their indices")
+    func oversized() {
+        var pending = PendingRequests()
+        let commands = Array(repeating: extend(String(repeating: "a", count: 512)), count: 1_000)
+        let requests = self.forward(self.submissions(commands), with: &pending)
+        #expect(requests.map(\.items.count) == [1, 1, 1])
+        for request in requests { pending.sendingFailed(request.id, now: self.clock.now) }
+        self.deliverOutcomes(of: &pending)
+        #expect(self.receiver.slots == [Array(100..<1_100)])
+    }
+
+    @Test("only a bulk submission keeps its extensions packed", arguments: [1, 15, 16])
+    func unpacking(count: Int) throws {
+        var pending = PendingRequests()
+        let bulk = self.submissions(self.extensions(16))[0]
+        let packed = try LeaseRequest(decoding: self.forward([bulk], with: &pending)[0].encoded).items[0].operations
+        let submissions = Submission.submissions(
+            for: packed.suffix(count),
+            deadline: bulk.deadline,
+            address: bulk.address
+        )
+        #expect(submissions.flatMap(\.operations).map(\.isPacked) == Array(repeating: count == 16, count: count))
+    }
+
     @Test("the operations of forwarded bulk submissions get their own outcomes and time-outs")
     func forwardedOutcomes() {
         var pending = PendingRequests(firstID: 1)
@@ -232,9 +260,7 @@ import Utilities
         let outcomes = [3, 31, 31, 32].map { IndexedOutcome(index: $0, outcome: .applied(granted, index: 1)) }
         pending.receive(LeaseResponse(id: 1, outcomes: outcomes), from: 1, now: self.clock.now)
         _ = pending.check(now: self.clock.now + .seconds(6))
-        var batcher = ReplyBatcher()
-        for reply in pending.takeReplies() { batcher.reply(reply.outcome, to: reply.address) }
-        batcher.flush()
+        self.deliverOutcomes(of: &pending)
         #expect(self.receiver.slots == [[103]])
         #expect(other.slots == [[115] + Array(100..<115)])
         #expect(pending.statistics.inFlight == 15)

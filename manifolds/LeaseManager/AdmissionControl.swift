@@ -30,6 +30,7 @@ enum AdmissionControl {
         now: Uptime,
         leaseExpiry: () -> Uptime? = { nil }
     ) -> Rejection? {
+        // Return early, because reading the command of a packed extension allocates memory.
         guard operation.kind != .extend || load.admittedBuckets < 128 else { return nil }
         switch operation.command {
         case .revoke, .pin, .unpin, .resolve, .account: return nil

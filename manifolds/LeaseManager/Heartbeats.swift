@@ -90,6 +90,8 @@ extension LeaseManagerWorker {
     /// Answers a call of heartbeats if none of them needs a log entry. Otherwise, adds the reserve to the frequent ones.
     func handleHeartbeats(_ call: inout LeaseCall) -> HeartbeatHandling {
         guard let raft = self.routing.raft.current else { return .collect }
+        // Unpack the heartbeats first, so that no memory is allocated for their commands while the replica is locked.
+        for index in call.operations.indices where call.operations[index].isPacked { call.operations[index].unpack() }
         let (bound, now) = (self.globalTimeBound.withLockedValue { $0 }, self.now)
         let heartbeats = raft.read { state in call.operations.map { FrequentHeartbeat($0, in: state) } }
         guard heartbeats.contains(where: { $0 != nil }) else { return .collect }

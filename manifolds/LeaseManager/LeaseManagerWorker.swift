@@ -412,7 +412,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
     /// Returns when the lease of an extension expires, according to the local replica. Returns `nil` if `operation` is
     /// not an extension, if the client does not hold the lease, or if Raft is not running.
     private func leaseExpiry(_ operation: LeaseOperation, now: Uptime) -> Uptime? {
-        guard let remaining = self.routing.raft.current?.read({ $0.remainingMilliseconds(before: operation) })
+        guard
+            let remaining = self.routing.raft.current?.read({ $0.remainingMilliseconds(ofLeaseExtendedBy: operation) })
         else { return nil }
         return now + .milliseconds(Int64(clamping: remaining))
     }

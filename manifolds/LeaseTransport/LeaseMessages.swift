@@ -59,7 +59,7 @@ extension LeaseRequest {
 
     /// The request as bytes: first a header, and then the operations in the format of a log entry.
     ///
-    /// The header contains the kind, the remaining time and the count of each item. One such record can also stand for several reads.
+    /// The header contains the kind, the remaining time and the count of each item.
     var encoded: [UInt8] {
         var header = ByteBuffer()
         header.writeMultipleIntegers(FormatVersion.leaseMessage.written, self.id, UInt16(self.count))
@@ -93,6 +93,7 @@ extension LeaseRequest {
         self.init(id: id, items: [])
         for (record, operations) in zip(records, lists) {
             let item = Item(operations: operations[...], remainingMilliseconds: record.remaining)
+            // Earlier versions send one record for several reads.
             self.items += repeatElement(item, count: record.kind == .read ? record.count : 1)
         }
     }

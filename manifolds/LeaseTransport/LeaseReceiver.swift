@@ -81,10 +81,11 @@ final class LeaseReceiver: Worker {
         guard status.role == .leader else {
             return self.reject(request, Rejection(.notLeader, leader: status.leader), to: id, route)
         }
+        let count = request.count
         let isAccepted = self.pending.withLockedValue { pending in
-            guard pending.operations + request.count <= self.pendingLimit else { return false }
-            pending.requests[id] = request.count
-            pending.operations += request.count
+            guard pending.operations + count <= self.pendingLimit else { return false }
+            pending.requests[id] = count
+            pending.operations += count
             return true
         }
         guard isAccepted else {

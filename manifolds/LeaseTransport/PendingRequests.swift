@@ -195,7 +195,7 @@ struct PendingRequests: Sendable {
     private mutating func begin(_ submissions: [Submission], _ leader: UInt64, now: Uptime) -> LeaseRequest {
         var operations: [Operation?] = []
         for index in submissions.indices {
-            for (offset, kind) in submissions[index].kinds.enumerated() {
+            submissions[index].forEachKind { offset, kind in
                 operations.append(Operation(submission: UInt16(index), offset: UInt16(offset), kind: .init(kind)))
             }
         }
@@ -312,7 +312,7 @@ struct PendingRequests: Sendable {
         _ rejection: Rejection,
         _ result: LeaseTransportStatistics.Result = .rejectedLocallyOrUnknown
     ) {
-        for (offset, kind) in submission.kinds.enumerated() {
+        submission.forEachKind { offset, kind in
             self.statistics.ended(.init(kind), result, milliseconds: 0)
             self.replies.append((submission.address.advanced(by: offset), .rejected(rejection)))
         }

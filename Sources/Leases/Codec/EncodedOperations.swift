@@ -151,7 +151,7 @@ struct EncodedOperations {
 
     /// Returns the operations of some items. If there are many, the extensions share memory; see `PackedExtension`.
     fileprivate func operations(_ items: ArraySlice<Item>) -> [LeaseOperation] {
-        guard items.count >= 16 else { return items.map(self.operation) }
+        guard items.count >= OperationListBuilder.fewestToPack else { return items.map(self.operation) }
         var list = OperationListBuilder(capacity: items.count)
         var group: Int?
         for item in items {

@@ -74,8 +74,9 @@ package struct OperationWriter {
 
     @inline(__always)
     private mutating func write(_ operation: LeaseOperation, to bytes: inout [UInt8]) {
+        // A holder with its instance can be too long to encode. Only `writeCommand` cuts it.
         guard case .packed(let packed) = operation.storage, operation.coveredIDs == nil,
-            max(packed.name.count, packed.holder.count) <= [UInt8].longestText
+            packed.holder.count <= [UInt8].longestText
         else {
             return self.writeCommand(of: operation, to: &bytes)
         }

@@ -85,7 +85,7 @@ extension LeaseState {
 
     /// Returns the remaining time of the lease that `operation` extends, in milliseconds. Returns nil if the operation is not an
     /// extension, or if its holder does not hold the lease.
-    package func remainingMilliseconds(before operation: LeaseOperation) -> UInt64? {
+    package func remainingMilliseconds(ofLeaseExtendedBy operation: LeaseOperation) -> UInt64? {
         func remaining(_ name: UnsafeRawBufferPointer, in group: LeaseKey, _ holder: UnsafeRawBufferPointer) -> UInt64?
         {
             let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))

@@ -3,7 +3,7 @@ import NIOCore
 /// Reads a connection once in each interval, and not whenever bytes arrive. Must be the first handler of the pipeline.
 ///
 /// Waking a thread and reading from a socket costs more than handling a small request. All connections with the same interval are
-/// read at the same time, so their requests share one wake-up. Each server uses another time within the interval, because servers on one
+/// read at the same time, so their requests share one wake-up. Each server uses a different time within the interval, because servers on one
 /// machine would otherwise occupy all its processors at once and delay other requests.
 ///
 /// The handler pauses only while the client is *steady*: it keeps sending requests although it gets no responses. Pauses would lower

@@ -82,20 +82,19 @@ final class APIClient: Sendable {
     }
 
     private func authorize(_ operation: LeaseOperation) throws(RPCFailure) {
-        let command = operation.command
-        let namespace = command.key.namespace
+        let namespace = operation.namespace
         let isReserved = [LeaseNamespace.singularController, LeaseNamespace.applicationLeadership].contains(namespace)
         guard !isReserved || self.role == .operator && !operation.kind.requestsLease else {
             throw .permissionDenied("the namespace \(namespace) is reserved for Juju's agents")
         }
         guard self.role == .user else { return }
-        switch command {
-        case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _),
-            .revoke(_, let holder?, _):
+        switch operation.kind {
+        case .claim, .extend, .revoke:
+            guard let holder = operation.holder else {
+                throw .permissionDenied("name your own holder, because only operators can revoke other leases")
+            }
             guard !self.owns(holder.text) else { return }
             throw .permissionDenied("the holder must be \(self.tag.name), or begin with \(self.tag.name)/")
-        case .revoke(_, nil, _):
-            throw .permissionDenied("name your own holder, because only operators can revoke other leases")
         case .pin, .unpin, .account: throw .permissionDenied("this requires the role operator")
         case .resolve: return
         }

@@ -22,8 +22,8 @@ struct BulkFastPath {
         var name: RPCCallName { RPCCallName(facade: "Lease", version: 1, method: self == .extend ? "Extend" : "Claim") }
     }
 
-    /// The extensions of a call with more bytes than this share memory; see `OperationListBuilder`.
-    private static let smallCallBytes = 1_024
+    /// The extensions of a call with more bytes than this share memory; see `OperationListBuilder`. A typical item has 128 bytes.
+    private static let smallCallBytes = 128 * OperationListBuilder.fewestToPack
 
     private var cursor: JSONReader
     private let method: Method
