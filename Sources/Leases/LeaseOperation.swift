@@ -198,7 +198,7 @@ package struct LeaseOperation: Hashable, Sendable {
         if case .packed(let packed) = self.storage { self.storage = .plain(packed.command) }
     }
 
-    // Reading one of the next three properties takes less time than reading `command`.
+    // Prefer `namespace`, `holder` and `leaseName` to `command`, which copies all texts of a packed extension.
 
     package var namespace: String {
         switch self.storage {

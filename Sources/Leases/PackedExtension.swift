@@ -47,14 +47,13 @@ package struct OperationListBuilder {
     /// The extensions that are not in `operations` yet. Their texts are in `bytes`.
     private var waiting: [Extension] = []
     private var bytes: [UInt8] = []
-    package private(set) var count = 0
+    package var count: Int { self.operations.count + self.waiting.count }
 
     package init(capacity: Int) { self.operations.reserveCapacity(capacity) }
 
     package mutating func append(_ operation: consuming LeaseOperation) {
         self.packWaiting()
         self.operations.append(operation)
-        self.count += 1
     }
 
     /// Sets the namespace and the model for the following calls of `appendExtension`.
@@ -86,13 +85,11 @@ package struct OperationListBuilder {
             holder.count += 1 + self.copy(instance).count
         }
         self.waiting.append((id, notAfter, token, name, holder, milliseconds))
-        self.count += 1
     }
 
     /// Removes and returns all operations, in the order in which they were appended.
     package mutating func take() -> [LeaseOperation] {
         self.packWaiting()
-        self.count = 0
         return exchange(&self.operations, with: [])
     }
 

@@ -65,6 +65,8 @@ import Testing
         var scene = Scene()
         let operation = try self.packed(scene.operation(.extend(key("db"), holder: "a", milliseconds: 5_000)))
         #expect(granted("", 1, 5_000).completed(with: operation) == granted("a", 1, 5_000))
+        let revoke = scene.operation(.revoke(key("db"), holder: "a", force: false))
+        #expect(granted("", 1, 5_000).completed(with: revoke) == granted("", 1, 5_000))
     }
 
     @Test(

@@ -18,7 +18,7 @@ struct LeaseRequest: Hashable, Sendable {
         /// clocks of the controllers differ.
         var remainingMilliseconds: UInt32
 
-        /// The number of outcomes that the item gets.
+        /// The number of operations, or 1 for a read.
         var count: Int { max(self.operations.count, 1) }
     }
 

@@ -62,8 +62,9 @@ extension OperationID {
 package struct OperationWriter {
     private var previous = OperationEncoding.Previous()
     private var groups = NamespaceModelTable()
-    /// The buffer of the last packed extension, and the number of its namespace and model.
+    /// The buffer of the packed extension that was written last.
     private var lastTexts: PackedExtension.Texts?
+    /// The number that `groups` has assigned to the namespace and model of `lastTexts`.
     private var lastGroup = 0
 
     package init() {}
