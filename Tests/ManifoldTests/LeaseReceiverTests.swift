@@ -35,12 +35,12 @@ import Utilities
     }
 
     private func request(_ commands: [LeaseCommand?], id: UInt64 = 1, remaining: UInt32 = 700) {
-        let items = commands.enumerated().map { index, command in
-            LeaseRequest.Item(
-                operations: command.map { [operation($0, id: UInt64(index))] } ?? [],
-                remainingMilliseconds: remaining
-            )
+        let operations = commands.enumerated().map { index, command in
+            command.map { [operation($0, id: UInt64(index))] } ?? []
         }
+        // Operations share one item, unless the request contains a read.
+        let lists = commands.isEmpty || commands.contains(nil) ? operations : [Array(operations.joined())]
+        let items = lists.map { LeaseRequest.Item(operations: $0[...], remainingMilliseconds: remaining) }
         _ = self.route.follower.send(LeaseRequest(id: id, items: items).encoded, 1)
     }
 
@@ -91,6 +91,15 @@ import Utilities
         let worker = try await self.start()
         self.request([nil, nil, claim("a")])
         self.operations.submissions.reply(.rejected(Rejection(.tryAgain)))
+        #expect(try await self.response().outcomes.map(\.index) == [0, 1, 2])
+        try await worker.stop()
+    }
+
+    @Test("a rejected request gets one outcome for each operation of an item")
+    func rejectedItem() async throws {
+        let worker = try await self.start(limit: 2)
+        self.request([claim("a"), claim("b"), claim("c")])
+        try #require(self.operations.submissions.isEmpty)
         #expect(try await self.response().outcomes.map(\.index) == [0, 1, 2])
         try await worker.stop()
     }
