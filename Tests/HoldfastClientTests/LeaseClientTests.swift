@@ -260,13 +260,16 @@ struct LeaseClientTests {
             // Each client starts with a random controller, so repeat this until a client has tried `first`.
             repeat {
                 let client = try self.client([first.address, second.address])
+                // The first call can try `first` several times, if connecting to `second` is slow.
+                var counts: [Int] = []
                 for _ in 0..<2 {
                     let result = try await client.claim("db", holder: "a", for: .seconds(30), timeout: .long)
                     #expect(result.outcome == .applied)
+                    counts.append(first.received.count)
                 }
+                #expect(counts[0] == counts[1], "the second call uses the controller that worked")
                 await client.close()
             } while first.received.isEmpty
-            #expect(first.received.count == 1, "the second call uses the controller that worked")
             await first.stop()
             await second.stop()
         }
