@@ -249,6 +249,13 @@ package struct LeaseOperation: Hashable, Sendable {
     }
 }
 
+extension [LeaseOperation] {
+    /// Unpacks all operations. Does not copy the array if none is packed.
+    package mutating func unpack() {
+        for index in self.indices where self[index].isPacked { self[index].unpack() }
+    }
+}
+
 /// The operations of one log entry.
 package struct LeaseBatch: Hashable, Sendable {
     /// The global time at which the leader proposed the batch. The lease state ignores this value if its own global

@@ -81,6 +81,8 @@ package enum RPCResult: Sendable {
     /// A closure that appends the result to a buffer as JSON text. The server calls it on the connection's event loop.
     /// So the thread that answers the call does not have to encode the result.
     case writing(@Sendable (inout JSONWriter) -> Void)
+    /// Like `writing`, but the closure also receives `index`. The results of several calls can then share one closure.
+    case sharedWriting(@Sendable (inout JSONWriter, Int) -> Void, index: Int)
 
     /// The result as JSON text.
     package var text: ByteBuffer {
@@ -89,6 +91,7 @@ package enum RPCResult: Sendable {
         case .value(let value): text.writeJSON(value)
         case .text(let encoded): return encoded
         case .writing(let write): text.writeJSON(with: write)
+        case .sharedWriting(let write, let index): text.writeJSON { write(&$0, index) }
         }
         return text
     }
@@ -312,6 +315,7 @@ extension JSONWriter {
             case .value(let value): self.writeJSON(value.isNull ? [:] : value)
             case .text(let text): text.withUnsafeReadableBytes { self.writeBytes($0) }
             case .writing(let write): write(&self)
+            case .sharedWriting(let write, let index): write(&self, index)
             }
         case .failure(let failure):
             self.writeStaticString(isKebab ? ",\"error\":" : ",\"Error\":")

@@ -48,6 +48,12 @@ import Testing
         )
     }
 
+    @Test("up to 32 heartbeats form a group")
+    func heartbeats() async throws {
+        let calls = (0..<33).map { self.call($0, isClaim: false, in: LeaseNamespace.session) }
+        #expect(try await self.combine(calls) == [Array(0..<32), [32]])
+    }
+
     @Test("a group has one time-out, and only claims, only heartbeats or only other extensions")
     func keys() async throws {
         let calls = [

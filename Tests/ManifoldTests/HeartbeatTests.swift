@@ -26,7 +26,7 @@ import Testing
     }
 
     private func answer(_ remaining: UInt64) -> [OperationOutcome] {
-        [.applied(.granted(Grant(holder: "a", token: FencingToken(1), remainingMilliseconds: remaining)), index: 0)]
+        [.applied(.granted(Grant(holder: "", token: FencingToken(1), remainingMilliseconds: remaining)), index: 0)]
     }
 
     @Test(

@@ -10,7 +10,10 @@ import Utilities
 /// heartbeats would change nothing, so the controller answers them from its replica. These answers promise only time that the
 /// cluster has already committed.
 struct FrequentHeartbeat: Sendable {
-    private let session: Lease
+    private let token: FencingToken
+    private let sessionVersion: UInt64
+    private let end: GlobalTime
+    private let replicaTime: GlobalTime
     private let requested: UInt64
 
     /// Returns `nil` if the operation is not a frequent heartbeat according to `state`.
@@ -23,22 +26,29 @@ struct FrequentHeartbeat: Sendable {
             let session = state.extensibleLease(key, of: holder), session.token == token,
             session.remainingMilliseconds >= requested - requested / 16
         else { return nil }
-        (self.session, self.requested) = (session, requested)
+        (self.token, self.sessionVersion, self.end) = (token, session.sessionVersion, session.end)
+        (self.replicaTime, self.requested) = (state.globalTime, requested)
     }
 
-    /// Returns the grant for the client, or `nil` unless the session certainly lasts for the requested time.
+    /// Returns the grant without its holder, or `nil` unless the session certainly lasts for the requested time.
+    /// `OperationResult.completed(with:)` adds the holder if the client needs it.
     func grant(_ bound: GlobalTimeBound, now: Uptime) -> Grant? {
-        let replicaTime = GlobalTime(milliseconds: self.session.end.milliseconds - self.session.remainingMilliseconds)
-        guard let latest = bound.latest(replicaTime: replicaTime, now: now) else { return nil }
-        var grant = self.session.grant
-        grant.remainingMilliseconds = latest.milliseconds(until: self.session.end)
-        return grant.remainingMilliseconds >= self.requested ? grant : nil
+        guard let remaining = bound.latest(replicaTime: self.replicaTime, now: now)?.milliseconds(until: self.end),
+            remaining >= self.requested
+        else { return nil }
+        return Grant(
+            holder: Holder(text: ""),
+            token: self.token,
+            remainingMilliseconds: remaining,
+            sessionVersion: self.sessionVersion
+        )
     }
 
-    /// Returns the extension to send to the leader. It requests 1/16 more time than the client did.
-    func command(for key: LeaseKey) -> LeaseCommand {
+    /// Changes the heartbeat's operation so that it requests 1/16 more time than the client did.
+    func addReserve(to operation: inout LeaseOperation) {
+        guard case .extend(let key, let holder, _) = operation.command else { return }
         let milliseconds = min(self.requested + self.requested / 16, LeaseLimits.longest)
-        return .extend(key, holder: self.session.holder, milliseconds: milliseconds)
+        operation.command = .extend(key, holder: holder, milliseconds: milliseconds)
     }
 }
 
@@ -91,20 +101,23 @@ extension LeaseManagerWorker {
     func handleHeartbeats(_ call: inout LeaseCall) -> HeartbeatHandling {
         guard let raft = self.routing.raft.current else { return .collect }
         // Unpack the heartbeats first, so that no memory is allocated for their commands while the replica is locked.
-        for index in call.operations.indices where call.operations[index].isPacked { call.operations[index].unpack() }
+        call.operations.unpack()
         let (bound, now) = (self.globalTimeBound.withLockedValue { $0 }, self.now)
         let heartbeats = raft.read { state in call.operations.map { FrequentHeartbeat($0, in: state) } }
         guard heartbeats.contains(where: { $0 != nil }) else { return .collect }
         if bound.isReadDue(now: now) { self.renewGlobalTimeBound(now: now) }
-        let outcomes = heartbeats.compactMap { heartbeat in
-            heartbeat?.grant(bound, now: now).map { OperationOutcome.applied(.granted($0), index: 0) }
+        var outcomes: [OperationOutcome] = []
+        outcomes.reserveCapacity(heartbeats.count)
+        for heartbeat in heartbeats {
+            guard let grant = heartbeat?.grant(bound, now: now) else { break }
+            outcomes.append(.applied(.granted(grant), index: 0))
         }
         if outcomes.count == heartbeats.count, self.calls.countAnswered(heartbeats: outcomes.count) {
             call.completion(call.operations, outcomes)
             return .answered
         }
         for case (let index, let heartbeat?) in heartbeats.enumerated() {
-            call.operations[index].command = heartbeat.command(for: call.operations[index].command.key)
+            heartbeat.addReserve(to: &call.operations[index])
         }
         return .send
     }

@@ -98,22 +98,45 @@ final class RPCDispatcher: Sendable {
     func reply(to id: UInt64, _ spelling: RPCSpelling, kind: RPCCallKind = .ordinary, bytes: Int, isAlone: Bool = true)
         -> RPCReply
     {
-        RPCReply { [connection, responses] result in
+        RPCReply(
+            to: PendingRequest(
+                responses: self.responses,
+                connection: self.connection,
+                id: id,
+                bytes: bytes,
+                spelling: spelling,
+                kind: kind,
+                isAlone: isAlone
+            )
+        )
+    }
+
+    /// What is needed to send the response to a request.
+    struct PendingRequest: Sendable {
+        let responses: EventLoopQueue<RPCSession.Response>
+        let connection: UInt64
+        let id: UInt64
+        let bytes: Int
+        let spelling: RPCSpelling
+        let kind: RPCCallKind
+        let isAlone: Bool
+
+        func respond(_ result: Result<RPCResult, RPCFailure>) {
             var result = result
             // Encode a value now, on the thread that answers the request. Encoding a long list later would block the event loop.
             if case .success(.value(let value)) = result {
                 result = .success(.text(RPCResult.value(value.isNull ? [:] : value).text))
             }
-            responses.append(
+            self.responses.append(
                 RPCSession.Response(
-                    connection: connection,
-                    id: id,
-                    spelling: spelling,
-                    requestBytes: bytes,
-                    kind: kind,
+                    connection: self.connection,
+                    id: self.id,
+                    spelling: self.spelling,
+                    requestBytes: self.bytes,
+                    kind: self.kind,
                     result: result
                 ),
-                expectingMore: !isAlone
+                expectingMore: !self.isAlone
             )
         }
     }

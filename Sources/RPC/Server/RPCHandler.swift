@@ -116,7 +116,12 @@ package struct RPCReply: Sendable {
 
     /// Creates a reply that passes the response to `send`. `send` is called exactly once, on the thread that provides
     /// the response or releases the last copy of the reply.
-    package init(_ send: @escaping @Sendable (Result<RPCResult, RPCFailure>) -> Void) { self.once = Once(send) }
+    package init(_ send: @escaping @Sendable (Result<RPCResult, RPCFailure>) -> Void) {
+        self.once = Once(.closure(send))
+    }
+
+    /// Creates a reply to a request on a WebSocket. This saves the memory allocation for a closure.
+    init(to request: RPCDispatcher.PendingRequest) { self.once = Once(.request(request)) }
 
     /// Sends the method's result, which must be an object.
     package func succeed(_ value: JSONValue = [:]) { self.once.send(.success(.value(value))) }
@@ -131,20 +136,34 @@ package struct RPCReply: Sendable {
 
     package func complete(_ result: Result<RPCResult, RPCFailure>) { self.once.send(result) }
 
+    private enum Target {
+        case closure(@Sendable (Result<RPCResult, RPCFailure>) -> Void)
+        case request(RPCDispatcher.PendingRequest)
+
+        func send(_ result: Result<RPCResult, RPCFailure>) {
+            switch self {
+            case .closure(let send): send(result)
+            case .request(let request): request.respond(result)
+            }
+        }
+    }
+
     private final class Once: Sendable {
         private let isSent = Atomic(false)
         /// Only the thread that sets `isSent` uses this.
-        private nonisolated(unsafe) var target: (@Sendable (Result<RPCResult, RPCFailure>) -> Void)?
+        private nonisolated(unsafe) var target: Target?
 
-        init(_ target: @escaping @Sendable (Result<RPCResult, RPCFailure>) -> Void) {
+        init(_ target: Target) {
             self.target = target
         }
 
-        deinit { self.target?(.failure(RPCFailure(code: "", message: "the request was dropped without a response"))) }
+        deinit {
+            self.target?.send(.failure(RPCFailure(code: "", message: "the request was dropped without a response")))
+        }
 
         func send(_ result: Result<RPCResult, RPCFailure>) {
             guard !self.isSent.exchange(true, ordering: .acquiringAndReleasing) else { return }
-            self.target.take()?(result)
+            self.target.take()?.send(result)
         }
     }
 }

@@ -9,9 +9,6 @@ import Synchronization
 ///
 /// Each call to the lease manager has a fixed cost, which is several times that of one operation. Only calls that have already arrived are combined.
 final class CallCombiner: Sendable {
-    /// The maximum size of a group. With more operations, the lease manager would apply its limits for bulk calls.
-    static let mostCalls = Submission.smallestBulk - 1
-
     /// The properties that all calls of a group have in common.
     struct Key: Sendable, Equatable {
         var method: BulkFastPath.Method
@@ -19,6 +16,11 @@ final class CallCombiner: Sendable {
         var timeout: Duration
         /// See `APIClient.wantsBriefResults`.
         var isBrief: Bool
+
+        /// The maximum size of a group. With more claims or extensions, the lease manager would apply its limits for bulk calls. A
+        /// group of heartbeats never reaches these limits, because it is either answered from memory or split. Larger groups would be
+        /// split too often.
+        var mostCalls: Int { self.isHeartbeat ? 32 : Submission.smallestBulk - 1 }
     }
 
     /// Consecutive calls, each with one operation and one reply.
@@ -52,13 +54,13 @@ final class CallCombiner: Sendable {
             isBrief: isBrief
         )
         let isFirst = self.waiting.withLock { groups in
-            guard let last = groups.indices.last, groups[last].key == key, groups[last].replies.count < Self.mostCalls
+            guard let last = groups.indices.last, groups[last].key == key, groups[last].replies.count < key.mostCalls
             else {
                 groups.append(Group(key: key, operations: operations, replies: [reply]))
                 return groups.count == 1
             }
-            groups[last].operations.reserveCapacity(Self.mostCalls)
-            groups[last].replies.reserveCapacity(Self.mostCalls)
+            groups[last].operations.reserveCapacity(Submission.smallestBulk)
+            groups[last].replies.reserveCapacity(Submission.smallestBulk)
             groups[last].operations.append(operations[0])
             groups[last].replies.append(reply)
             return false
@@ -82,13 +84,14 @@ extension APIServices {
         /// This often runs on Raft's event loop, so the connection's event loop encodes the responses later.
         @Sendable func respond(_ operations: [LeaseOperation], _ outcomes: [OperationOutcome?], firstReply: Int) {
             let (globalTime, lastID) = (self.globalTime, self.currentIdentity.lastID)
-            for index in outcomes.indices {
-                guard let outcome = outcomes[index] else { continue }
-                replies[firstReply + index].succeed { text in
-                    text.writeResults(CollectionOfOne(index), globalTime: globalTime, lastID: lastID) {
-                        $0.writeOutcome(outcome, of: operations[$1], isBrief: isBrief)
-                    }
+            let write = { @Sendable (text: inout JSONWriter, index: Int) in
+                guard let outcome = outcomes[index] else { return }
+                text.writeResults(CollectionOfOne(index), globalTime: globalTime, lastID: lastID) {
+                    $0.writeOutcome(outcome, of: operations[$1], isBrief: isBrief)
                 }
+            }
+            for case (let index, .some) in outcomes.enumerated() {
+                replies[firstReply + index].complete(.success(.sharedWriting(write, index: index)))
             }
         }
         func call(_ operations: [LeaseOperation], firstReply: Int) -> LeaseCall {
