@@ -183,7 +183,7 @@ import Utilities
         arguments: [
             (1, "lease", 1), (1_000, "{}{", 1_000), (0, "lease", nil), (1_001, "lease", nil),
             (2, LeaseNamespace.singularController, nil), (2, "é{é", 2), (1, "unfinished\"", nil),
-            (2, #"singular\u002dcontroller"#, nil),
+            (2, #"singular\u002dcontroller"#, nil), (2, #"a\"{\\"#, 2), (3, #"\u00e9{"#, 3), (1, #"a\"#, nil),
         ] as [(Int, String, Int?)]
     )
     func counting(items: Int, namespace: String, expected: Int?) {

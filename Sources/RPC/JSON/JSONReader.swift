@@ -10,7 +10,8 @@
 @usableFromInline package struct JSONReader {
     @usableFromInline let bytes: UnsafeBufferPointer<UInt8>
     private let maximumDepth: Int
-    @usableFromInline var index = 0
+    /// The number of bytes that have been read.
+    @usableFromInline package var index = 0
     /// The number of objects and arrays that contain the current position.
     private var depth = 0
 

@@ -40,7 +40,7 @@ struct BulkFastPath {
     static let largeCallBytes = 4 << 10
 
     /// Counts the items of a call without parsing them. Returns `nil` if there are none or too many, or if the call may name the
-    /// namespace of the controllers' own leases. A name with escapes could be that namespace.
+    /// namespace of the controllers' own leases.
     static func countOrdinaryItems(_ bytes: UnsafeBufferPointer<UInt8>) -> Int? {
         var (objects, index) = (0, 0)
         while index < bytes.count {
@@ -49,7 +49,16 @@ struct BulkFastPath {
                 let start = index + 1
                 repeat {
                     index = bytes.endOfPlainText(from: index + 1)
-                    guard index < bytes.count, bytes[index] != UInt8(ascii: "\\") else { return nil }
+                    guard index < bytes.count else { return nil }
+                    if bytes[index] == UInt8(ascii: "\\") {
+                        // Decode the string, because the name of the namespace can also be written with escapes.
+                        var reader = JSONReader(UnsafeBufferPointer(rebasing: bytes[(start - 1)...]))
+                        guard let text = try? reader.value().string, text != LeaseNamespace.singularController else {
+                            return nil
+                        }
+                        // Continue at the closing quote.
+                        index = start + reader.index - 2
+                    }
                 } while bytes[index] != UInt8(ascii: "\"")
                 if UnsafeBufferPointer(rebasing: bytes[start..<index]).equals("singular-controller") { return nil }
             }
