@@ -193,20 +193,31 @@ import Utilities
         )
     }
 
-    @Test("during an overload, the items of a large call of Claim are refused, and do not reach the lease manager")
-    func overload() async throws {
+    @Test(
+        "during an overload, the items of a large call of Claim are refused, and do not reach the lease manager",
+        arguments: [false, true]
+    )
+    func overload(isBrief: Bool) async throws {
         let leases = FakeLeases { $0.rejectionOfClaims = Rejection(.overloaded, retryAfterMilliseconds: 300) }
-        let session = try await TestServices(leases: leases).loggedIn().session
+        let agent = try TestServices(leases: leases)
+        let client = agent.session()
+        let login: JSONValue = [
+            "auth-tag": "user-admin", "credentials": .string(agent.token), "brief-results": .bool(isBrief),
+        ]
+        _ = try await client.call("Admin", 3, "Login", login)
         func call(_ method: String, items: Int) async throws -> Result<RPCResult, RPCFailure> {
             let item: JSONValue = ["lease": "db", "holder": "a", "duration-ms": 30_000]
             let text = JSONValue.object(["leases": .array(Array(repeating: item, count: items))]).serialized
             let name = RPCCallName(facade: "Lease", version: 1, method: method)
-            let execute = try #require(text.withUnsafeBufferPointer { session.readFrequentCall(name, $0) })
+            let execute = try #require(text.withUnsafeBufferPointer { client.session.readFrequentCall(name, $0) })
             return await withCheckedContinuation { done in execute(RPCReply { done.resume(returning: $0) }) }
         }
         let refused: JSONValue = ["outcome": "refused", "reason": "overloaded", "retry-after-ms": 300]
         let response = try await call("Claim", items: 100).get().value
-        #expect(response == ["results": .array(Array(repeating: refused, count: 100))] && leases.operations.isEmpty)
+        let expected: JSONValue =
+            isBrief
+            ? ["results": [refused], "result-count": 100] : ["results": .array(Array(repeating: refused, count: 100))]
+        #expect(response == expected && leases.operations.isEmpty)
         _ = try await call("Claim", items: 2).get()
         _ = try await call("Extend", items: 100).get()
         #expect(leases.operations.count == 102)

@@ -31,9 +31,9 @@ struct ConnectionTests {
         prefix: String = "p",
         namespace: String = "",
         areCandidates: Bool = false,
-        group: UInt8? = nil
+        group: String = ""
     ) throws -> JSONValue {
-        let writer = LeaseRequestWriter(
+        var writer = LeaseRequestWriter(
             prefix: prefix,
             runID: "r",
             namespace: namespace,
@@ -41,8 +41,8 @@ struct ConnectionTests {
         )
         var buffer = ByteBuffer()
         buffer.writeJSON { text in
-            writer.write(call, id: 7, to: &text) { owner in
-                .init(group: group, lease: Int(owner), contender: 2, duration: .seconds(5))
+            writer.write(call, .init(group: group, duration: .seconds(5)), id: 7, to: &text) { owner in
+                .init(lease: Int(owner), contender: 2)
             }
         }
         return try JSONValue.parse(buffer)
@@ -73,7 +73,7 @@ struct ConnectionTests {
         ] as [(LoadOperation, Set<String>)]
     )
     func members(operation: LoadOperation, keys: Set<String>) throws {
-        let json = try self.request(self.call(operation, owner: 12), group: UInt8(ascii: "c"))
+        let json = try self.request(self.call(operation, owner: 12), group: "c")
         let item = try #require(json["params"]?["leases"]?.array?.first)
         #expect(Set(try #require(item.object).keys) == keys)
         #expect(item["lease"]?.string == "p-c12")
@@ -85,6 +85,20 @@ struct ConnectionTests {
         #expect(claim["params"]?["leases"]?.array?.first?["priority"]?.int == 0)
         let wait = try self.request(self.call(.wait), areCandidates: true)
         #expect(wait["params"]?["leases"]?.array?.first?["holder"]?.string == "p-0/2@r")
+    }
+
+    @Test("each request has its own group and duration")
+    func changedTerms() throws {
+        var writer = LeaseRequestWriter(prefix: "p", runID: "r", namespace: "", areCandidates: false)
+        for (group, milliseconds) in [("x", 5_000), ("c", 5_000), ("c", 7_000)] as [(String, Int64)] {
+            let terms = LeaseRequestWriter.Terms(group: group, duration: .milliseconds(milliseconds))
+            var buffer = ByteBuffer()
+            buffer.writeJSON { text in
+                writer.write(self.call(.claim), terms, id: 7, to: &text) { _ in .init(lease: 1, contender: 0) }
+            }
+            let item = try JSONValue.parse(buffer)["params"]?["leases"]?.array?.first
+            #expect(item?["lease"]?.string == "p-\(group)1" && item?["duration-ms"]?.int == milliseconds)
+        }
     }
 
     // MARK: Responses
@@ -110,6 +124,20 @@ struct ConnectionTests {
         #expect(answers[0].nextRenewal == .milliseconds(2_500))
         #expect(answers[1].reason == "overloaded")
         #expect(answers[1].retryAfter == .milliseconds(250))
+    }
+
+    @Test(
+        "only a refusal with the correct result-count applies to all operations of a call",
+        arguments: ["refused", "applied"],
+        [2, 3]
+    )
+    func sharedResult(outcome: String, count: Int) throws {
+        let (response, answers) = try self.read(
+            #"{"request-id":7,"response":{"results":[{"outcome":"\#(outcome)","retry-after-ms":300}],"result-count":\#(count)}}"#
+        )
+        let call = self.call(.claim, owners: [0, 1])
+        let failure = try #require(response.failure(of: call, answers: answers))
+        #expect(failure.answers(for: call) == (outcome == "refused" && count == 2 ? answers + answers : nil))
     }
 
     @Test("results with escapes, errors and unknown members are read too")

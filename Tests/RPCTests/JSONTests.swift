@@ -163,18 +163,6 @@ struct JSONTests {
         #expect(String(buffer: buffer) == numbers.map(String.init).joined())
     }
 
-    @Test(
-        "only directly following objects with the same text count as repetitions",
-        arguments: [("{}", 1), ("{},{},{}]", 3), ("{},{},{ },{}", 2), ("{},{", 1), ("{},", 1)]
-    )
-    func repetitions(text: String, expected: Int) {
-        let count = Array(text.utf8).withUnsafeBufferPointer { bytes in
-            var reader = JSONReader(bytes)
-            return reader.repeated { try? $0.value() }?.count
-        }
-        #expect(count == expected)
-    }
-
     @Test("an infinite double or NaN is written as null")
     func notANumber() {
         #expect(JSONValue.double(.infinity).description == "null")

@@ -39,23 +39,6 @@
         return true
     }
 
-    /// Calls `read` to read an object in a list, and skips the objects directly after it that have exactly the same text. Returns the value and how often it
-    /// occurs.
-    @inlinable @inline(__always)
-    package mutating func repeated<Value>(_ read: (inout JSONReader) -> Value?) -> (value: Value, count: Int)? {
-        let start = self.index
-        guard let value = read(&self) else { return nil }
-        let text = UnsafeBufferPointer(rebasing: self.bytes[start..<self.index])
-        var count = 1
-        while self.isNext(UInt8(ascii: ",")),
-            UnsafeBufferPointer(rebasing: self.bytes[(self.index + 1)...].prefix(text.count)).equals(text)
-        {
-            self.index += 1 + text.count
-            count += 1
-        }
-        return (value, count)
-    }
-
     /// Skips white space. Returns whether the reader is then at the end of the text.
     package mutating func isAtEnd() -> Bool {
         self.skipWhiteSpace()

@@ -128,7 +128,13 @@ package import NIOCore
     }
 
     /// Appends the decimal digits of `number` without creating a string.
-    @usableFromInline package mutating func writeDecimal(_ number: UInt64) {
+    @inlinable @inline(__always)
+    package mutating func writeDecimal(_ number: UInt64) {
+        guard number < 10 else { return self.writeLongDecimal(number) }
+        withUnsafeBytes(of: UInt8(ascii: "0") + UInt8(number)) { self.writeBytes($0) }
+    }
+
+    @usableFromInline mutating func writeLongDecimal(_ number: UInt64) {
         guard number >= 100_000_000 else { return self.writeDigits(of: number, withLeadingZeros: false) }
         self.writeDecimal(number / 100_000_000)
         self.writeDigits(of: number % 100_000_000, withLeadingZeros: true)

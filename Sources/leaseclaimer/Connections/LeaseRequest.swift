@@ -6,23 +6,40 @@ import RPC
 /// This program often runs on the same processors as the cluster, so it must use little processor time. Therefore, it
 /// does not create a string or a JSON value for each operation.
 struct LeaseRequestWriter: Sendable {
+    /// What all operations of a call have in common.
+    struct Terms: Sendable, Hashable {
+        /// A letter before the number in the lease's name. For example, `OpenWorkload` uses `c` for new leases and `x`
+        /// for leases that it extends, so both can have the same numbers. Empty for no letter.
+        var group = ""
+        var duration: TimeAmount
+    }
+
     /// One operation of a call.
     struct Item: Sendable, Hashable {
-        /// A letter before the number in the lease's name. For example, `OpenWorkload` uses `c` for new leases and `x`
-        /// for leases that it extends, so both can have the same numbers. `nil` for no letter.
-        var group: UInt8?
         /// The number in the lease's name.
         var lease: Int
         /// Which of the lease's contenders this is, counted from 0.
         var contender: Int
-        var duration: TimeAmount
         /// The token of the tenure to extend, or `nil` to send none.
         var token: UInt64?
     }
 
-    private let prefix: [UInt8]
-    private let runID: [UInt8]
-    private let namespace: [UInt8]
+    /// The constant parts of an item's text.
+    private struct Template: Sendable {
+        var terms: Terms
+        /// The text before the number in the lease's name.
+        var start: [UInt8]
+        /// The text between that number and the same number in the holder's name. Empty if the item has no holder.
+        var middle: [UInt8]
+        /// The rest, without the token and the closing brace.
+        var end: [UInt8]
+    }
+
+    /// The template of the latest call of each `LoadOperation`.
+    private var templates: [Template?] = LoadOperation.allCases.map { _ in nil }
+    private let prefix: String
+    private let runID: String
+    private let namespace: String
     private let areCandidates: Bool
 
     /// Creates a writer for the calls of one run.
@@ -45,15 +62,22 @@ struct LeaseRequestWriter: Sendable {
     ///
     /// - Parameter item: called for each operation of the call, to get its details. `owner` is explained at
     ///   `Call.owner`.
-    func write(_ call: Call, id: UInt32, to buffer: inout JSONWriter, item: (_ owner: Int32) -> Item) {
+    mutating func write(
+        _ call: Call,
+        _ terms: Terms,
+        id: UInt32,
+        to buffer: inout JSONWriter,
+        item: (_ owner: Int32) -> Item
+    ) {
         buffer.writeStaticString("{\"request-id\":")
         buffer.writeDecimal(UInt64(id))
         buffer.writeStaticString(",\"type\":\"Lease\",\"version\":1,\"request\":\"")
         buffer.writeStaticString(Self.method(call.operation))
         buffer.writeStaticString("\",\"params\":{\"leases\":[")
+        let template = self.template(call.operation, terms)
         for index in 0..<call.count {
             if index > 0 { buffer.writeStaticString(",") }
-            self.write(item(call.owner(index)), call.operation, to: &buffer)
+            Self.write(item(call.owner(index)), template, to: &buffer)
         }
         buffer.writeStaticString("],\"timeout-ms\":")
         // Give the controller slightly less time than the call has. So if the controller cannot complete the call in
@@ -73,48 +97,51 @@ struct LeaseRequestWriter: Sendable {
         }
     }
 
-    private func write(_ item: Item, _ operation: LoadOperation, to buffer: inout JSONWriter) {
-        buffer.writeStaticString("{\"lease\":\"")
-        self.writeName(item, to: &buffer)
-        if operation == .critical {
-            buffer.writeStaticString("\",\"namespace\":\"singular-controller")
-        } else if !self.namespace.isEmpty {
-            buffer.writeStaticString("\",\"namespace\":\"")
-            self.namespace.withUnsafeBytes { buffer.writeBytes($0) }
-        }
+    private mutating func template(_ operation: LoadOperation, _ terms: Terms) -> Template {
+        if let template = self.templates[operation.rawValue], template.terms == terms { return template }
+        let name = "\(self.prefix)-\(terms.group)"
+        let namespace = operation == .critical ? "singular-controller" : self.namespace
+        var (middle, end) = ("", namespace.isEmpty ? "\"" : #"","namespace":"\#(namespace)""#)
         if operation != .wait || self.areCandidates {
-            buffer.writeStaticString("\",\"holder\":\"")
-            self.writeName(item, to: &buffer)
-            buffer.writeStaticString("/")
-            buffer.writeDecimal(item.contender)
-            buffer.writeStaticString("@")
-            self.runID.withUnsafeBytes { buffer.writeBytes($0) }
+            (middle, end) = (#"\#(end),"holder":"\#(name)"#, "@\(self.runID)\"")
         }
-        buffer.writeStaticString("\"")
         if operation == .claim || operation == .extend || operation == .critical {
-            buffer.writeStaticString(",\"duration-ms\":")
-            buffer.writeDecimal(max(item.duration.wholeMilliseconds, 1))
+            end += #","duration-ms":\#(max(terms.duration.wholeMilliseconds, 1))"#
         }
+        if operation == .claim, self.areCandidates { end += #","priority":0"# }
+        let start = #"{"lease":"\#(name)"#
+        let template = Template(
+            terms: terms,
+            start: Array(start.utf8),
+            middle: Array(middle.utf8),
+            end: Array(end.utf8)
+        )
+        self.templates[operation.rawValue] = template
+        return template
+    }
+
+    private static func write(_ item: Item, _ template: borrowing Template, to buffer: inout JSONWriter) {
+        template.start.withUnsafeBytes { buffer.writeBytes($0) }
+        buffer.writeDecimal(UInt64(item.lease))
+        if !template.middle.isEmpty {
+            template.middle.withUnsafeBytes { buffer.writeBytes($0) }
+            buffer.writeDecimal(UInt64(item.lease))
+            buffer.writeStaticString("/")
+            buffer.writeDecimal(UInt64(item.contender))
+        }
+        template.end.withUnsafeBytes { buffer.writeBytes($0) }
         if let token = item.token {
             buffer.writeStaticString(",\"token\":")
             buffer.writeDecimal(token)
         }
-        if operation == .claim, self.areCandidates { buffer.writeStaticString(",\"priority\":0") }
         buffer.writeStaticString("}")
-    }
-
-    private func writeName(_ item: Item, to buffer: inout JSONWriter) {
-        self.prefix.withUnsafeBytes { buffer.writeBytes($0) }
-        buffer.writeStaticString("-")
-        if let group = item.group { withUnsafeBytes(of: group) { buffer.writeBytes($0) } }
-        buffer.writeDecimal(item.lease)
     }
 
     /// Returns the text as the content of a JSON string, without the quotes. Control characters below U+0020 are
     /// removed, because controllers reject them.
-    private static func escaped(_ text: String) -> [UInt8] {
+    private static func escaped(_ text: String) -> String {
         var buffer = ByteBuffer()
         buffer.writeJSON(.string(String(text.unicodeScalars.filter { $0.value >= 0x20 })))
-        return Array(buffer.readableBytesView.dropFirst().dropLast())
+        return String(decoding: buffer.readableBytesView.dropFirst().dropLast(), as: UTF8.self)
     }
 }

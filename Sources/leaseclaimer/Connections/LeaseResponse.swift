@@ -40,7 +40,7 @@ extension [Answer] {
     }
 }
 
-/// Why a whole call failed. In this case, there are no answers to its operations.
+/// Why a whole call failed. In this case, there are no separate answers to its operations.
 struct CallFailure: Sendable, Hashable {
     /// Whether a controller responded, but with an error or an invalid response. If this is false, no response arrived,
     /// and the operations may have been applied.
@@ -48,8 +48,14 @@ struct CallFailure: Sendable, Hashable {
     /// A short text, such as an error code. Failures with the same text are counted together.
     var reason: String
     var retryAfter: TimeAmount?
+    /// The answer for all operations, if an overloaded controller has refused the call without parsing it. Counting this
+    /// answer once takes less processor time than counting a copy for each operation.
+    var refusal: Answer?
 
     static let connectionLost = CallFailure(reason: "connection lost or not made")
+
+    /// Returns a copy of `refusal` for each operation.
+    func answers(for call: Call) -> [Answer]? { self.refusal.map { Array(repeating: $0, count: call.count) } }
 }
 
 /// A message from a controller, which contains the response to one call.
@@ -58,16 +64,18 @@ struct LeaseResponse {
 
     var id: UInt64
     var failure: CallFailure?
+    /// The number of operations to which the only answer applies, or `nil` if each has its own answer.
+    private var resultCount: Int64?
 
     /// Reads a message. The answers to the operations replace the content of `answers`.
     init(_ message: ByteBuffer, answers: inout [Answer]) throws(Malformed) {
         answers.removeAll(keepingCapacity: true)
-        let id = message.withUnsafeReadableBytes { bytes in
+        let bulk = message.withUnsafeReadableBytes { bytes in
             var reader = JSONReader(bytes.assumingMemoryBound(to: UInt8.self))
             return Self.readBulk(&reader, &answers)
         }
-        if let id {
-            self.id = id
+        if let bulk {
+            (self.id, self.resultCount) = bulk
             return
         }
         answers.removeAll(keepingCapacity: true)
@@ -86,6 +94,7 @@ struct LeaseResponse {
         } else if let results = value["response"]?["results"] {
             guard let results = results.array else { throw Malformed() }
             answers += results.map { Answer($0) }
+            self.resultCount = value["response"]?["result-count"]?.int
         } else {
             // This response does not contain a list of results. For example, the response of Juju's method that waits
             // for a lease contains at most an `error`. After a success, the `error` is missing or `null`.
@@ -93,28 +102,40 @@ struct LeaseResponse {
         }
     }
 
+    /// Returns why the call has failed as a whole, or `nil` if there is one answer for each of its operations.
+    func failure(of call: Call, answers: [Answer]) -> CallFailure? {
+        guard self.failure == nil, call.operation.isMeasured, answers.count != call.count else { return self.failure }
+        guard self.resultCount == Int64(call.count), answers.count == 1, answers[0].outcome == .refused else {
+            return CallFailure(isRejected: true, reason: "wrong number of answers")
+        }
+        return CallFailure(isRejected: true, reason: answers[0].reasonText, refusal: answers[0])
+    }
+
     // MARK: The common case
 
     /// Reads a response with a list of results. This is faster than `JSONValue.parse`, because it does not create JSON
-    /// values. Returns the request id, or `nil` if the message has a different form. The caller must then parse it as
+    /// values. Returns `nil` if the message has a different form. The caller must then parse it as
     /// `JSONValue`.
-    private static func readBulk(_ reader: inout JSONReader, _ answers: inout [Answer]) -> UInt64? {
+    private static func readBulk(_ reader: inout JSONReader, _ answers: inout [Answer]) -> (
+        id: UInt64, resultCount: Int64?
+    )? {
         guard reader.skip(UInt8(ascii: "{")), reader.plainKey()?.equals("request-id") == true,
             let id = reader.wholeNumber(), id > 0, reader.skip(UInt8(ascii: ",")),
             reader.plainKey()?.equals("response") == true, reader.skip(UInt8(ascii: "{")),
             reader.plainKey()?.equals("results") == true, reader.skip(UInt8(ascii: "["))
         else { return nil }
         repeat {
-            // If a whole call was rejected, all its answers are the same.
-            guard let (answer, count) = reader.repeated(Self.readAnswer) else { return nil }
-            for _ in 0..<count { answers.append(answer) }
+            guard let answer = Self.readAnswer(&reader) else { return nil }
+            answers.append(answer)
         } while reader.skip(UInt8(ascii: ","))
         guard reader.skip(UInt8(ascii: "]")) else { return nil }
+        var resultCount: Int64?
         while reader.skip(UInt8(ascii: ",")) {
-            guard reader.plainKey() != nil, reader.wholeNumber() != nil else { return nil }
+            guard let key = reader.plainKey(), let number = reader.wholeNumber() else { return nil }
+            if key.equals("result-count") { resultCount = number }
         }
         guard reader.skip(UInt8(ascii: "}")), reader.skip(UInt8(ascii: "}")), reader.isAtEnd() else { return nil }
-        return UInt64(id)
+        return (UInt64(id), resultCount)
     }
 
     private static func readAnswer(_ reader: inout JSONReader) -> Answer? {

@@ -57,7 +57,7 @@ final class LoadLoop {
     private var alarm: (task: Scheduled<Void>, due: Instant)?
     private var unflushed: [LoadConnection] = []
     private var isStopped = false
-    private let requests: LeaseRequestWriter
+    private var requests: LeaseRequestWriter
     /// The array for the answers in a response. It is stored here, so that the next response can reuse its memory.
     private var answers: [Answer] = []
 
@@ -206,11 +206,12 @@ final class LoadLoop {
     @discardableResult
     func send(
         _ call: Call,
+        _ terms: LeaseRequestWriter.Terms,
         on connection: LoadConnection,
         item: (_ owner: Int32) -> LeaseRequestWriter.Item
     ) -> UInt32? {
         self.send(call, on: connection) { id, message in
-            self.requests.write(call, id: id, to: &message, item: item)
+            self.requests.write(call, terms, id: id, to: &message, item: item)
         }
     }
 
@@ -256,7 +257,9 @@ final class LoadLoop {
         guard let response = try? LeaseResponse(message, answers: &answers) else { return connection.drop(now: now) }
         // Ignore the response if its call has already timed out.
         guard let call = UInt32(exactly: response.id).flatMap({ connection.calls.remove($0) }) else { return }
-        if !call.isForgotten { self.finish(call, response.failure, answers, on: connection, now) }
+        if !call.isForgotten {
+            self.finish(call, response.failure(of: call, answers: answers), answers, on: connection, now)
+        }
         self.workload?.callEnded(on: connection, now: now)
     }
 
@@ -271,9 +274,6 @@ final class LoadLoop {
         guard call.operation.isMeasured else {
             if call.operation == .login { connection.loggedIn(now: now) }
             return
-        }
-        guard answers.count == call.count else {
-            return self.fail(call, CallFailure(isRejected: true, reason: "wrong number of answers"), now: now)
         }
         self.counts[call.operation].record(answers, latency: call.latency(at: now))
         self.outstanding -= call.count

@@ -277,12 +277,8 @@ final class ContenderWorkload: Workload {
             sent: now,
             deadline: owners.lazy.map { self.slots[Int($0)].deadline }.min() ?? now
         )
-        let id = self.loop.send(call, on: connection) { owner in
-            LeaseRequestWriter.Item(
-                lease: self.lease(owner),
-                contender: self.contender(owner),
-                duration: self.plan.claimTime
-            )
+        let id = self.loop.send(call, .init(duration: self.plan.claimTime), on: connection) { owner in
+            LeaseRequestWriter.Item(lease: self.lease(owner), contender: self.contender(owner))
         }
         guard let id else { return self.failed(call, .connectionLost, now: now) }
         if operation == .wait { self.slots[Int(owners[0])].activity = .calling(.wait, id: id) }
@@ -336,6 +332,7 @@ final class ContenderWorkload: Workload {
     }
 
     func failed(_ call: Call, _ failure: CallFailure, now: Instant) {
+        if let answers = failure.answers(for: call) { return self.received(answers, for: call, now: now) }
         for position in 0..<call.count {
             self.handle(call.owner(position), .failed(reason: failure.reason), now: now)
         }

@@ -24,7 +24,8 @@ final class OpenWorkload: Workload {
         case arrival, expiry, preparation
     }
 
-    private unowned let loop: LoadLoop
+    /// A strong reference is faster than an unowned one. `LoadLoop.stop()` breaks the reference cycle.
+    private let loop: LoadLoop
     private let plan: Plan
     private let bulk: Int
     /// True for sessions, because controllers answer their extensions from memory only if these have a token.
@@ -224,13 +225,15 @@ final class OpenWorkload: Workload {
             deadline: now + timeout
         )
         let (threads, thread) = (self.loop.options.threads, self.loop.number)
-        self.loop.send(call, on: connection) { owner in
-            let isFresh = owner & Self.freshMark != 0
-            return LeaseRequestWriter.Item(
-                group: UInt8(ascii: operation == .critical ? "s" : isFresh ? "c" : "x"),
+        let isFresh = call.owner & Self.freshMark != 0
+        let terms = LeaseRequestWriter.Terms(
+            group: operation == .critical ? "s" : isFresh ? "c" : "x",
+            duration: isFresh ? self.plan.newLeaseDuration : self.plan.claimTime
+        )
+        self.loop.send(call, terms, on: connection) { owner in
+            LeaseRequestWriter.Item(
                 lease: Int(owner & ~Self.freshMark) * threads + thread,
                 contender: 0,
-                duration: isFresh ? self.plan.newLeaseDuration : self.plan.claimTime,
                 token: operation == .extend && self.sendsTokens ? self.held.leases[Int(owner)].token : nil
             )
         }
@@ -284,7 +287,7 @@ final class OpenWorkload: Workload {
     }
 
     func failed(_ call: Call, _ failure: CallFailure, now: Instant) {
-        if call.isPreparation { return self.prepared(call, nil, now) }
+        if call.isPreparation { return self.prepared(call, failure.answers(for: call), now) }
         self.countFailure(call.operation, failure.reason, count: call.count)
         guard call.operation == .extend else { return }
         for position in 0..<call.count { self.held.notExtended(call.owner(position)) }

@@ -119,7 +119,11 @@ final class APISession: RPCHandler {
             })
         {
             self.updateReadInterval(canWait: false)
-            return { self.services.meter.counting(call, $0).succeed { $0.writeRefusals(rejection, count: count) } }
+            return { reply in
+                self.services.meter.counting(call, reply).succeed {
+                    $0.writeRefusals(rejection, count: count, isBrief: client.wantsBriefResults)
+                }
+            }
         }
         guard
             let (operations, timeout) = BulkFastPath.read(
