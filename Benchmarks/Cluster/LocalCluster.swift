@@ -27,6 +27,15 @@ struct ClusterSettings: Sendable {
     /// Whether to start each controller with `setsid`, as a service manager does. With `kernel.sched_autogroup_enabled`, Linux then
     /// divides the processors between the programs, and not between all their threads.
     var isDetached = false
+    /// Whether to keep the controllers off the first core. Requires at least two cores.
+    var leavesFirstCoreFree = false
+
+    /// The programs and arguments that come before a controller's command.
+    var commandPrefix: [String] {
+        let lastCore = sysconf(Int32(_SC_NPROCESSORS_CONF)) - 1
+        return (self.isDetached ? ["/usr/bin/setsid"] : [])
+            + (self.leavesFirstCoreFree ? ["/usr/bin/taskset", "--cpu-list", "1-\(lastCore)"] : [])
+    }
 
     /// Adds these settings to the content of a controller's configuration file, and returns the new content.
     func apply(to text: [UInt8]) throws -> [UInt8] {
@@ -51,7 +60,7 @@ actor LocalCluster {
     private let directory: String
     private let children: ChildProcesses
     private var running: [Int: ChildProcess] = [:]
-    private let isDetached: Bool
+    private let commandPrefix: [String]
     private let networks: ControllerNetworks?
     private nonisolated let hosts: [String]
     private nonisolated let ports: [Int]
@@ -60,7 +69,7 @@ actor LocalCluster {
     /// Creates the files of a cluster, but does not start it.
     init(_ settings: ClusterSettings, children: ChildProcesses) async throws {
         self.children = children
-        self.isDetached = settings.isDetached
+        self.commandPrefix = settings.commandPrefix
         let ports = try LoopbackPorts.free(2 * settings.controllers)
         self.ports = Array(ports.prefix(settings.controllers))
         let networks = settings.hasNetworks ? ControllerNetworks(children: children, count: settings.controllers) : nil
@@ -106,7 +115,7 @@ actor LocalCluster {
 
     func startController(_ id: Int) async throws {
         self.running[id] = try await self.children.spawn(
-            (self.networks?.prefix(of: id) ?? []) + (self.isDetached ? ["/usr/bin/setsid"] : [])
+            (self.networks?.prefix(of: id) ?? []) + self.commandPrefix
                 + [try Self.program("holdfastd"), "run", "--config", "\(self.directory)/cluster/\(id)/holdfastd.json"],
             log: "\(self.directory)/\(id).log"
         )

@@ -13,12 +13,16 @@ struct Overload: Sendable {
     /// The number of operations in each call. If it is 1, the cluster's writes to the log are slowed down, because this
     /// machine cannot send enough single operations to overload a fast cluster.
     var bulk = 1
+    /// Whether the load generator has its core to itself. Otherwise, the latencies include the time that it waits for the core.
+    /// Only for bulk calls.
+    var isolatesLoad = false
 
     func measure(label: String) async throws -> OverloadResult {
         var settings =
             self.bulk > 1
             ? ClusterSettings(isDetached: true) : ClusterSettings(appendMilliseconds: 20, batchOperations: 32)
         settings.transport = self.transport
+        settings.leavesFirstCoreFree = self.isolatesLoad
         return try await LocalCluster.with(self.children, settings) { cluster in
             // With bulk calls, the processors are the limit. So the load must not get more of them during the overload.
             let usesOneCore = self.bulk > 1
@@ -208,9 +212,22 @@ struct OverloadBenchmark {
     func measure() async throws -> [Figure] {
         let steady = try await Overload(children: self.children).measure(label: "overload")
         let killed = try await Overload(children: self.children, killsLeader: true).measure(label: "leader killed")
-        let bulk = try await Overload(children: self.children, bulk: 100).measure(label: "calls of 100")
         return Self.figures(steady, "overload") + Self.figures(killed, "overload-killed")
-            + Self.figures(bulk, "overload-bulk")
+    }
+
+    /// Measures overloads with calls of 100 operations, each on a new cluster. Alternates between a shared core and a separate
+    /// core for the load generator.
+    func measureBulk(runs: Int) async throws -> [Figure] {
+        var figures: [Figure] = []
+        for _ in 0..<runs {
+            for (name, isolatesLoad) in [("overload-bulk", false), ("overload-isolated", true)] {
+                let overload = Overload(children: self.children, bulk: 100, isolatesLoad: isolatesLoad)
+                figures += Self.figures(try await overload.measure(label: name), name)
+            }
+        }
+        return Dictionary(grouping: figures, by: \.name).sorted { $0.key < $1.key }.map { name, group in
+            Figure(name, unit: group[0].unit, group.flatMap(\.samples))
+        }
     }
 
     private static func figures(_ result: OverloadResult, _ name: String) -> [Figure] {
