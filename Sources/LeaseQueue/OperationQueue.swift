@@ -11,7 +11,7 @@ package import Leases
 
 /// How many operations of each class, and how many bytes, the queue accepts.
 @usableFromInline package struct OperationLimits: Hashable, Sendable {
-    package var critical = 4_096
+    package var critical = 16_384
     package var extensions = 65_536
     package var claims = 8_192
     package var reads = 8_192

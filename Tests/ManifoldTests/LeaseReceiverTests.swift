@@ -104,6 +104,18 @@ import Utilities
         try await worker.stop()
     }
 
+    @Test("guarantee 5: critical operations are accepted even if their request exceeds the limit")
+    func criticalOverLimit() async throws {
+        let worker = try await self.start(limit: 2)
+        let revoke = LeaseCommand.revoke(key("b"), holder: "a", force: false)
+        self.request([extend("a"), revoke, claim("c")])
+        try #require(self.operations.submissions.map(\.operation?.command) == [revoke])
+        #expect(try await self.response().outcomes.map(\.index) == [0, 2])
+        self.operations.submissions.reply(.applied(.revoked, index: 1))
+        #expect(try await self.response().outcomes.map(\.index) == [1])
+        try await worker.stop()
+    }
+
     @Test("operations with different remaining times keep their own deadlines and indices")
     func severalCalls() async throws {
         let worker = try await self.start()

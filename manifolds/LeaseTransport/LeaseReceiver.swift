@@ -26,7 +26,7 @@ extension Manifold {
 /// outcome as soon as it is known.
 final class LeaseReceiver: Worker {
     /// This many operations of other controllers can wait for their outcome at the same time. If a request would exceed
-    /// this limit, all its operations are rejected.
+    /// this limit, its operations are rejected, except for critical ones. The queue has its own limit for those.
     static let pendingLimit = 65_536
     /// The longest time that an operation can wait in the queue. If a request allows a longer time, this limit applies.
     static let longestWait = Duration.seconds(60)
@@ -82,15 +82,10 @@ final class LeaseReceiver: Worker {
             return self.reject(request, Rejection(.notLeader, leader: status.leader), to: id, route)
         }
         let count = request.count
-        let isAccepted = self.pending.withLockedValue { pending in
-            guard pending.operations + count <= self.pendingLimit else { return false }
+        let isOverLimit = self.pending.withLockedValue { pending in
             pending.requests[id] = count
             pending.operations += count
-            return true
-        }
-        guard isAccepted else {
-            let rejection = Rejection(.overloaded, retryAfterMilliseconds: PendingRequests.retryAfterMilliseconds)
-            return self.reject(request, rejection, to: id, route)
+            return pending.operations > self.pendingLimit
         }
         let receiver = OutcomeReceiver { outcomes in
             // Send the response before removing the request from `pending`. In the reverse order, the other controller
@@ -113,6 +108,11 @@ final class LeaseReceiver: Worker {
                 address: ReplyAddress(receiver, index: index)
             )
             index += item.count
+        }
+        if isOverLimit {
+            let rejection = Rejection(.overloaded, retryAfterMilliseconds: PendingRequests.retryAfterMilliseconds)
+            submissions.filter { $0.operationClass != .critical }.reply(.rejected(rejection))
+            submissions.removeAll { $0.operationClass != .critical }
         }
         self.operations.submit(submissions, expiriesFrom: self.raft, now: now)
     }
