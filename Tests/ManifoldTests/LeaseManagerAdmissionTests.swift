@@ -1,5 +1,6 @@
 import HoldfastResources
 import Leases
+import TestSupport
 import Testing
 
 @testable import LeaseManagerManifold
@@ -88,6 +89,21 @@ import Testing
         test.transport.submitted[2].submission.reply(.unknown(Rejection(.tryAgain)))
         try await test.advanceClock(by: .milliseconds(50))
         #expect(test.transport.count == 4 && answers.count == 0)
+        try await test.stop()
+    }
+
+    @Test(
+        "after a time without a known leader, operations are sent again only if the leader has changed",
+        arguments: [2, 3] as [UInt64]
+    )
+    func leaderReturns(leader: UInt64) async throws {
+        let test = try await ManagerUnderTest(leader: 2)
+        test.performing(claim("db"))
+        for next in [nil, leader] {
+            test.raft.lead(by: next, term: 2)
+            try await eventually { test.raft.isCaughtUp }
+        }
+        #expect(test.transport.count == (leader == 2 ? 1 : 2))
         try await test.stop()
     }
 

@@ -77,6 +77,9 @@ struct ClaimWindow: Sendable {
     /// A controller rejects large calls while it has this many claims in progress, even before the leader has rejected any. They are enough
     /// to fill a log entry. At the start of an overload, further claims would keep the leader so busy that it would report the overload late.
     static let fixedLimit = 4_096
+    /// The limit while extensions wait in `ExtensionWindow`. The leader does not see those, and would give their space in its
+    /// log entries to claims.
+    static let limitWhileExtensionsWait = 128
 
     private var inProgress = 0
     private var limit: Double?
@@ -89,6 +92,8 @@ struct ClaimWindow: Sendable {
 
     /// Whether another bulk call may start. If none is in progress, one always may, so that the limit can grow again.
     var admitsCall: Bool { self.isBelowLimit && self.inProgress < Self.fixedLimit }
+
+    var admitsCallWhileExtensionsWait: Bool { self.admitsCall && self.inProgress < Self.limitWhileExtensionsWait }
 
     mutating func started(_ count: Int) { self.inProgress += count }
 

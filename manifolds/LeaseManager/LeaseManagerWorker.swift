@@ -63,6 +63,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
     /// Extensions of sessions that were not sent yet; see `perform`.
     private let sessionCalls = NIOLockedValueBox<[PendingCall]>([])
     private let sessionTimer: SoonestTimer
+    /// Sends the calls that wait in `ExtensionWindow`.
+    let windowTimer: SoonestTimer
     /// How many waits and watches clients have started so far.
     let eventRequests = Atomic<UInt64>(0)
     /// The value of `eventRequests` when `check` last found no wait and no watch, or `.max` if it found some.
@@ -80,6 +82,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
         self.operations = operations
         self.timers = Timers(clock: clock)
         self.sessionTimer = SoonestTimer(self.timers)
+        self.windowTimer = SoonestTimer(self.timers)
         self.routing = Routing(raft: raft, transport: transport)
         self.waiters = LeaseWaiters(timers: self.timers)
     }
@@ -161,6 +164,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     private func check() {
         let now = self.now
+        self.checkWaitingExtensions(now: now)
         for call in self.calls.all { call.checkOverdue(now: now) }
         self.calls.withClaimWindow { $0.tick() }
         self.reads.expire(now: now)
@@ -181,8 +185,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
         guard handling != .answered else { return }
         let pendingCall = self.makePendingCall(call)
         if call.isPart { return pendingCall.start() }
-        if call.operations.count >= Submission.smallestBulk, handling == .send, self.isOverloaded {
-            return self.startInBackground(pendingCall, operations: call.operations.count)
+        if call.operations.count >= Submission.smallestBulk, handling == .send {
+            return self.startBulk(pendingCall, operations: call.operations.count)
         }
         guard handling == .collect else {
             return self.mayWait(call) ? self.delay(pendingCall) : pendingCall.start()
@@ -233,21 +237,22 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     /// Whether the leader rejects some operations, or may soon do so.
     private var isOverloaded: Bool {
-        self.calls.withClaimWindow { $0.isBusy }
+        self.calls.isBusy
             || !AdmissionControl.acceptsAll(self.load(by: self.routing.state().state.route))
     }
 
-    /// Registers a call now, and sends its operations from this worker's task unless too many are waiting for that task.
+    /// Starts a bulk call. During an overload, this worker's task sends the operations, unless too many are waiting for that task.
     ///
     /// Sending needs the locks of the replica and the queue, which Raft holds for milliseconds during an overload. If the caller waited
     /// for them, it would delay the rejections on all connections of its event loop.
-    private func startInBackground(_ call: PendingCall, operations count: Int) {
-        guard self.backgroundOperations.load(ordering: .relaxed) < Self.backgroundLimit else { return call.start() }
+    private func startBulk(_ call: PendingCall, operations count: Int) {
+        let usesTask = self.isOverloaded && self.backgroundOperations.load(ordering: .relaxed) < Self.backgroundLimit
         guard call.register() else { return }
+        guard usesTask else { return self.sendOrDelay(call) }
         self.backgroundOperations.add(count, ordering: .relaxed)
         self.timers.schedule(at: self.now) {
             self.backgroundOperations.subtract(count, ordering: .relaxed)
-            call.proceed()
+            self.sendOrDelay(call)
         }
     }
 
@@ -336,7 +341,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? {
         guard let route = self.routing.state().state.route,
             let retryAfter = self.load(by: route).claimRetryAfterMilliseconds
-                ?? self.calls.withClaimWindow({ $0.admitsCall ? nil : ClaimWindow.retryAfterMilliseconds }),
+                ?? (self.calls.admitsBulkClaims ? nil : ClaimWindow.retryAfterMilliseconds),
             let count = count()
         else { return nil }
         self.calls.count { statistics in

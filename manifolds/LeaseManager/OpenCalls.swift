@@ -1,6 +1,7 @@
 import HoldfastResources
 import Leases
 import NIOConcurrencyHelpers
+import Utilities
 
 /// The calls to the lease manager that have no result yet, and the statistics of all calls. Thread-safe.
 final class OpenCalls: Sendable {
@@ -9,6 +10,8 @@ final class OpenCalls: Sendable {
     static let limit = 131_072
     /// The retry delay for calls that were rejected because too many calls were open, in milliseconds.
     static let retryAfterMilliseconds: UInt64 = 1_000
+
+    typealias Window = ExtensionWindow<ObjectIdentifier>
 
     enum Admission: Sendable, Hashable {
         case accepted, full, closed
@@ -27,6 +30,7 @@ final class OpenCalls: Sendable {
         var calls: [ObjectIdentifier: PendingCall] = [:]
         var statistics = LeaseStatistics()
         var claims = ClaimWindow()
+        var extensions = Window()
         var revokeIndex: UInt64 = 0
         var isClosed = false
     }
@@ -64,6 +68,38 @@ final class OpenCalls: Sendable {
         self.state.withLockedValue { body(&$0.claims) }
     }
 
+    /// Adds a call to the window. Returns `nil` if the call has already finished, because it would then never be removed.
+    func addExtensions(of call: PendingCall, leaseExpiry: Uptime, rejectAt: Uptime, now: Uptime) -> Window.Decision? {
+        self.state.withLockedValue { state in
+            let id = ObjectIdentifier(call)
+            guard state.calls[id] != nil else { return nil }
+            return state.extensions.add(
+                id,
+                count: call.bulkExtensions,
+                leaseExpiry: leaseExpiry,
+                rejectAt: rejectAt,
+                now: now
+            )
+        }
+    }
+
+    var admitsBulkClaims: Bool {
+        self.state.withLockedValue {
+            $0.extensions.hasWaiting ? $0.claims.admitsCallWhileExtensionsWait : $0.claims.admitsCall
+        }
+    }
+
+    /// Whether so many bulk calls are in progress that an overload may be beginning.
+    var isBusy: Bool { self.state.withLockedValue { $0.claims.isBusy || $0.extensions.hasWaiting } }
+
+    var hasSpaceForExtensions: Bool { self.state.withLockedValue { $0.extensions.hasSpace } }
+    var canSendWaitingExtensions: Bool { self.state.withLockedValue { $0.extensions.canSendWaiting } }
+
+    /// Returns the calls whose ids `select` returns.
+    func waitingCalls(_ select: (inout Window) -> [ObjectIdentifier]) -> [PendingCall] {
+        self.state.withLockedValue { state in select(&state.extensions).compactMap { state.calls[$0] } }
+    }
+
     func add(_ call: PendingCall, limit: Int) -> Admission {
         self.state.withLockedValue { state in
             guard !state.isClosed else { return .closed }
@@ -81,6 +117,7 @@ final class OpenCalls: Sendable {
             if state.calls.removeValue(forKey: ObjectIdentifier(call)) != nil, call.bulkClaims > 0 {
                 state.claims.ended(results.counted.lazy.filter { $0.kind == .claim }.map(\.outcome))
             }
+            if call.bulkExtensions > 0 { state.extensions.ended(ObjectIdentifier(call)) }
             // After an overload, release the memory that the empty dictionary still uses.
             if state.calls.isEmpty, state.calls.capacity > 4_096 { state.calls = [:] }
             state.revokeIndex = max(state.revokeIndex, results.revokeIndex)

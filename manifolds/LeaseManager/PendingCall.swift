@@ -23,7 +23,7 @@ final class PendingCall: Sendable {
 
     private let manager: LeaseManagerWorker
     private let cancellation: CancellationToken?
-    private let deadline: Uptime
+    let deadline: Uptime
     /// The call is rejected if this many others are open.
     private let limit: Int
     /// Whether `LeaseStatistics.calls` includes this call. False for calls that the lease manager itself creates, to
@@ -31,6 +31,8 @@ final class PendingCall: Sendable {
     let isCounted: Bool
     /// The number of claims that `ClaimWindow` counts.
     let bulkClaims: Int
+    /// The number of operations if `ExtensionWindow` applies to this call, and otherwise 0.
+    let bulkExtensions: Int
     private let progress: (@Sendable ([LeaseOperation], [OperationOutcome?]) -> Void)?
     private let completion: @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
     private let state: NIOLockedValueBox<State>
@@ -53,12 +55,16 @@ final class PendingCall: Sendable {
         self.isCounted = isCounted
         let claims = pending.entries.count { $0.isClaim }
         self.bulkClaims = claims >= ClaimWindow.bulkClaims && !pending.isSingularController ? claims : 0
+        self.bulkExtensions = pending.isBulkOfOrdinaryExtensions ? pending.operations.count : 0
         self.progress = progress
         self.completion = completion
         self.state = .init(State(pending: pending))
     }
 
     var isCancelled: Bool { self.cancellation?.isCancelled ?? false }
+
+    /// Empty after the call has finished.
+    var operations: [LeaseOperation] { self.state.withLockedValue { $0.pending.operations } }
 
     /// Registers the call and sends its operations. Call this once.
     func start() { if self.register() { self.proceed() } }
@@ -204,6 +210,7 @@ final class PendingCall: Sendable {
         case .finish(let results, let timer):
             if let timer { self.manager.timers.cancel(timer) }
             self.manager.calls.remove(self, results)
+            if self.bulkExtensions > 0 { self.manager.scheduleWaitingExtensions() }
             self.completion(results.operations, results.outcomes)
         }
     }

@@ -141,6 +141,15 @@ struct PendingOperations: Sendable {
     /// Whether any operation is for a lease of the controllers themselves.
     var isSingularController: Bool { self.operations.indices.contains { self.operations[$0].isSingularController } }
 
+    /// Whether this is a bulk call that only extends leases, none of which is a session or belongs to the controllers.
+    var isBulkOfOrdinaryExtensions: Bool {
+        self.operations.count >= Submission.smallestBulk
+            && self.operations.indices.allSatisfy {
+                self.operations[$0].kind == .extend && self.operations[$0].operationClass == .extend
+                    && !self.operations[$0].extendsSession
+            }
+    }
+
     var isSettled: Bool { self.openCount == 0 }
 
     /// Ends the call if every operation has an outcome, and returns whether that is so.
@@ -293,7 +302,7 @@ struct PendingOperations: Sendable {
     /// Handles a change of Raft's status or the lease transport. Returns true if `next` must be called now.
     ///
     /// If operations were sent to another controller that is no longer the leader, their outcomes may never arrive. So
-    /// they are sent again.
+    /// they are sent again. While no leader is known, they are not sent again, because the leader may not have changed.
     mutating func routingChanged(_ routing: RoutingState) -> Bool {
         guard routing.generation > self.generation else { return false }
         switch self.phase {
@@ -301,7 +310,7 @@ struct PendingOperations: Sendable {
         case .waiting(let orChange):
             guard orChange else { return false }
         case .sent(_, by: let route):
-            guard routing.route?.leads(to: route) != true else { return false }
+            guard routing.route?.leads(to: route) == false else { return false }
             for index in self.entries.indices where self.entries[index].round == self.round {
                 self.entries[index].round = 0
                 guard !self.entries[index].isSettled else { continue }
