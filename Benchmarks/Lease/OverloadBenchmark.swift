@@ -16,6 +16,8 @@ struct Overload: Sendable {
     /// Whether the load generator has its core to itself. Otherwise, the latencies include the time that it waits for the core.
     /// Only for bulk calls.
     var isolatesLoad = false
+    /// Whether the controllers are paused for half of the time during the overload, as on a host that is short of processors.
+    var pausesControllers = false
 
     func measure(label: String) async throws -> OverloadResult {
         var settings =
@@ -55,6 +57,16 @@ struct Overload: Sendable {
                 let leader = try await cluster.leader()
                 try await Task.sleep(for: .seconds(middle), clock: .continuous)
                 await cluster.stopController(leader, with: SIGKILL)
+            }
+            if self.pausesControllers {
+                try await Task.sleep(for: .seconds(before + 2), clock: .continuous)
+                let end = ContinuousClock.now + .seconds(during - 2)
+                while ContinuousClock.now < end {
+                    for signal in [SIGSTOP, SIGCONT] {
+                        for id in 1...settings.controllers { await cluster.signal(id, signal) }
+                        try await Task.sleep(for: .milliseconds(30), clock: .continuous)
+                    }
+                }
             }
             return OverloadResult(
                 capacity: capacity,
@@ -215,13 +227,16 @@ struct OverloadBenchmark {
         return Self.figures(steady, "overload") + Self.figures(killed, "overload-killed")
     }
 
-    /// Measures overloads with calls of 100 operations, each on a new cluster. Alternates between a shared core and a separate
-    /// core for the load generator.
+    /// Measures overloads with calls of 100 operations, each on a new cluster. Alternates between the usual conditions, a separate
+    /// core for the load generator, and paused controllers.
     func measureBulk(runs: Int) async throws -> [Figure] {
         var figures: [Figure] = []
         for _ in 0..<runs {
-            for (name, isolatesLoad) in [("overload-bulk", false), ("overload-isolated", true)] {
-                let overload = Overload(children: self.children, bulk: 100, isolatesLoad: isolatesLoad)
+            for (name, overload) in [
+                ("overload-bulk", Overload(children: self.children, bulk: 100)),
+                ("overload-isolated", Overload(children: self.children, bulk: 100, isolatesLoad: true)),
+                ("overload-paused", Overload(children: self.children, bulk: 100, pausesControllers: true)),
+            ] {
                 figures += Self.figures(try await overload.measure(label: name), name)
             }
         }
