@@ -7,7 +7,7 @@ import Testing
 
 @Suite(.timeLimit(.minutes(1))) struct ExtensionWindowTests {
     private let test: ManagerUnderTest
-    private let limit = ExtensionWindow<Int>.limit
+    private let limit = ExtensionWindow<Int>.smallestLimit
     private let bulk = Submission.smallestBulk
 
     /// Starts a follower and fills its window: first with a call of the smallest bulk size, and then with a large one.
@@ -154,6 +154,18 @@ import Testing
         #expect(self.test.manager.rejectClaims { 100 } != nil)
         try await self.grantCall(startingAt: 0)
         #expect(self.test.manager.rejectClaims { 100 } == nil)
+        try await self.test.stop()
+    }
+
+    @Test("the limit is the number of extensions that were applied in the last half second, if that is larger")
+    func followsThroughput() async throws {
+        try await self.call(extend("urgent"))
+        self.test.transport.submitted.map(\.submission).reply(.applied(granted, index: 8))
+        try await self.call(extend("long"), count: self.limit)
+        for hasSpace in [false, true, true, false] {
+            #expect(self.test.manager.calls.hasSpaceForExtensions == hasSpace)
+            try await self.test.advanceClock(by: LeaseManagerWorker.checkInterval)
+        }
         try await self.test.stop()
     }
 

@@ -6,9 +6,8 @@ import Utilities
 /// A long queue on the leader would not increase the throughput. It would delay Raft's own messages, because Raft's event loop
 /// receives and answers the queued operations. After an election, the controllers would also have to send all of them again.
 struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
-    /// Calls wait while this many extensions are in flight. They fill one log entry of the default size. With twice as many,
-    /// a cluster with slow processors lost leases.
-    static var limit: Int { 4_096 }
+    /// This many extensions can always be in flight. They fill one log entry of the default size.
+    static var smallestLimit: Int { 4_096 }
     /// The maximum number of extensions that wait.
     static var waitingLimit: Int { 65_536 }
     /// A call is urgent if one of its leases expires within this time. It is then sent even if the limit is reached.
@@ -20,15 +19,22 @@ struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
     private var waiting: [(id: ID, count: Int, leaseExpiry: Uptime, rejectAt: Uptime)] = []
     private var waitingCount = 0
 
+    /// The number of extensions that were applied since the last tick, and in each of the two intervals before it.
+    private var applied = [0, 0, 0]
+
+    /// Calls wait while this many extensions are in flight. The limit follows the throughput, so the leader needs
+    /// about half a second for its queue.
+    private var limit: Int { max(self.applied.dropFirst().reduce(0, +), Self.smallestLimit) }
+
     var hasWaiting: Bool { !self.waiting.isEmpty }
     /// Whether there is space for a waiting call.
-    var canSendWaiting: Bool { self.inFlightCount < Self.limit && !self.waiting.isEmpty }
+    var canSendWaiting: Bool { self.inFlightCount < self.limit && !self.waiting.isEmpty }
 
     /// What the caller must do with a call.
     enum Decision { case send, wait, reject }
 
     /// Whether a new call is sent even if it is not urgent.
-    var hasSpace: Bool { self.inFlightCount < Self.limit && self.waiting.isEmpty }
+    var hasSpace: Bool { self.inFlightCount < self.limit && self.waiting.isEmpty }
 
     /// Adds a call whose earliest lease expiry is `leaseExpiry`. Rejects it if too many extensions would have to wait.
     mutating func add(_ id: ID, count: Int, leaseExpiry: Uptime, rejectAt: Uptime, now: Uptime) -> Decision {
@@ -47,7 +53,7 @@ struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
     mutating func takeSendable(now: Uptime) -> [ID] {
         var calls: [ID] = []
         for call in self.waiting {
-            guard self.inFlightCount < Self.limit || call.leaseExpiry - now <= Self.urgentTime else { break }
+            guard self.inFlightCount < self.limit || call.leaseExpiry - now <= Self.urgentTime else { break }
             self.send(call.id, count: call.count)
             self.waitingCount -= call.count
             calls.append(call.id)
@@ -59,8 +65,12 @@ struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
     /// Returns the calls that have waited too long. The caller must end them.
     func overdue(now: Uptime) -> [ID] { self.waiting.filter { $0.rejectAt <= now }.map(\.id) }
 
+    /// Call this every `LeaseManagerWorker.checkInterval`.
+    mutating func tick() { self.applied = [0] + self.applied.dropLast() }
+
     /// Removes a call that is in flight or waiting.
-    mutating func ended(_ id: ID) {
+    mutating func ended(_ id: ID, applied: Int) {
+        self.applied[0] += applied
         if let count = self.inFlight.removeValue(forKey: id) {
             self.inFlightCount -= count
         } else if let index = self.waiting.firstIndex(where: { $0.id == id }) {

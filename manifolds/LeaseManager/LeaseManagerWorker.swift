@@ -164,9 +164,9 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     private func check() {
         let now = self.now
+        self.calls.tick()
         self.checkWaitingExtensions(now: now)
         for call in self.calls.all { call.checkOverdue(now: now) }
-        self.calls.withClaimWindow { $0.tick() }
         self.reads.expire(now: now)
         self.retryIndexedReads()
         self.waiters.removeAbandoned()

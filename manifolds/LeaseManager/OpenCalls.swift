@@ -64,8 +64,12 @@ final class OpenCalls: Sendable {
         }
     }
 
-    func withClaimWindow<Value>(_ body: (inout ClaimWindow) -> Value) -> Value {
-        self.state.withLockedValue { body(&$0.claims) }
+    /// Call this every `LeaseManagerWorker.checkInterval`.
+    func tick() {
+        self.state.withLockedValue { state in
+            state.claims.tick()
+            state.extensions.tick()
+        }
     }
 
     /// Adds a call to the window. Returns `nil` if the call has already finished, because it would then never be removed.
@@ -117,7 +121,12 @@ final class OpenCalls: Sendable {
             if state.calls.removeValue(forKey: ObjectIdentifier(call)) != nil, call.bulkClaims > 0 {
                 state.claims.ended(results.counted.lazy.filter { $0.kind == .claim }.map(\.outcome))
             }
-            if call.bulkExtensions > 0 { state.extensions.ended(ObjectIdentifier(call)) }
+            if call.bulkExtensions > 0 {
+                state.extensions.ended(
+                    ObjectIdentifier(call),
+                    applied: results.counted.count { $0.outcome == .applied }
+                )
+            }
             // After an overload, release the memory that the empty dictionary still uses.
             if state.calls.isEmpty, state.calls.capacity > 4_096 { state.calls = [:] }
             state.revokeIndex = max(state.revokeIndex, results.revokeIndex)
