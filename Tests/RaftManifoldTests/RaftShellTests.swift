@@ -28,6 +28,20 @@ import Utilities
         try await bench.close()
     }
 
+    @Test("a second call of close also waits for the write in progress")
+    func closedTwice() async throws {
+        let bench = try await ShellBench()
+        await bench.store.waitForSave()
+        let endedEarly = try await bench.onLoop { shell in
+            var hasEnded = false
+            for _ in 1...2 { shell.close().assumeIsolated().whenComplete { _ in hasEnded = true } }
+            return hasEnded
+        }
+        #expect(!endedEarly)
+        bench.store.release()
+        try await bench.close()
+    }
+
     @Test("a delayed entry is sent even if no other message follows")
     func delayedEntry() async throws {
         let bench = try await ShellBench()

@@ -58,7 +58,9 @@ final class RaftShell {
     var lastTag: UInt64 = 0
     var clock = LeaderClock()
     var isDraining = false
-    private(set) var isClosed = false
+    /// Completes when the log is closed. `nil` until `close` is called.
+    private var closeFuture: EventLoopFuture<Void>?
+    var isClosed: Bool { self.closeFuture != nil }
     /// Whether the latest change of `visibleStatus` was sent to other workers.
     var isPublished = false
     // The values that were last passed to `RaftMeter`. They are compared with the values in `node` to notice changes.
@@ -96,9 +98,9 @@ final class RaftShell {
     // MARK: Starting and stopping
 
     func start() {
-        self.parts.disk.completed = { [unowned self] completion, time in
-            self.parts.meter.written(completion, in: time)
-            self.diskCompleted(completion)
+        self.parts.disk.completed = { [weak self] completion, time in
+            self?.parts.meter.written(completion, in: time)
+            self?.diskCompleted(completion)
         }
         self.accept(self.node.start(now: self.now))
         self.parts.operations.attach(self.parts.consumer)
@@ -121,10 +123,11 @@ final class RaftShell {
     }
 
     /// Stops proposing operations, replies to all callers that wait for a log entry, and closes the log. The future
-    /// completes when all queued writes have ended and the log is closed.
+    /// completes when all queued writes have ended and the log is closed. Further calls return the same future.
     func close() -> EventLoopFuture<Void> {
-        guard !self.isClosed else { return self.parts.eventLoop.makeSucceededVoidFuture() }
-        self.isClosed = true
+        if let future = self.closeFuture { return future }
+        let future = self.parts.disk.close()
+        self.closeFuture = future
         self.timer?.task.cancel()
         self.timer = nil
         self.sendDelayedEntries()
@@ -133,7 +136,7 @@ final class RaftShell {
         self.waiters.failAll()
         self.failMemberChanges()
         self.endHandovers()
-        return self.parts.disk.close()
+        return future
     }
 
     // MARK: Events

@@ -39,7 +39,8 @@ final class ContenderWorkload: Workload {
     /// all contenders claim, and then wait again while their previous waits are still unanswered and ignored.
     static let waitsPerConnection = PendingCalls.limit / 2
 
-    private unowned let loop: LoadLoop
+    /// `LoadLoop.stop()` breaks this reference cycle.
+    private let loop: LoadLoop
     private let plan: Contender.Plan
     private let contendersPerLease: Int
     private let steps: LeaseSteps

@@ -19,7 +19,8 @@ final class JujuWorkload: Workload {
         var began = Instant(nanoseconds: 0)
     }
 
-    private unowned let loop: LoadLoop
+    /// `LoadLoop.stop()` breaks this reference cycle.
+    private let loop: LoadLoop
     private let plan: Plan
     private let lines: LineWriter?
     private var slots: [Slot]

@@ -24,7 +24,7 @@ final class OpenWorkload: Workload {
         case arrival, expiry, preparation
     }
 
-    /// A strong reference is faster than an unowned one. `LoadLoop.stop()` breaks the reference cycle.
+    /// `LoadLoop.stop()` breaks this reference cycle.
     private let loop: LoadLoop
     private let plan: Plan
     private let bulk: Int
