@@ -56,7 +56,7 @@ import Testing
     func order() async throws {
         try await self.call(extend("long"))
         let outcomes = try await self.call(extend("long"), last: extend("short"))
-        #expect(self.sent.isEmpty)
+        #expect(self.sent.isEmpty && self.test.manager.statistics.waitingExtensions == 2 * self.bulk)
         try await self.grantCall(startingAt: 0)
         try #require(self.sent.count == self.bulk && self.sent.last == extend("short"))
         try await self.grantCall(startingAt: self.limit)

@@ -17,7 +17,7 @@ struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
     private var inFlightCount = 0
     /// The most urgent call is the first one.
     private var waiting: [(id: ID, count: Int, leaseExpiry: Uptime, rejectAt: Uptime)] = []
-    private var waitingCount = 0
+    private(set) var waitingCount = 0
 
     /// The number of extensions that were applied since the last tick, and in each of the two intervals before it.
     private var applied = [0, 0, 0]

@@ -47,6 +47,7 @@ final class OpenCalls: Sendable {
         self.state.withLockedValue { state in
             var statistics = state.statistics
             statistics.openCalls = state.calls.count
+            statistics.waitingExtensions = state.extensions.waitingCount
             return statistics
         }
     }
