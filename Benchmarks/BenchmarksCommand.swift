@@ -24,7 +24,8 @@ struct MeasureCommand: AsyncParsableCommand {
         abstract: "Measure single figures.",
         discussion: """
             Prints a line for each figure: its name, unit, median and range, and the number of runs. Also writes the figures to \
-            run/bench.json. leases600k, sessions, faults, overload, overload-bulk, renewals, mixed-renewals, holding and peers take minutes, so they are measured only if --only names them.
+            run/bench.json. These parts take minutes, so they are measured only if --only names them: \
+            \(BenchmarkPart.allCases.filter(\.takesMinutes).map(\.rawValue).joined(separator: ", ")).
             """
     )
 
@@ -68,6 +69,8 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
     case engine, queue, codec, raft, lease, failover, rejection, leases600k, sessions, candidates, faults, overload
     case renewals, holding, connections, peers
     case bulkOverload = "overload-bulk"
+    case isolatedOverload = "overload-isolated"
+    case pausedOverload = "overload-paused"
     case mixedRenewals = "mixed-renewals"
 
     static var names: String { Self.allCases.map(\.rawValue).joined(separator: ", ") }
@@ -75,7 +78,7 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
     var takesMinutes: Bool {
         [
             .leases600k, .sessions, .candidates, .faults, .overload, .bulkOverload, .renewals, .mixedRenewals, .holding,
-            .peers,
+            .peers, .isolatedOverload, .pausedOverload,
         ].contains(
             self
         )
@@ -111,7 +114,8 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
         case .connections: return try await ConnectionBenchmark(children: children).measure()
         case .peers: return try await PeerBenchmark(runs: runs, children: children).measure()
         case .overload: return try await OverloadBenchmark(children: children).measure()
-        case .bulkOverload: return try await OverloadBenchmark(children: children).measureBulk(runs: runs)
+        case .bulkOverload, .isolatedOverload, .pausedOverload:
+            return try await OverloadBenchmark(children: children).measureBulk(self, runs: runs)
         }
     }
 }

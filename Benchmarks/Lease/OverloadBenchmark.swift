@@ -227,19 +227,16 @@ struct OverloadBenchmark {
         return Self.figures(steady, "overload") + Self.figures(killed, "overload-killed")
     }
 
-    /// Measures overloads with calls of 100 operations, each on a new cluster. Alternates between the usual conditions, a separate
-    /// core for the load generator, and paused controllers.
-    func measureBulk(runs: Int) async throws -> [Figure] {
+    /// Measures overloads with calls of 100 operations, each on a new cluster.
+    func measureBulk(_ part: BenchmarkPart, runs: Int) async throws -> [Figure] {
+        let overload = Overload(
+            children: self.children,
+            bulk: 100,
+            isolatesLoad: part == .isolatedOverload,
+            pausesControllers: part == .pausedOverload
+        )
         var figures: [Figure] = []
-        for _ in 0..<runs {
-            for (name, overload) in [
-                ("overload-bulk", Overload(children: self.children, bulk: 100)),
-                ("overload-isolated", Overload(children: self.children, bulk: 100, isolatesLoad: true)),
-                ("overload-paused", Overload(children: self.children, bulk: 100, pausesControllers: true)),
-            ] {
-                figures += Self.figures(try await overload.measure(label: name), name)
-            }
-        }
+        for _ in 0..<runs { figures += Self.figures(try await overload.measure(label: part.rawValue), part.rawValue) }
         return Dictionary(grouping: figures, by: \.name).sorted { $0.key < $1.key }.map { name, group in
             Figure(name, unit: group[0].unit, group.flatMap(\.samples))
         }
