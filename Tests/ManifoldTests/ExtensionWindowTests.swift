@@ -169,6 +169,17 @@ import Testing
         try await self.test.stop()
     }
 
+    @Test("neither a late check nor extensions that fail raise the limit", arguments: [true, false])
+    func limitStays(isLate: Bool) async throws {
+        try await self.test.advanceClock(by: LeaseManagerWorker.checkInterval)
+        try await self.call(extend("urgent"))
+        self.test.transport.submitted.map(\.submission).reply(.applied(isLate ? granted : .notHeld, index: 8))
+        try await self.call(extend("long"), count: self.limit)
+        try await self.test.advanceClock(by: LeaseManagerWorker.checkInterval * (isLate ? 2 : 1))
+        #expect(!self.test.manager.calls.hasSpaceForExtensions)
+        try await self.test.stop()
+    }
+
     @Test("the number of waiting extensions is limited")
     func waitingLimit() async throws {
         try await self.call(extend("long"))

@@ -21,9 +21,10 @@ struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
 
     /// The number of extensions that were applied since the last tick, and in each of the two intervals before it.
     private var applied = [0, 0, 0]
+    private var lastTick: Uptime?
 
-    /// Calls wait while this many extensions are in flight. The limit follows the throughput, so the leader needs
-    /// about half a second for its queue.
+    /// Calls wait while this many extensions are in flight. The limit follows the throughput, so that the leader stays busy
+    /// and can process the extensions in flight in about half a second.
     private var limit: Int { max(self.applied.dropFirst().reduce(0, +), Self.smallestLimit) }
 
     var hasWaiting: Bool { !self.waiting.isEmpty }
@@ -65,8 +66,12 @@ struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
     /// Returns the calls that have waited too long. The caller must end them.
     func overdue(now: Uptime) -> [ID] { self.waiting.filter { $0.rejectAt <= now }.map(\.id) }
 
-    /// Call this every `LeaseManagerWorker.checkInterval`.
-    mutating func tick() { self.applied = [0] + self.applied.dropLast() }
+    /// Call this every `LeaseManagerWorker.checkInterval`. After a longer time, only the average for one interval counts.
+    mutating func tick(now: Uptime) {
+        let intervals = max((now - (self.lastTick ?? now)) / LeaseManagerWorker.checkInterval, 1)
+        self.applied = [0, Int(Double(self.applied[0]) / intervals), self.applied[1]]
+        self.lastTick = now
+    }
 
     /// Removes a call that is in flight or waiting.
     mutating func ended(_ id: ID, applied: Int) {

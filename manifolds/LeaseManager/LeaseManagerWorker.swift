@@ -164,7 +164,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     private func check() {
         let now = self.now
-        self.calls.tick()
+        self.calls.tick(now: now)
         self.checkWaitingExtensions(now: now)
         for call in self.calls.all { call.checkOverdue(now: now) }
         self.reads.expire(now: now)

@@ -66,10 +66,10 @@ final class OpenCalls: Sendable {
     }
 
     /// Call this every `LeaseManagerWorker.checkInterval`.
-    func tick() {
+    func tick(now: Uptime) {
         self.state.withLockedValue { state in
             state.claims.tick()
-            state.extensions.tick()
+            state.extensions.tick(now: now)
         }
     }
 

@@ -126,6 +126,7 @@ final class RaftShell {
     /// completes when all queued writes have ended and the log is closed. Further calls return the same future.
     func close() -> EventLoopFuture<Void> {
         if let future = self.closeFuture { return future }
+        // The log may close immediately, so the rest of this method must not use the disk.
         let future = self.parts.disk.close()
         self.closeFuture = future
         self.timer?.task.cancel()
