@@ -8,6 +8,8 @@ import Utilities
 struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
     /// This many extensions can always be in flight. They fill one log entry of the default size.
     static var smallestLimit: Int { 4_096 }
+    /// The limit never exceeds this number, so that the extensions of three controllers fit into the leader's queue.
+    static var largestLimit: Int { 16_384 }
     /// The maximum number of extensions that wait.
     static var waitingLimit: Int { 65_536 }
     /// A call is urgent if one of its leases expires within this time. It is then sent even if the limit is reached.
@@ -25,7 +27,7 @@ struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
 
     /// Calls wait while this many extensions are in flight. The limit follows the throughput, so that the leader stays busy
     /// and can process the extensions in flight in about half a second.
-    private var limit: Int { max(self.applied.dropFirst().reduce(0, +), Self.smallestLimit) }
+    private var limit: Int { min(max(self.applied.dropFirst().reduce(0, +), Self.smallestLimit), Self.largestLimit) }
 
     var hasWaiting: Bool { !self.waiting.isEmpty }
     /// Whether there is space for a waiting call.
