@@ -100,6 +100,20 @@ package struct Submission: Sendable {
         for (offset, index) in self.operations.indices.enumerated() { body(offset, self.operations[index].kind) }
     }
 
+    /// Submissions of at most 128 operations each, which share the memory of this one. A long queue can usually keep such a part as one
+    /// element, which costs much less than one element for each operation.
+    var parts: [Submission] {
+        let size = 128
+        guard self.count > size else { return [self] }
+        return stride(from: 0, to: self.count, by: size).flatMap {
+            Self.submissions(
+                for: self.operations.dropFirst($0).prefix(size),
+                deadline: self.deadline,
+                address: self.address.advanced(by: $0)
+            )
+        }
+    }
+
     /// One submission for each operation. Each has a copy of its operation, so that it does not keep the others in memory.
     package var singles: [Submission] {
         guard self.isBulk else { return [self] }

@@ -147,6 +147,26 @@ import Utilities
         #expect(next().map(\.leaseExpiry) == expiries.map { now + .milliseconds($0) })
     }
 
+    @Test(
+        "a long queue divides a large bulk submission into parts, and each operation keeps its index",
+        arguments: [[128], [128, 1], [128, 128, 16]]
+    )
+    func parts(sizes: [Int]) {
+        let (hub, raft, now) = (self.hub(), FakeRaft(id: 1, leader: 1), self.clock.now)
+        func next() -> [Submission] { hub.nextBatch(limit: 4_096, byteLimit: 4 << 20, now: now).submissions }
+        let count = sizes.reduce(0, +)
+        _ = raft.apply((0..<UInt64(count)).map { operation(claim("lease-\($0)", for: 30_000 + $0), id: $0) })
+        _ = next()
+        for _ in 0..<4 { hub.submit(self.submissions(self.extensions(1_024))) }
+        hub.submit(self.submissions(self.extensions(count)), expiriesFrom: raft, now: now)
+        _ = next()
+        let parts = next()
+        #expect(parts.map(\.count) == sizes)
+        #expect(parts.flatMap(\.operations).map(\.command) == self.extensions(count))
+        parts.reply(.rejected(Rejection(.tryAgain)))
+        #expect(self.receiver.slots.joined().map { Int($0) } == Array(100..<100 + count))
+    }
+
     @Test("guarantee 5: the hub splits bulk submissions before the queue begins to reject extensions")
     func beforeShedding() {
         let (hub, bulk) = (self.hub(), self.submissions(self.extensions(16))[0])
