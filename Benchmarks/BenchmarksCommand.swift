@@ -26,6 +26,8 @@ struct MeasureCommand: AsyncParsableCommand {
             Prints a line for each figure: its name, unit, median and range, and the number of runs. Also writes the figures to \
             run/bench.json. These parts take minutes, so they are measured only if --only names them: \
             \(BenchmarkPart.allCases.filter(\.takesMinutes).map(\.rawValue).joined(separator: ", ")).
+
+            A part that needs a cluster starts its own. docs/numbers.md explains the figures.
             """
     )
 

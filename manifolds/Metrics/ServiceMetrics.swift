@@ -77,7 +77,10 @@ enum LeaseMetrics {
             },
             build.counter("lease_calls", "Calls to the lease manager. Each can have many operations.") { $0.calls },
             build.gauge("lease_calls_open", "Calls to the lease manager that are not answered yet.") { $0.openCalls },
-            build.gauge("lease_extensions_waiting", "Extensions of bulk calls that wait on this controller.") {
+            build.gauge(
+                "lease_extensions_waiting",
+                "Extensions of bulk calls that are not sent to the leader yet, because too many others are in flight."
+            ) {
                 $0.waitingExtensions
             },
             build.counter("lease_held_locally", "Claims that this controller's replica answered as held.") {

@@ -26,7 +26,7 @@ struct OpenLoopFlags: ParsableArguments {
 
     @Option(
         help:
-            "The maximum number of unanswered operations. Further ones are counted as not sent, and so are extensions while each lease has an unanswered one."
+            "With --rate or --schedule, the maximum number of unanswered operations. Further ones are counted as not sent, and so are extensions while each lease has an unanswered one."
     )
     var outstanding = 20_000
 

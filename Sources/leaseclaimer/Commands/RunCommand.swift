@@ -20,7 +20,8 @@ struct RunCommand: AsyncParsableCommand {
 
             With --unit, --hosts or names of units, leaseclaimer behaves like Juju's own load tool and uses Juju's facade.
 
-            Exit status: 0 if no lease was lost, no extension failed and no lease had two holders, 1 otherwise.
+            Exit status: 0 if no lease was lost, no extension failed and no lease had two holders, 1 otherwise. A failed call does not \
+            count if a later one extends the lease in time.
             """
     )
 
