@@ -75,7 +75,7 @@ extension OperationHub {
     /// `Submission.leaseExpiry` from this controller's replica.
     package func submit(_ submissions: consuming [Submission], expiriesFrom raft: any RaftService, now: Uptime) {
         if self.needsLeaseExpiries(for: submissions) {
-            submissions = submissions.flatMap(\.parts).flatMap {
+            submissions = submissions.flatMap { $0.parts(where: self.keepsWhole) }.flatMap {
                 $0.withLeaseExpiries(from: raft, now: now, mayKeepWhole: self.keepsWhole($0))
             }
         }

@@ -100,18 +100,22 @@ package struct Submission: Sendable {
         for (offset, index) in self.operations.indices.enumerated() { body(offset, self.operations[index].kind) }
     }
 
-    /// Submissions of at most 128 operations each, which share the memory of this one. A long queue can usually keep such a part as one
-    /// element, which costs much less than one element for each operation.
-    var parts: [Submission] {
-        let size = 128
-        guard self.count > size else { return [self] }
-        return stride(from: 0, to: self.count, by: size).flatMap {
+    /// Divides a bulk submission into smaller ones, which cost the queue much less than `singles`.
+    ///
+    /// Halves the size until the first part `fits`. Returns this submission if it fits itself, or if no bulk part does. New parts have
+    /// no `leaseExpiry`, and keep all operations of this submission in memory.
+    package func parts(where fits: (Submission) -> Bool) -> [Submission] {
+        guard self.isBulk, !fits(self) else { return [self] }
+        func part(from start: Int, size: Int) -> [Submission] {
             Self.submissions(
-                for: self.operations.dropFirst($0).prefix(size),
+                for: self.operations.dropFirst(start).prefix(size),
                 deadline: self.deadline,
-                address: self.address.advanced(by: $0)
+                address: self.address.advanced(by: start)
             )
         }
+        let sizes = sequence(first: self.count) { ($0 + 1) / 2 }.dropFirst().prefix { $0 >= Self.smallestBulk }
+        guard let size = sizes.first(where: { part(from: 0, size: $0).allSatisfy(fits) }) else { return [self] }
+        return stride(from: 0, to: self.count, by: size).flatMap { part(from: $0, size: size) }
     }
 
     /// One submission for each operation. Each has a copy of its operation, so that it does not keep the others in memory.

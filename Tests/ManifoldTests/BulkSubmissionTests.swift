@@ -148,23 +148,33 @@ import Utilities
     }
 
     @Test(
-        "a long queue divides a large bulk submission into parts, and each operation keeps its index",
-        arguments: [[128], [128, 1], [128, 128, 16]]
+        "a long queue divides a large bulk submission and sorts the parts by expiry, and each operation keeps its index",
+        arguments: [[20], [19, 20], [17, 18, 18, 18]]
     )
     func parts(sizes: [Int]) {
         let (hub, raft, now) = (self.hub(), FakeRaft(id: 1, leader: 1), self.clock.now)
-        func next() -> [Submission] { hub.nextBatch(limit: 4_096, byteLimit: 4 << 20, now: now).submissions }
+        func next() -> [Submission] { hub.nextBatch(limit: 400, byteLimit: 1 << 20, now: now).submissions }
         let count = sizes.reduce(0, +)
-        _ = raft.apply((0..<UInt64(count)).map { operation(claim("lease-\($0)", for: 30_000 + $0), id: $0) })
+        // The last lease expires first.
+        _ = raft.apply((0..<UInt64(count)).map { operation(claim("lease-\($0)", for: 30_000 - $0), id: $0) })
         _ = next()
-        for _ in 0..<4 { hub.submit(self.submissions(self.extensions(1_024))) }
+        for _ in 0..<4 { hub.submit(self.submissions(self.extensions(100))) }
         hub.submit(self.submissions(self.extensions(count)), expiriesFrom: raft, now: now)
         _ = next()
         let parts = next()
         #expect(parts.map(\.count) == sizes)
-        #expect(parts.flatMap(\.operations).map(\.command) == self.extensions(count))
-        parts.reply(.rejected(Rejection(.tryAgain)))
+        #expect(parts.reversed().flatMap(\.operations).map(\.command) == self.extensions(count))
+        parts.reversed().reply(.rejected(Rejection(.tryAgain)))
         #expect(self.receiver.slots.joined().map { Int($0) } == Array(100..<100 + count))
+    }
+
+    @Test("a short queue divides a bulk submission with too many bytes into parts")
+    func partsByBytes() {
+        let submissions = self.submissions(self.extensions(32))
+        let bytes = 3 * submissions[0].approximateBytes
+        let hub = self.hub(bytes: bytes)
+        hub.submit(submissions)
+        #expect(self.nextCounts(hub, bytes: bytes) == [16, 16])
     }
 
     @Test("guarantee 5: the hub splits bulk submissions before the queue begins to reject extensions")

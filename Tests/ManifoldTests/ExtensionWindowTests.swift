@@ -180,12 +180,12 @@ import Testing
         try await self.test.stop()
     }
 
-    @Test("even a very high throughput does not raise the limit above 16,384")
+    @Test("even a very high throughput does not raise the limit above 12,000")
     func largestLimit() async throws {
         var window = ExtensionWindow<Int>()
         window.ended(0, applied: 100_000)
         window.tick(now: .zero)
-        let decisions = [16_383, 1, 1].enumerated().map {
+        let decisions = [11_999, 1, 1].enumerated().map {
             window.add($0, count: $1, leaseExpiry: .seconds(30), rejectAt: .seconds(3), now: .zero)
         }
         #expect(decisions == [.send, .send, .wait])

@@ -8,8 +8,8 @@ import Utilities
 struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
     /// This many extensions can always be in flight. They fill one log entry of the default size.
     static var smallestLimit: Int { 4_096 }
-    /// The limit never exceeds this number, so that the extensions of three controllers fit into the leader's queue.
-    static var largestLimit: Int { 16_384 }
+    /// The limit never exceeds this number, so that the extensions of five controllers fit into the leader's queue.
+    static var largestLimit: Int { 12_000 }
     /// The maximum number of extensions that wait.
     static var waitingLimit: Int { 65_536 }
     /// A call is urgent if one of its leases expires within this time. It is then sent even if the limit is reached.

@@ -81,7 +81,8 @@ final class OperationHubWorker: Worker, OperationHub {
         }
         let submissions =
             submissions.indices.contains { submissions[$0].isBulk && mustSplit(submissions[$0]) }
-            ? submissions.flatMap { mustSplit($0) ? $0.singles : [$0] } : submissions
+            ? submissions.flatMap { $0.parts { !mustSplit($0) } }.flatMap { mustSplit($0) ? $0.singles : [$0] }
+            : submissions
         // Do this before acquiring the lock, because it hashes the names of the leases. This takes longer than adding
         // the operations to the queue.
         let operations = submissions.map {
