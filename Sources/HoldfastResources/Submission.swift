@@ -100,10 +100,11 @@ package struct Submission: Sendable {
         for (offset, index) in self.operations.indices.enumerated() { body(offset, self.operations[index].kind) }
     }
 
-    /// Divides a bulk submission into smaller ones, which cost the queue much less than `singles`.
+    /// Divides a bulk submission into smaller ones. The queue handles these much faster than one submission for each operation.
     ///
-    /// Halves the size until the first part `fits`. Returns this submission if it fits itself, or if no bulk part does. New parts have
-    /// no `leaseExpiry`, and keep all operations of this submission in memory.
+    /// Tries halves, quarters and so on, and uses the first size for which `fits` accepts the first part. Returns `[self]` if `fits` accepts
+    /// the whole submission, or if the size would fall below `smallestBulk`. The parts have no `leaseExpiry`, and each bulk part keeps
+    /// all the original operations in memory.
     package func parts(where fits: (Submission) -> Bool) -> [Submission] {
         guard self.isBulk, !fits(self) else { return [self] }
         func part(from start: Int, size: Int) -> [Submission] {

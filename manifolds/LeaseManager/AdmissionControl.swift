@@ -115,7 +115,7 @@ struct ClaimWindow: Sendable {
         self.inProgress -= count
     }
 
-    /// Call this every `LeaseManagerWorker.checkInterval`.
+    /// Raises or removes the limit after a time without rejections. Call this every `LeaseManagerWorker.checkInterval`.
     mutating func tick() {
         guard self.isBelowLimit else { return }
         self.ticksLeft = max(self.ticksLeft - 1, 0)

@@ -65,7 +65,7 @@ final class OpenCalls: Sendable {
         }
     }
 
-    /// Call this every `LeaseManagerWorker.checkInterval`.
+    /// Updates the limits for bulk claims and bulk extensions. Call this every `LeaseManagerWorker.checkInterval`.
     func tick(now: Uptime) {
         self.state.withLockedValue { state in
             state.claims.tick()

@@ -39,7 +39,7 @@ final class ContenderWorkload: Workload {
     /// all contenders claim, and then wait again while their previous waits are still unanswered and ignored.
     static let waitsPerConnection = PendingCalls.limit / 2
 
-    /// `LoadLoop.stop()` breaks this reference cycle.
+    /// The loop and this workload retain each other until `LoadLoop.stop()` releases the workload.
     private let loop: LoadLoop
     private let plan: Contender.Plan
     private let contendersPerLease: Int

@@ -19,7 +19,7 @@ final class JujuWorkload: Workload {
         var began = Instant(nanoseconds: 0)
     }
 
-    /// `LoadLoop.stop()` breaks this reference cycle.
+    /// The loop and this workload retain each other until `LoadLoop.stop()` releases the workload.
     private let loop: LoadLoop
     private let plan: Plan
     private let lines: LineWriter?

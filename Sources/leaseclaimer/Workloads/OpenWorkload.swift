@@ -24,7 +24,7 @@ final class OpenWorkload: Workload {
         case arrival, expiry, preparation
     }
 
-    /// `LoadLoop.stop()` breaks this reference cycle.
+    /// The loop and this workload retain each other until `LoadLoop.stop()` releases the workload.
     private let loop: LoadLoop
     private let plan: Plan
     private let bulk: Int
