@@ -149,7 +149,7 @@ import Utilities
 
     @Test(
         "a long queue divides a large bulk submission and sorts the parts by expiry, and each operation keeps its index",
-        arguments: [[20], [19, 20], [17, 18, 18, 18]]
+        arguments: [[20], [19, 20], [17, 18, 18, 18], [1, 1] + Array(repeating: 16, count: 15)]
     )
     func parts(sizes: [Int]) {
         let (hub, raft, now) = (self.hub(), FakeRaft(id: 1, leader: 1), self.clock.now)
