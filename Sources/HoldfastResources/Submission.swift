@@ -102,9 +102,11 @@ package struct Submission: Sendable {
 
     /// Divides a bulk submission into smaller ones. The queue handles these much faster than one submission for each operation.
     ///
-    /// Tries halves, quarters and so on, and uses the first size for which `fits` accepts the first part. Returns `[self]` if `fits` accepts
-    /// the whole submission, or if the size would fall below `smallestBulk`. The parts have no `leaseExpiry`, and each bulk part keeps
-    /// all the original operations in memory.
+    /// This method halves the size of the parts until `fits` returns true for the first part. It returns the submission
+    /// undivided if it already fits, or if the size would fall below `smallestBulk` operations.
+    ///
+    /// The parts have no `leaseExpiry`. Bulk parts share the original array of operations, which stays in memory until
+    /// the last of them is released.
     package func parts(where fits: (Submission) -> Bool) -> [Submission] {
         guard self.isBulk, !fits(self) else { return [self] }
         func part(from start: Int, size: Int) -> [Submission] {

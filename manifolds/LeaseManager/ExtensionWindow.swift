@@ -68,8 +68,10 @@ struct ExtensionWindow<ID: Hashable & Sendable>: Sendable {
     /// Returns the calls that have waited too long. The caller must end them.
     func overdue(now: Uptime) -> [ID] { self.waiting.filter { $0.rejectAt <= now }.map(\.id) }
 
-    /// Updates the limit from the recent throughput. Call this every `LeaseManagerWorker.checkInterval`. If the call is late,
-    /// this method scales the number of applied extensions down to one interval, so that the delay does not raise the limit.
+    /// Updates the limit from the recent throughput. Call this every `LeaseManagerWorker.checkInterval`.
+    ///
+    /// If more time has passed since the last tick, this method uses the average number of extensions per interval.
+    /// Using the total would overestimate the throughput.
     mutating func tick(now: Uptime) {
         let intervals = max((now - (self.lastTick ?? now)) / LeaseManagerWorker.checkInterval, 1)
         self.applied = [0, Int(Double(self.applied[0]) / intervals), self.applied[1]]
