@@ -13,15 +13,16 @@ package enum LeaseLimits {
     /// The allowed values of `LeaseBatch.durationPercent`, which is the duration to grant for extensions, in percent of
     /// the requested duration.
     package static let durationPercent: ClosedRange<Int> = 100...1_000
-    /// `LeaseOperation.notAfter` can be at most this far ahead of global time, in milliseconds.
+    /// `LeaseOperation.notAfter` can be at most this far ahead of global time, in milliseconds. `DeduplicationTable`
+    /// supports up to half an hour.
     package static let notAfterHorizonMilliseconds: UInt64 = 120_000
     /// How long the result of an operation is stored after the operation's `notAfter`, in milliseconds. During this
     /// time, a `LeaseCommand.resolve` can find out for certain whether the operation was applied.
     package static let resolveWindowMilliseconds: UInt64 = 10_000
     /// The maximum number of other extensions that one extension can replace; see `LeaseOperation.covers`.
     package static let coveredOperations = 8
-    /// The maximum number of operation results that the replicated state stores. Each result needs 32 bytes and an
-    /// index entry.
+    /// The maximum number of operation results that the replicated state stores. Each result needs 16 to 32 bytes
+    /// and at most one index entry.
     ///
     /// When this many results are stored, new operations are rejected. Claims are already rejected when three quarters
     /// of the space are in use, and extensions at fifteen sixteenths. This leaves space for more urgent operations.

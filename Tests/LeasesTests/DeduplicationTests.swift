@@ -37,7 +37,9 @@ import Utilities
         var (table, random) = (DeduplicationTable(), SeededGenerator(seed: seed))
         var lastIntervals: [OperationID: UInt64] = [:]
         let ids = (0..<1_200).map { OperationID(high: $0 / 600, low: $0 % 600 &- 20) }
-        for now in stride(from: 0 as UInt64, to: 200_000, by: 2_000) {
+        // With the later start, the lower 16 bits of the interval numbers wrap around during the test.
+        let start: UInt64 = seed.isMultiple(of: 2) ? 0 : 65_536 * 64 - 100_000
+        for now in stride(from: start, to: start + 200_000, by: 2_000) {
             table.removeExpired(now: now)
             lastIntervals = lastIntervals.filter { $0.value >= DeduplicationTable.interval(now) }
             let notAfter = now + UInt64.random(in: 0...2, using: &random) * 2_000
@@ -53,6 +55,25 @@ import Utilities
             #expect(ids.allSatisfy { table[$0]?.id == (lastIntervals[$0] == nil ? nil : $0) })
             #expect(table.count == lastIntervals.count)
         }
+    }
+
+    @Test(
+        "full blocks return their entries unchanged, with similar and with distant ids",
+        arguments: [1, 100, 256, .max / 600] as [UInt64]
+    )
+    func fullBlocks(step: UInt64) {
+        var table = DeduplicationTable()
+        let entries = (0..<600 as Range<UInt64>).map {
+            DeduplicationTable.Entry(
+                id: OperationID(high: $0 / 300, low: $0 * step),
+                outcome: StoredOutcome(.granted, token: FencingToken.largest - $0),
+                fingerprint: .max - UInt32($0),
+                notAfter: LeaseLimits.notAfterHorizonMilliseconds
+            )
+        }
+        for entry in entries { table.insert(entry) }
+        table.removeExpired(now: LeaseLimits.notAfterHorizonMilliseconds + LeaseLimits.resolveWindowMilliseconds)
+        #expect(entries.allSatisfy { table[$0.id] == $0 })
     }
 
     @Test("guarantee 3: two copies in one batch are applied once")

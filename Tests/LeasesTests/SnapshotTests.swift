@@ -45,6 +45,19 @@ import Testing
         #expect(try LeaseState(decoding: empty).encodedSnapshot() == empty)
     }
 
+    @Test("restored results expire on time when the lower 16 bits of their intervals wrap around")
+    func wrappedIntervals() throws {
+        var scene = Scene()
+        let start: UInt64 = 65_536 * 64 - 30_000
+        scene.tick(start)
+        scene.claim(by: "x")
+        scene.state = try LeaseState(decoding: scene.state.encodedSnapshot())
+        scene.tick(start + 70_000)
+        #expect(scene.state.storedResultCount == 1)
+        scene.tick(start + 70_064)
+        #expect(scene.state.storedResultCount == 0)
+    }
+
     @Test("a frozen state has the same snapshot and leases after the original has changed")
     func frozen() {
         var state = Self.full()

@@ -87,12 +87,13 @@ extension LeaseTable {
             bytes.append(text: self.groups.keys[number].model)
         }
 
-        var leases: [(slot: Int, lease: LeaseRecord)] = []
+        var leases: [(slot: Int, token: UInt64)] = []
         leases.reserveCapacity(self.count)
-        self.leases.forEach { slot, lease in if lease.token != 0 { leases.append((slot, lease)) } }
-        leases.sort { $0.lease.token < $1.lease.token }
+        self.leases.forEach { slot, lease in if lease.token != 0 { leases.append((slot, lease.token)) } }
+        leases.sort { $0.token < $1.token }
         bytes.append(varint: UInt64(leases.count))
-        for (slot, lease) in leases {
+        for (slot, _) in leases {
+            let lease = self.leases[slot]
             bytes.append(varint: positions[Int(lease.group)])
             self.names.withTexts(at: lease.names) { name, holder in
                 bytes.append(text: name)

@@ -8,34 +8,38 @@ import Utilities
 /// `LeaseLimits.resolveWindowMilliseconds` of global time.
 ///
 /// Global time is divided into intervals of 64 ms. Outcomes that expire in the same interval are stored together, in
-/// blocks of 8 KiB. So the table finds expired outcomes without searching for them. A copy of the table shares the
+/// blocks of 256. So the table finds expired outcomes without searching for them. A copy of the table shares the
 /// blocks with the original, and a later change copies only the changed block.
 ///
 /// The operations of one call often have consecutive ids. If an entry is stored exactly `OperationID.offsetInGroup` places after
 /// the entry for the first id of its group, it is found from there. The hash table contains only the other entries.
 struct DeduplicationTable: Sendable {
-    /// The stored outcome of one operation. It has only 32 bytes, because the table can contain millions of entries.
+    /// The stored outcome of one operation.
     struct Entry: Hashable, Sendable {
         var id: OperationID
         var outcome: StoredOutcome
         /// A hash of the command. If an operation arrives with the same id but another fingerprint, a client has used
         /// the id for two different commands. With the outcome `never`, this is 0, because the command is unknown.
         var fingerprint: UInt32
-        /// Identifies the interval in which the outcome expires. To save memory, this contains only the lower 32 bits
+        /// Identifies the interval in which the outcome expires. To save memory, this contains only the lower 16 bits
         /// of the interval's number.
-        fileprivate(set) var lastInterval: UInt32
+        let lastInterval: UInt16
 
         init(id: OperationID, outcome: StoredOutcome, fingerprint: UInt32, notAfter: UInt64) {
+            self.init(id, outcome, fingerprint: fingerprint, lastInterval: DeduplicationTable.lastInterval(notAfter))
+        }
+
+        fileprivate init(_ id: OperationID, _ outcome: StoredOutcome, fingerprint: UInt32, lastInterval: UInt64) {
             self.id = id
             self.outcome = outcome
             self.fingerprint = fingerprint
-            self.lastInterval = UInt32(truncatingIfNeeded: DeduplicationTable.lastInterval(notAfter))
+            self.lastInterval = UInt16(truncatingIfNeeded: lastInterval)
         }
     }
 
     /// An interval has `1 << intervalBits` milliseconds.
     private static let intervalBits: UInt64 = 6
-    /// A block has up to `1 << blockBits` entries.
+    /// A block has up to `1 << blockBits` entries. `Block` supports at most 256.
     private static let blockBits = 8
 
     /// The maximum number of stored outcomes. It must be the same on all replicas. Only tests change it.
@@ -44,7 +48,7 @@ struct DeduplicationTable: Sendable {
     /// their `notAfter` is the same or earlier; see `reject`.
     private(set) var rejectedUntil = [UInt64](repeating: 0, count: ResultPriority.allCases.count)
     private(set) var count = 0
-    private var blocks: [ContiguousArray<Entry>] = []
+    private var blocks: [Block] = []
     private var freeBlocks: [Int] = []
     /// For each interval, the indices of its blocks in `blocks`. The first element belongs to the interval with the
     /// number `firstInterval`, the second to the next interval, and so on.
@@ -107,7 +111,7 @@ struct DeduplicationTable: Sendable {
         guard interval > self.lastInterval(of: self[position]) else { return }
         // The entry stays in its block for now. When the interval of this block has passed, `removeExpired` moves the
         // entry to a block of its new interval.
-        self[position].lastInterval = UInt32(truncatingIfNeeded: interval)
+        self.blocks[position >> Self.blockBits].setLastInterval(interval, at: position & (1 << Self.blockBits - 1))
     }
 
     /// Removes the outcomes that have expired at the global time `now`.
@@ -124,7 +128,7 @@ struct DeduplicationTable: Sendable {
     /// another block.
     private mutating func removeExpired(in block: Int) {
         let entries = self.blocks[block]
-        self.blocks[block] = []
+        self.blocks[block] = Block()
         for offset in entries.indices where Self.isIndexed(offset, in: entries) {
             self.prefetch(groupOf: entries[offset].id)
         }
@@ -156,21 +160,20 @@ struct DeduplicationTable: Sendable {
     }
 
     /// Whether an entry of a block must be in the hash table, because it cannot be found from the first entry of its group.
-    private static func isIndexed(_ index: Int, in block: ContiguousArray<Entry>) -> Bool {
+    private static func isIndexed(_ index: Int, in block: Block) -> Bool {
         let id = block[index].id
         return id.offsetInGroup == 0 || index < id.offsetInGroup
             || block[index - id.offsetInGroup].id != id.firstInGroup
     }
 
     private subscript(_ position: Int) -> Entry {
-        get { self.blocks[position >> Self.blockBits][position & (1 << Self.blockBits - 1)] }
-        _modify { yield &self.blocks[position >> Self.blockBits][position & (1 << Self.blockBits - 1)] }
+        self.blocks[position >> Self.blockBits][position & (1 << Self.blockBits - 1)]
     }
 
-    /// Returns the number of the interval in which an entry expires. The entry contains only the lower 32 bits of this
+    /// Returns the number of the interval in which an entry expires. The entry contains only the lower 16 bits of this
     /// number. The other bits can be derived from `firstInterval`, because every entry expires within a few minutes.
     private func lastInterval(of entry: Entry) -> UInt64 {
-        let distance = Int32(bitPattern: entry.lastInterval &- UInt32(truncatingIfNeeded: self.firstInterval))
+        let distance = Int16(bitPattern: entry.lastInterval &- UInt16(truncatingIfNeeded: self.firstInterval))
         return self.firstInterval &+ UInt64(bitPattern: Int64(distance))
     }
 
@@ -197,7 +200,7 @@ struct DeduplicationTable: Sendable {
     }
 
     private mutating func newBlock() -> Int {
-        self.blocks.append([])
+        self.blocks.append(Block())
         return self.blocks.count - 1
     }
 
@@ -221,9 +224,7 @@ struct DeduplicationTable: Sendable {
 
     /// Adds an outcome from a snapshot. The outcome expires in the interval `firstInterval + distance`.
     mutating func restore(_ id: OperationID, _ outcome: StoredOutcome, fingerprint: UInt32, distance: UInt64) {
-        var entry = Entry(id: id, outcome: outcome, fingerprint: fingerprint, notAfter: 0)
-        entry.lastInterval = UInt32(truncatingIfNeeded: self.firstInterval + distance)
-        self.insert(entry)
+        self.insert(Entry(id, outcome, fingerprint: fingerprint, lastInterval: self.firstInterval + distance))
     }
 
     /// Calls `body` once for each interval in which outcomes expire, in order. `distance` is 0 for the interval
@@ -252,6 +253,54 @@ struct DeduplicationTable: Sendable {
 
     /// Returns how many intervals after `firstInterval` this entry expires.
     private func distance(of entry: Entry) -> Int { Int(self.lastInterval(of: entry) - self.firstInterval) }
+}
+
+extension DeduplicationTable {
+    /// Stores up to 256 entries. An entry needs 16 bytes if its id differs from the previous entry's only in the lowest
+    /// byte. This is usual if a controller has chosen the ids of a bulk call. An entry with a random id needs 32 bytes.
+    private struct Block: RandomAccessCollection, Sendable {
+        private struct Record {
+            var outcome: StoredOutcome
+            var fingerprint: UInt32
+            var lastInterval: UInt16
+            /// The entry's id is `baseIDs[baseIndex]` plus `lowestByte`.
+            var baseIndex: UInt8
+            var lowestByte: UInt8
+        }
+
+        private var records: ContiguousArray<Record> = []
+        /// The ids of the entries, with 0 in the lowest byte. Consecutive entries with the same base id store it only once.
+        private var baseIDs: ContiguousArray<OperationID> = []
+
+        var startIndex: Int { 0 }
+        var endIndex: Int { self.records.count }
+
+        @inline(__always)
+        subscript(index: Int) -> Entry {
+            let record = self.records[index]
+            var id = self.baseIDs[Int(record.baseIndex)]
+            id.low |= UInt64(record.lowestByte)
+            return Entry(id, record.outcome, fingerprint: record.fingerprint, lastInterval: UInt64(record.lastInterval))
+        }
+
+        mutating func append(_ entry: Entry) {
+            let baseID = OperationID(high: entry.id.high, low: entry.id.low & ~0xFF)
+            if self.baseIDs.last != baseID { self.baseIDs.append(baseID) }
+            self.records.append(
+                Record(
+                    outcome: entry.outcome,
+                    fingerprint: entry.fingerprint,
+                    lastInterval: entry.lastInterval,
+                    baseIndex: UInt8(self.baseIDs.count - 1),
+                    lowestByte: UInt8(truncatingIfNeeded: entry.id.low)
+                )
+            )
+        }
+
+        mutating func setLastInterval(_ interval: UInt64, at index: Int) {
+            self.records[index].lastInterval = UInt16(truncatingIfNeeded: interval)
+        }
+    }
 }
 
 /// Determines which operations are rejected first when the deduplication table is nearly full: claims first, then
