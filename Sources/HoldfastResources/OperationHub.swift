@@ -88,15 +88,10 @@ extension Submission {
     /// expire before `deadline`, so that the queue can propose the urgent extensions first.
     fileprivate func withLeaseExpiries(from raft: any RaftService, now: Uptime, mayKeepWhole: Bool) -> [Submission] {
         guard self.operationClass == .extend else { return [self] }
-        let expiries = raft.read { state in
-            self.operations.map { operation -> Uptime in
-                // Use the deadline if the client does not hold the lease, or if the operation is a `resolve`. With `nil`, the queue
-                // would propose this operation before all extensions.
-                guard let remaining = state.remainingMilliseconds(ofLeaseExtendedBy: operation) else {
-                    return self.deadline
-                }
-                return now + .milliseconds(Int64(clamping: remaining))
-            }
+        let expiries = raft.read { $0.remainingMilliseconds(ofLeasesExtendedBy: self.operations) }.map { remaining in
+            // Use the deadline if the client does not hold the lease, or if the operation is a `resolve`. With `nil`, the queue
+            // would propose this operation before all extensions.
+            remaining.map { now + .milliseconds(Int64(clamping: $0)) } ?? self.deadline
         }
         if mayKeepWhole, let earliest = expiries.min(), earliest > self.deadline {
             var whole = self

@@ -32,6 +32,21 @@ struct PackedExtension: Sendable {
     }
 }
 
+extension LeaseOperation {
+    /// Calls `body` with the parts of an extension, without unpacking it. Returns nil for other operations.
+    @inline(__always)
+    func withExtension<Value>(
+        _ body: (_ name: UnsafeRawBufferPointer, _ group: LeaseKey, _ holder: UnsafeRawBufferPointer) -> Value?
+    ) -> Value? {
+        switch self.storage {
+        case .packed(let packed): packed.withBytes { body($0, packed.texts.group, $1) }
+        case .plain(.extend(let key, let holder, _)):
+            key.name.withBytes { name in holder.text.withBytes { body(name, key, $0) } }
+        case .plain: nil
+        }
+    }
+}
+
 /// Builds a list of operations, in which consecutive extensions can share memory; see `PackedExtension`.
 package struct OperationListBuilder {
     private typealias Extension = (

@@ -67,7 +67,7 @@ import Utilities
             if step < 3_000 || step % 20 == 0 {
                 if expected.insert(slot).inserted { sorted.insert(slot, at: sorted.position { $0 < slot }) }
             } else if expected.remove(slot) != nil {
-                sorted.remove(at: sorted.position { $0 < slot })
+                sorted.remove(at: sorted.positionNearLastChange(of: slot) ?? sorted.position { $0 < slot })
             }
             guard step % 500 == 0 else { continue }
             var (found, comparisons) = ([Int](), 0)
@@ -93,7 +93,9 @@ import Utilities
                 return $0 < slot
             }
             if step < 2_000 { sorted.insert(slot, at: position) } else { sorted.remove(at: position) }
-            if step == 2_200 { #expect(comparisons < 2 * step) }
+            guard step == 2_200 else { continue }
+            #expect(comparisons < 2 * step)
+            #expect(sorted.positionNearLastChange(of: slot + 10)?.index == 10)
         }
         sorted.forEach(from: (0, 0)) {
             found.append($0)

@@ -16,6 +16,21 @@ import Testing
         return packed
     }
 
+    @Test("the remaining time is returned only for extensions by the holder, whether they are packed or not")
+    func remainingTimes() throws {
+        var scene = Scene()
+        scene.claim("a", by: "x", for: 5_000)
+        scene.claim("b", by: "y", for: 9_000)
+        let claim = scene.operation(.claim(key("a"), holder: "x", milliseconds: 5_000))
+        let plain = [(key("a"), "x" as Holder), (key("a"), "y"), (key("a", model: "other"), "x"), (key("b"), "y")].map {
+            scene.operation(.extend($0, holder: $1, milliseconds: 5_000))
+        }
+        for extensions in [plain, try plain.map(self.packed)] {
+            let operations = ([claim, claim] + extensions).dropFirst()
+            #expect(scene.state.remainingMilliseconds(ofLeasesExtendedBy: operations) == [nil, 5_000, nil, nil, 9_000])
+        }
+    }
+
     private func entry(_ operations: [LeaseOperation]) -> [UInt8] {
         LeaseBatch(clock: .zero, operations: operations).encoded()
     }

@@ -86,19 +86,34 @@ extension LeaseState {
     /// Returns the remaining time of the lease that `operation` extends, in milliseconds. Returns nil if the operation is not an
     /// extension, or if its holder does not hold the lease.
     package func remainingMilliseconds(ofLeaseExtendedBy operation: LeaseOperation) -> UInt64? {
-        func remaining(_ name: UnsafeRawBufferPointer, in group: LeaseKey, _ holder: UnsafeRawBufferPointer) -> UInt64?
-        {
-            let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
-            guard let slot = self.table.slot(of: name, in: group, hash: hash), self.table.isHeld(slot, by: holder)
-            else { return nil }
-            return self.remaining(self.table.endTime(of: slot))
+        operation.withExtension {
+            self.remaining($0, in: $1, heldBy: $2, hash: KeyedHash.process.hash($0, in: KeyedHash.process.prefix($1)))
         }
-        return switch operation.storage {
-        case .packed(let packed): packed.withBytes { remaining($0, in: packed.texts.group, $1) }
-        case .plain(.extend(let key, let holder, _)):
-            key.name.withBytes { name in holder.text.withBytes { remaining(name, in: key, $0) } }
-        case .plain: nil
+    }
+
+    /// Returns the result of `remainingMilliseconds(ofLeaseExtendedBy:)` for each operation. This is faster than separate calls.
+    package func remainingMilliseconds(ofLeasesExtendedBy operations: ArraySlice<LeaseOperation>) -> [UInt64?] {
+        guard operations.count > 1 else { return operations.map { self.remainingMilliseconds(ofLeaseExtendedBy: $0) } }
+        let hashes = operations.map {
+            $0.withExtension { name, group, _ in KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group)) }
+                ?? 0
         }
+        self.table.prefetch(hashes)
+        return zip(operations.indices, hashes).map { index, hash in
+            operations[index].withExtension { self.remaining($0, in: $1, heldBy: $2, hash: hash) }
+        }
+    }
+
+    private func remaining(
+        _ name: UnsafeRawBufferPointer,
+        in group: LeaseKey,
+        heldBy holder: UnsafeRawBufferPointer,
+        hash: UInt64
+    ) -> UInt64? {
+        guard let slot = self.table.slot(of: name, in: group, hash: hash), self.table.isHeld(slot, by: holder) else {
+            return nil
+        }
+        return self.remaining(self.table.endTime(of: slot))
     }
 
     /// Returns a lease if `holder` could extend it now. The holder's `value` must be the same as in its claim.

@@ -154,6 +154,19 @@ struct LeaseTable: Sendable {
         }
     }
 
+    /// Starts to load the leases with these `KeyedHash` values into the processor's cache. `findSlots` explains the three loops.
+    func prefetch(_ hashes: [UInt64]) {
+        for hash in hashes { self.slotsByKey.prefetch(hash) }
+        for hash in hashes {
+            if let slot = self.slotsByKey.find(hash, where: { _ in true }) { self.leases.prefetch(at: slot) }
+        }
+        for hash in hashes {
+            if let slot = self.slotsByKey.find(hash, where: { _ in true }) {
+                self.names.prefetch(at: self.leases[slot].names)
+            }
+        }
+    }
+
     /// Whether the key of the lease in `slot` is smaller than the key with `name` in `group`. This is faster if `number` is the number
     /// of that namespace and model.
     @inline(__always)
@@ -297,16 +310,21 @@ struct LeaseTable: Sendable {
         let group = self.groups.keys[Int(lease.group)]
         let (position, hash) = self.names.withTexts(at: lease.names) { name, _ in
             let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
-            return (self.position(of: name, in: group, number: lease.group), hash)
+            self.slotsByKey.prefetch(hash)
+            return (
+                self.sorted.positionNearLastChange(of: slot) ?? self.position(of: name, in: group, number: lease.group),
+                hash
+            )
         }
         self.sorted.remove(at: position)
-        self.slotsByKey.remove(slot, hash: hash)
         self.names.remove(at: lease.names)
         self.groups.release(Int(lease.group))
         self.leases[slot] = LeaseRecord(token: 0, end: self.firstFree)
         self.firstFree = UInt64(slot)
         self.count -= 1
         self.countByNamespace.add(group, -1)
+        // Change the hash table last, so that the prefetch above has time to finish.
+        self.slotsByKey.remove(slot, hash: hash)
         guard self.count == 0 else { return }
         // No lease is left, so release the memory. `leases` becomes smaller only here.
         self.leases = ChunkedArray()

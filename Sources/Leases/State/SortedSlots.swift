@@ -63,6 +63,15 @@ struct SortedSlots: Sendable {
         return (leaf, Self.search(slots.count) { isBefore(Int(slots[$0])) })
     }
 
+    /// Searches the 16 positions that start at the last insertion or removal, without comparing keys. Returns nil if the
+    /// slot is not there.
+    func positionNearLastChange(of slot: Int) -> Position? {
+        guard self.last.leaf < self.leaves.count else { return nil }
+        return self.leaves[self.last.leaf].dropFirst(self.last.index).prefix(16).firstIndex(of: UInt32(slot)).map {
+            (self.last.leaf, $0)
+        }
+    }
+
     /// Returns the first number below `count` for which `isBefore` returns false, or `count`.
     @inline(__always)
     private static func search(_ count: Int, _ isBefore: (Int) -> Bool) -> Int {
