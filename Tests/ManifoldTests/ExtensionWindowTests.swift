@@ -148,7 +148,7 @@ import Testing
     @Test("guarantee 5: while extensions wait, a controller accepts only a few bulk claims")
     func claims() async throws {
         try await self.call(extend("long"))
-        try await self.call(claim("new"), count: 128 - self.bulk)
+        try await self.call(claim("new"), count: 64 - self.bulk)
         #expect(self.test.manager.rejectClaims { 100 } == nil)
         try await self.call(claim("new"))
         #expect(self.test.manager.rejectClaims { 100 } != nil)

@@ -78,8 +78,9 @@ struct ClaimWindow: Sendable {
     /// to fill a log entry. At the start of an overload, further claims would keep the leader so busy that it would report the overload late.
     static let fixedLimit = 4_096
     /// The limit while extensions wait in `ExtensionWindow`. The leader does not see those, and would give their space in its
-    /// log entries to claims.
-    static let limitWhileExtensionsWait = 128
+    /// log entries to claims. By default, the leader reserves about 200 operations of each entry for claims. The limit is
+    /// about a third of that, because three controllers share them.
+    static let limitWhileExtensionsWait = 64
 
     private var inProgress = 0
     private var limit: Double?
