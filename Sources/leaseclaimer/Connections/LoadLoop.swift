@@ -179,6 +179,17 @@ final class LoadLoop {
     func flush(_ now: Instant) {
         guard !self.isStopped else { return }
         self.workload?.turnEnds(now: now)
+        self.flushConnections()
+        guard let next = self.timers.min?.due, next < self.alarm?.due ?? .distantFuture else { return }
+        self.alarm?.task.cancel()
+        // Wait at least 0.1 ms, because a few large turns of the event loop need less processor time than many small
+        // ones.
+        let delay = max(next - now, .microseconds(100))
+        self.alarm = (self.eventLoop.assumeIsolated().scheduleTask(in: delay) { self.wakeUp() }, next)
+    }
+
+    /// Sends the frames that were written so far.
+    func flushConnections() {
         // Do not use a `for` loop here. A failed write can make the workload use other connections, which are then
         // added to the array.
         var index = 0
@@ -187,12 +198,6 @@ final class LoadLoop {
             index += 1
         }
         self.unflushed.removeAll(keepingCapacity: true)
-        guard let next = self.timers.min?.due, next < self.alarm?.due ?? .distantFuture else { return }
-        self.alarm?.task.cancel()
-        // Wait at least 0.1 ms, because a few large turns of the event loop need less processor time than many small
-        // ones.
-        let delay = max(next - now, .microseconds(100))
-        self.alarm = (self.eventLoop.assumeIsolated().scheduleTask(in: delay) { self.wakeUp() }, next)
     }
 
     // MARK: Calls

@@ -24,6 +24,9 @@ final class OpenWorkload: Workload {
         case arrival, expiry, preparation
     }
 
+    /// A call is large if it has at least this many operations.
+    private static let largeCall = 16
+
     /// The loop and this workload retain each other until `LoadLoop.stop()` releases the workload.
     private let loop: LoadLoop
     private let plan: Plan
@@ -142,8 +145,9 @@ final class OpenWorkload: Workload {
             self.loop.schedule(.workload, index, generation: 0, at: now + .milliseconds(200))
         } else {
             while let due = self.arrivals?.next, due <= now {
-                _ = self.offer(due, now)
                 self.arrivals?.removeFirst()
+                // Send a large call immediately. Otherwise its latency would include the time to create the later calls.
+                if self.offer(due, now), self.bulk >= Self.largeCall { self.loop.flushConnections() }
             }
             guard let next = self.arrivals?.next else { return }
             self.loop.schedule(.workload, index, generation: 0, at: next, isExact: true)
