@@ -1,3 +1,4 @@
+import NIOConcurrencyHelpers
 import RPC
 
 // Methods that accept an array of requests return one result for each request, in the same order. If a controller stops
@@ -202,7 +203,7 @@ extension LeaseResult {
 private struct PendingOperation {
     let request: any LeaseRequest
     private(set) var result: LeaseResult?
-    /// Whether an earlier attempt may be in the Raft log. If so, the cluster may still apply the operation.
+    /// Whether an earlier attempt of this call had an unknown outcome. If so, the cluster may still apply the operation.
     private var mayBeApplied = false
     /// Whether the client should repeat the operation, with the same id.
     private(set) var needsAnotherAttempt = true
@@ -217,6 +218,12 @@ private struct PendingOperation {
         let isFromLog = ["not-held", "no-session", "revoking"].contains(result.reason)
         if self.mayBeApplied, result.outcome == .refused || result.outcome == .never && !isFromLog {
             result.outcome = .unknown
+        }
+        // A controller that is overloaded or has no leader does not check whether an earlier call has used the same id.
+        let isTemporary = result.wasRejectedTemporarily || ["deadline-exceeded", "abandoned"].contains(result.reason)
+        self.request.operation.mayBeInLog.withLockedValue { mayBeInLog in
+            if mayBeInLog, isTemporary { result.outcome = .unknown }
+            if result.outcome != .never, result.outcome != .refused { mayBeInLog = true }
         }
         if result.outcome == .unknown { self.mayBeApplied = true }
         if let duration = self.request.requestedDuration { result.setSafeUntil(requested: duration) }

@@ -23,6 +23,8 @@ public struct OperationID: Sendable, CustomStringConvertible {
     /// of the operation. If a retry had a later limit, it could arrive after that, and the operation would be applied a
     /// second time.
     private let limit = NIOLockedValueBox(Limit.notChosen)
+    /// Whether an attempt with this id may be in the Raft log. All copies of the id share this value.
+    let mayBeInLog = NIOLockedValueBox(false)
 
     /// Creates a new, random id.
     public init() {
@@ -51,6 +53,7 @@ public struct OperationID: Sendable, CustomStringConvertible {
         guard text.utf8.count == 32, text.allSatisfy({ $0.isASCII && $0.isHexDigit }) else { return nil }
         self.text = text.lowercased()
         self.created = nil
+        self.mayBeInLog.withLockedValue { $0 = true }
     }
 
     /// The id as 32 hexadecimal digits.

@@ -72,7 +72,8 @@ struct LeaseOptions: ParsableArguments {
             status = ExitStatus.refused
         case .unknown:
             let holder = result.holder.map { "--holder \($0) " } ?? ""
-            text = "outcome unknown; repeat the command with \(holder)--operation-id \(result.operation) to find out"
+            text =
+                "outcome unknown; repeat the command with \(holder)--operation-id \(result.operation) now to find out"
             status = ExitStatus.unknown
         case .never:
             text =
@@ -127,7 +128,8 @@ struct InstanceOption: ParsableArguments {
 struct RetryOptions: ParsableArguments {
     @Option(
         name: .customLong("operation-id"),
-        help: "The id of an earlier attempt whose outcome is unknown. The operation is not applied twice."
+        help:
+            "The id of an earlier attempt whose outcome is unknown. Use it immediately. The operation can be applied twice from 5 s after that attempt's time-out, or 90 s after its start."
     )
     var text: String?
 

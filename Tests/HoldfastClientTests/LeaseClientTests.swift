@@ -304,6 +304,33 @@ struct LeaseClientTests {
         await controller.stop()
     }
 
+    @Test(
+        "guarantee 3: a temporary rejection is an unknown outcome if an earlier call may have applied the operation",
+        arguments: ["applied", "unknown", "refused"],
+        [("refused", "overloaded"), ("never", "try-again")]
+    )
+    func rejectedRepeat(first: String, rejection: (outcome: String, reason: String)) async throws {
+        let answer = NIOLockedValueBox<JSONValue>(["outcome": .string(first)])
+        let controller = try await FakeController.start { request, _ in
+            .success([
+                "results": [request.method == "Resolve" ? ["outcome": "unknown"] : answer.withLockedValue { $0 }]
+            ])
+        }
+        let client = try self.client([controller.address])
+        func claim(_ id: OperationID) async throws -> String {
+            while client.retries.spend() {}
+            return try await client.claim("db", holder: "a", for: .seconds(30), operation: id, timeout: .long).outcome
+                .rawValue
+        }
+        let id = OperationID()
+        #expect(try await claim(id) == first)
+        answer.withLockedValue { $0 = ["outcome": .string(rejection.outcome), "reason": .string(rejection.reason)] }
+        #expect(try await claim(id) == (first == "refused" ? rejection.outcome : "unknown"))
+        #expect(try await claim(try #require(OperationID(id.text))) == "unknown")
+        await client.close()
+        await controller.stop()
+    }
+
     @Test("the retry delay of a rejected call is read from the details of its error")
     func retryDelay() {
         let failure = RPCFailure(code: "try again", message: "full", info: ["retry-after-ms": 1_000])
