@@ -220,9 +220,11 @@ private struct PendingOperation {
             result.outcome = .unknown
         }
         // A controller that is overloaded or has no leader does not check whether an earlier call has used the same id.
-        let isTemporary = result.wasRejectedTemporarily || ["deadline-exceeded", "abandoned"].contains(result.reason)
+        // Other rejections stay unchanged, so that the caller can continue with a new id.
+        let isOnlyForThisAttempt =
+            result.wasRejectedTemporarily || ["deadline-exceeded", "abandoned"].contains(result.reason)
         self.request.operation.mayBeInLog.withLockedValue { mayBeInLog in
-            if mayBeInLog, isTemporary { result.outcome = .unknown }
+            if mayBeInLog, isOnlyForThisAttempt { result.outcome = .unknown }
             if result.outcome != .never, result.outcome != .refused { mayBeInLog = true }
         }
         if result.outcome == .unknown { self.mayBeApplied = true }
@@ -345,6 +347,9 @@ extension LeaseClient {
                     LeaseResult(request.lease, .unknown, operation: request.operation, reason: error.message)
                 )
             }
+            throw error
+        } catch let error as CancellationError {
+            for index in open { operations[index].request.operation.mayBeInLog.withLockedValue { $0 = true } }
             throw error
         }
     }

@@ -48,7 +48,7 @@ public struct OperationID: Sendable, CustomStringConvertible {
     /// Use the id only until 5 s after the end of the earlier call's `timeout`, and never for more than 90 s after the
     /// start of that call. Later, the cluster may have removed the result of the operation, and could apply the
     /// operation a second time. Results for this id have no `safeUntil`, because the time of the first attempt is
-    /// unknown.
+    /// unknown. If the cluster is overloaded or has no leader, their outcome is `unknown`.
     public init?(_ text: String) {
         guard text.utf8.count == 32, text.allSatisfy({ $0.isASCII && $0.isHexDigit }) else { return nil }
         self.text = text.lowercased()

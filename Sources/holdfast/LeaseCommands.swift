@@ -73,7 +73,7 @@ struct LeaseOptions: ParsableArguments {
         case .unknown:
             let holder = result.holder.map { "--holder \($0) " } ?? ""
             text =
-                "outcome unknown; repeat the command with \(holder)--operation-id \(result.operation) now to find out"
+                "outcome unknown; repeat the command with \(holder)--operation-id \(result.operation) to find out, within 10 s after the first attempt has ended"
             status = ExitStatus.unknown
         case .never:
             text =
@@ -129,7 +129,7 @@ struct RetryOptions: ParsableArguments {
     @Option(
         name: .customLong("operation-id"),
         help:
-            "The id of an earlier attempt whose outcome is unknown. Use it immediately. The operation can be applied twice from 5 s after that attempt's time-out, or 90 s after its start."
+            "The id of an operation whose outcome is unknown. Use it within 10 s after the first attempt has ended. After that, the operation could be applied twice."
     )
     var text: String?
 

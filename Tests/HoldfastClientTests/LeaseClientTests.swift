@@ -327,6 +327,25 @@ struct LeaseClientTests {
         answer.withLockedValue { $0 = ["outcome": .string(rejection.outcome), "reason": .string(rejection.reason)] }
         #expect(try await claim(id) == (first == "refused" ? rejection.outcome : "unknown"))
         #expect(try await claim(try #require(OperationID(id.text))) == "unknown")
+        answer.withLockedValue { $0 = ["outcome": "refused", "reason": "full"] }
+        #expect(try await claim(id) == "refused")
+        await client.close()
+        await controller.stop()
+    }
+
+    @Test("guarantee 3: an operation may have been applied if its call is cancelled after sending")
+    func cancelledAfterSending() async throws {
+        let (requests, received) = AsyncStream<Void>.makeStream()
+        let controller = try await FakeController.start { _, _ in
+            received.finish()
+            return nil
+        }
+        let (client, id) = (try self.client([controller.address]), OperationID())
+        let call = Task { try await client.claim("db", holder: "a", for: .seconds(30), operation: id, timeout: .long) }
+        for await _ in requests {}
+        call.cancel()
+        _ = await call.result
+        #expect(id.mayBeInLog.withLockedValue { $0 })
         await client.close()
         await controller.stop()
     }
