@@ -49,7 +49,8 @@ extension LeaseState {
     /// that the state can apply log entries in the meantime.
     package func encodedSnapshot() -> [UInt8] {
         var bytes: [UInt8] = []
-        bytes.reserveCapacity(1_024 + 64 * self.table.count + 16 * self.results.count)
+        // Reserve more than is usually needed. Unused pages take no memory, but a growing array briefly needs two copies.
+        bytes.reserveCapacity(1_024 + 128 * self.table.count + 32 * self.results.count)
         let magic = UnsafeBufferPointer(
             start: Self.snapshotMagic.utf8Start,
             count: Self.snapshotMagic.utf8CodeUnitCount
