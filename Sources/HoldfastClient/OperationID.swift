@@ -26,13 +26,19 @@ public struct OperationID: Sendable, CustomStringConvertible {
     /// Whether an attempt with this id may be in the Raft log. All copies of the id share this value.
     let mayBeInLog = NIOLockedValueBox(false)
 
-    /// Creates a new, random id.
+    private static let generator = NIOLockedValueBox(OperationIDGenerator())
+
+    /// Creates a new id.
+    ///
+    /// The first 30 digits are random. Ids that the process creates within a millisecond can share them.
     public init() {
-        self.text = (0..<2).map { _ in
-            let digits = String(UInt64.random(in: .min ... .max), radix: 16)
+        let now = ContinuousClock.now
+        let (high, low) = Self.generator.withLockedValue { $0.next(now: now) }
+        self.text = [high, low].map {
+            let digits = String($0, radix: 16)
             return String(repeating: "0", count: 16 - digits.count) + digits
         }.joined()
-        self.created = .now
+        self.created = now
     }
 
     /// Returns a new id for an operation that is never repeated. The controller chooses its time limit.
@@ -88,6 +94,24 @@ extension OperationID: Hashable {
 
     /// Hashes the digits.
     public func hash(into hasher: inout Hasher) { hasher.combine(self.text) }
+}
+
+/// Generates runs of up to 256 consecutive ids, because controllers need less than half as much memory for their results.
+///
+/// Each run starts at a random id and lasts for at most a millisecond. So an id does not reveal the ids of later operations.
+struct OperationIDGenerator {
+    private var last: (high: UInt64, low: UInt64) = (0, 0)
+    private var endOfRun: ContinuousClock.Instant?
+
+    mutating func next(now: ContinuousClock.Instant) -> (high: UInt64, low: UInt64) {
+        if let endOfRun = self.endOfRun, now < endOfRun, self.last.low & 0xFF < 0xFF {
+            self.last.low += 1
+        } else {
+            self.last = (.random(in: .min ... .max), .random(in: .min ... .max) & ~0xFF)
+            self.endOfRun = now + .milliseconds(1)
+        }
+        return self.last
+    }
 }
 
 /// An estimate of the cluster's global time, in milliseconds. It is the last value that a controller sent, plus the

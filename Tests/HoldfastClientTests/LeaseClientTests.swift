@@ -350,6 +350,16 @@ struct LeaseClientTests {
         await controller.stop()
     }
 
+    @Test("operation ids are consecutive for at most 256 ids and one millisecond")
+    func consecutiveIDs() {
+        var generator = OperationIDGenerator()
+        let now = ContinuousClock.now
+        let run = (0..<256).map { _ in generator.next(now: now) }
+        #expect(run.indices.allSatisfy { run[$0] == (run[0].high, run[0].low + UInt64($0)) })
+        let later = [0, 999, 1_000].map { generator.next(now: now + .microseconds($0)).high }
+        #expect(later[0] != run[0].high && later[1] == later[0] && later[2] != later[1])
+    }
+
     @Test("the retry delay of a rejected call is read from the details of its error")
     func retryDelay() {
         let failure = RPCFailure(code: "try again", message: "full", info: ["retry-after-ms": 1_000])

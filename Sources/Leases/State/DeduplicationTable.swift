@@ -257,7 +257,7 @@ struct DeduplicationTable: Sendable {
 
 extension DeduplicationTable {
     /// Stores up to 256 entries. An entry needs 16 bytes if its id differs from the previous entry's only in the lowest
-    /// byte. This is usual if a controller has chosen the ids of a bulk call. An entry with a random id needs 32 bytes.
+    /// byte. This is usual if a controller or the client library has chosen the ids of a bulk call. An entry with a random id needs 32 bytes.
     private struct Block: RandomAccessCollection, Sendable {
         private struct Record {
             var outcome: StoredOutcome
