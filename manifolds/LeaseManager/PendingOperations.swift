@@ -391,6 +391,7 @@ struct PendingOperations: Sendable {
     /// A number in 0...1 that varies the delays before retries, so that not all calls retry at the same time.
     private var jitter: Double {
         let id = self.operations.first?.id.low ?? 0
-        return Double((id &+ UInt64(self.round) &* 0x9E37_79B9) % 1_024) / 1_024
+        // Mix all bits of the id, because its lowest byte is often 0.
+        return Double(((id &+ UInt64(self.round)) &* 0x9E37_79B9_7F4A_7C15) >> 54) / 1_024
     }
 }
