@@ -94,10 +94,12 @@ struct ManyLeasesBenchmark {
         var open = leases.map { number in
             ClaimRequest(Lease("many-\(number)"), holder: "bench-\(number % Self.bulk)/0", for: .seconds(3_600))
         }
-        // Repeat the operations that were not applied, for example because of overload.
-        for _ in 0..<50 where !open.isEmpty {
+        // Repeat the operations that were not applied, because of overload or because the controllers store the maximum number of results.
+        // In the second case, an operation needs a new id, and there is space again within 35 s.
+        for _ in 0..<200 where !open.isEmpty {
             let results = try await operation(client, open)
             open = zip(open, results).filter { $0.1.outcome != .applied }.map(\.0)
+            for index in open.indices { open[index].operation = OperationID() }
             if !open.isEmpty { try await Task.sleep(for: .milliseconds(200), clock: .continuous) }
         }
         guard open.isEmpty else { throw BenchmarkError("\(open.count) leases were not granted") }
