@@ -39,8 +39,8 @@ struct LogDatabase {
             term INTEGER NOT NULL,
             configuration BLOB NOT NULL,
             configuration_position INTEGER NOT NULL,
-            data BLOB NOT NULL,
-            checksum INTEGER NOT NULL
+            checksum INTEGER NOT NULL,
+            data BLOB NOT NULL
         ) STRICT;
         CREATE TABLE grdb_migrations (identifier TEXT NOT NULL PRIMARY KEY);
         INSERT INTO grdb_migrations VALUES ('1');
@@ -263,14 +263,17 @@ struct LogDatabase {
             """
             INSERT OR REPLACE INTO snapshot
                 (only, position, term, configuration_position, configuration, data, checksum)
-                VALUES (1, ?, ?, ?, ?, ?, ?)
+                VALUES (1, ?, ?, ?, ?, zeroblob(?), ?)
             """,
             [
                 .number(snapshot.index), .number(snapshot.term), .number(snapshot.configurationIndex),
                 .bytes(configuration),
-                .bytes(snapshot.data), .number(Self.checksum(of: snapshot, configuration)),
+                .number(UInt64(snapshot.data.count)), .number(Self.checksum(of: snapshot, configuration)),
             ]
         )
+        // Write the data separately, because an INSERT would copy all of it in memory. This saves memory only if `data` is
+        // the last column, which it is not in files that earlier releases have created.
+        try self.database.overwriteBlob(table: "snapshot", column: "data", row: 1, with: snapshot.data)
     }
 
     /// The index of the snapshot, or 0 if there is no snapshot.

@@ -101,6 +101,14 @@ final class SQLiteConnection {
 
     func fetchNumber(_ sql: String) throws -> UInt64? { try self.fetch(sql) { try $0.optionalNumber(at: 0) } }
 
+    /// Overwrites a blob that already has the size of `bytes`. Call this in a transaction.
+    func overwriteBlob(table: String, column: String, row: Int64, with bytes: [UInt8]) throws {
+        var blob: OpaquePointer?
+        try self.check(sqlite3_blob_open(self.handle, "main", table, column, row, 1, &blob))
+        defer { sqlite3_blob_close(blob) }
+        try self.check(sqlite3_blob_write(blob, bytes, Int32(bytes.count), 0))
+    }
+
     /// Commits all changes that `body` makes, or none of them if it throws.
     func inTransaction(_ body: () throws -> Void) throws {
         try self.run("BEGIN IMMEDIATE")
@@ -114,7 +122,7 @@ final class SQLiteConnection {
         }
     }
 
-    /// Calls `body` while the arguments are bound. SQLite does not copy them, because a snapshot can have hundreds of megabytes.
+    /// Calls `body` while the arguments are bound. SQLite does not copy them.
     private func bind(_ arguments: ArraySlice<Argument>, to statement: OpaquePointer, _ body: () throws -> Void) throws
     {
         let position = Int32(arguments.startIndex + 1)

@@ -1,6 +1,7 @@
 import Consensus
-import LogStore
 import Testing
+
+@testable import LogStore
 
 @Suite struct LogStoreRulesTests {
     @Test("a new log contains term 1, no vote, and the configuration as entry 1")
@@ -86,6 +87,32 @@ import Testing
         #expect(state.snapshot == snapshot(at: 8, data: "newer"))
         #expect(state.firstIndex == 6)
         #expect(state.entries == (6...9).map { command("\($0)") })
+        try store.close()
+    }
+
+    @Test(
+        "snapshots are replaced atomically, also with the column order of earlier releases",
+        arguments: [false, true],
+        [0, 5_000_000]
+    )
+    func replacedSnapshot(hasOldOrder: Bool, size: Int) throws {
+        let log = try TemporaryLog()
+        try log.create()
+        if hasOldOrder {
+            let connection = try SQLiteConnection(path: log.path)
+            try connection.execute("ALTER TABLE snapshot DROP checksum; ALTER TABLE snapshot ADD checksum INTEGER")
+            try connection.close()
+        }
+        var store = try log.open()
+        let stored = snapshot(at: 5, data: String(repeating: "x", count: size))
+        try store.write([.install(stored)])
+        #expect(
+            code { try store.write([.install(snapshot(at: 8)), .append(at: 99, entries: [command("a")])]) }
+                == .invalidWrite
+        )
+        try store.close()
+        store = try log.open()
+        #expect(try store.loadSnapshot() == stored)
         try store.close()
     }
 
