@@ -98,8 +98,11 @@ struct ManyLeasesBenchmark {
         // In the second case, an operation needs a new id, and there is space again within 35 s.
         for _ in 0..<200 where !open.isEmpty {
             let results = try await operation(client, open)
-            open = zip(open, results).filter { $0.1.outcome != .applied }.map(\.0)
-            for index in open.indices { open[index].operation = OperationID() }
+            open = zip(open, results).filter { $0.1.outcome != .applied }.map { request, result in
+                var request = request
+                if result.outcome != .unknown { request.operation = OperationID() }
+                return request
+            }
             if !open.isEmpty { try await Task.sleep(for: .milliseconds(200), clock: .continuous) }
         }
         guard open.isEmpty else { throw BenchmarkError("\(open.count) leases were not granted") }
