@@ -30,7 +30,8 @@ public struct OperationID: Sendable, CustomStringConvertible {
 
     /// Creates a new id.
     ///
-    /// The first 30 digits are random. Ids that the process creates within a millisecond can share them.
+    /// The first 30 digits are random. Ids that the process creates within a millisecond can share them. Keep ids private,
+    /// because another account could use one to block these operations before they are applied.
     public init() {
         let now = ContinuousClock.now
         let (high, low) = Self.generator.withLockedValue { $0.next(now: now) }
@@ -96,9 +97,9 @@ extension OperationID: Hashable {
     public func hash(into hasher: inout Hasher) { hasher.combine(self.text) }
 }
 
-/// Generates runs of up to 256 consecutive ids, because controllers need less than half as much memory for their results.
+/// Generates runs of up to 256 consecutive ids, whose results need about half as much memory as those of random ids.
 ///
-/// Each run starts at a random id and lasts for at most a millisecond. So an id does not reveal the ids of later operations.
+/// Each run starts at a random id and lasts for at most a millisecond. So an id reveals only the ids that were created with it.
 struct OperationIDGenerator {
     private var last: (high: UInt64, low: UInt64) = (0, 0)
     private var endOfRun: ContinuousClock.Instant?

@@ -122,7 +122,7 @@ final class SQLiteConnection {
         }
     }
 
-    /// Calls `body` while the arguments are bound. SQLite does not copy them.
+    /// Calls `body` while the arguments are bound. Binding does not copy them.
     private func bind(_ arguments: ArraySlice<Argument>, to statement: OpaquePointer, _ body: () throws -> Void) throws
     {
         let position = Int32(arguments.startIndex + 1)
