@@ -1,6 +1,5 @@
 import Consensus
 import HoldfastResources
-import Leases
 import Logging
 import NIOConcurrencyHelpers
 import NIOCore
@@ -8,6 +7,7 @@ import NIOPosix
 import Testing
 import Utilities
 
+@testable import Leases
 @testable import RaftManifold
 
 @Suite(.timeLimit(.minutes(1))) struct RaftShellTests {
@@ -102,6 +102,38 @@ import Utilities
         let received = await outcomes.prefix(isClosed ? 3 : 5).reduce(into: [OperationOutcome]()) { $0.append($1) }
         let indexes = received.compactMap { if case .applied(_, let index) = $0 { index } else { nil } }
         #expect(indexes.map { $0 - indexes[0] } == (isClosed ? [] : [0, 1, 1, 2, 2]))
+        try await bench.close()
+    }
+
+    @Test("the leader pauses after a batch if space for results is short, and then continues by itself")
+    func pausing() async throws {
+        let bench = try await ShellBench()
+        bench.store.release()
+        for await status in bench.access.statusChanges() where status.isServing { break }
+        let (outcomes, outcome) = AsyncStream.makeStream(of: OperationOutcome.self)
+        let inFlight = try await bench.onLoop { shell in
+            var state = LeaseState()
+            state.results.limit = 1_000
+            for id in 0...500 as ClosedRange<UInt64> {
+                state.results.restore(.init(high: 1, low: id), StoredOutcome(.never), fingerprint: 0, distance: 2_000)
+            }
+            shell.node.machine.replica.replace(with: state)
+            let key = LeaseKey(namespace: "n", model: "m", name: "a")
+            shell.parts.operations.submit(
+                (0..<48 as Range<UInt64>).map { id in
+                    let operation = LeaseOperation(
+                        id: OperationID(high: 2, low: id),
+                        notAfter: GlobalTime(milliseconds: 100_000),
+                        command: .pin(key, entity: "e")
+                    )
+                    return Submission(operation: operation, deadline: .sinceBoot() + .seconds(60)) { outcome.yield($0) }
+                }
+            )
+            for _ in 1...2 { shell.proposeNextBatch() }
+            return shell.inFlight.count
+        }
+        #expect(inFlight == 1)
+        #expect(await outcomes.prefix(48).allSatisfy { if case .applied = $0 { true } else { false } })
         try await bench.close()
     }
 

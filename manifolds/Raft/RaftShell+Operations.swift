@@ -37,7 +37,7 @@ extension RaftShell {
     /// In an idle system, an operation is proposed immediately. While an entry is in flight, operations collect in the queue. Only a
     /// large batch becomes a second entry in flight, so that the controllers can process one entry while their disks write the other.
     func proposeNextBatch() {
-        guard self.mayPropose,
+        guard self.mayPropose, self.pauseTimer == nil,
             self.inFlight.isEmpty || self.inFlight.count == 1 && self.parts.operations.hasLargeBatch
         else { return }
         let batch = self.parts.operations.nextBatch(
@@ -75,6 +75,13 @@ extension RaftShell {
         let proposed = InFlightBatch(tag: self.lastTag, proposedAt: now, submissions: batch.submissions)
         if proposed.isUrgent { self.appends.suspend() }
         self.inFlight.append(proposed)
+        if let pause = self.node.machine.replica.read({ $0.pause(after: batch.submissions.lazy.map { $0.operations }) })
+        {
+            self.pauseTimer = self.parts.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(pause)) {
+                self.pauseTimer = nil
+                self.proposeNextBatch()
+            }
+        }
         self.handle(.propose(entry, tag: self.lastTag))
     }
 

@@ -56,6 +56,8 @@ final class RaftShell {
     /// The batches that were proposed and are not applied yet, the oldest first.
     var inFlight: [InFlightBatch] = []
     var lastTag: UInt64 = 0
+    /// While this timer runs, the leader proposes no operations; see `LeaseState.pause(after:)`.
+    var pauseTimer: Scheduled<Void>?
     var clock = LeaderClock()
     var isDraining = false
     /// Completes when the log is closed. `nil` until `close` is called.
@@ -131,6 +133,7 @@ final class RaftShell {
         self.closeFuture = future
         self.timer?.task.cancel()
         self.timer = nil
+        self.pauseTimer.take()?.cancel()
         self.sendDelayedEntries()
         self.parts.operations.detach(self.parts.consumer)
         for batch in exchange(&self.inFlight, with: []) { batch.submissions.reply(.unknown(Rejection(.stopping))) }

@@ -72,6 +72,22 @@ struct DeduplicationTable: Sendable {
         self.count + count <= priority.share(of: self.limit)
     }
 
+    /// Returns the shortest average time between new outcomes at which space for extensions remains, but at most 0.1 ms.
+    ///
+    /// - Parameter notAfter: the `notAfter` of a typical new operation. It must not be far ahead of global time.
+    func timePerOutcome(notAfter: UInt64) -> Duration {
+        // Leave space for the log entries in flight.
+        var free = ResultPriority.extend.share(of: self.limit) - self.limit / 64 - self.count
+        var nanoseconds = 0
+        // Until the new outcomes begin to expire, they must fit into the space that is free by the end of each interval.
+        for index in 0...Int(max(Self.lastInterval(notAfter), self.firstInterval) - self.firstInterval) {
+            nanoseconds = max(nanoseconds, ((index + 1) << Self.intervalBits) * 1_000_000 / max(free, 1))
+            guard index < self.intervals.count, let last = self.intervals[index].last else { continue }
+            free += (self.intervals[index].count - 1) << Self.blockBits + self.blocks[last].count
+        }
+        return .nanoseconds(min(nanoseconds, 100_000))
+    }
+
     /// Records that an operation was rejected because the table is full.
     ///
     /// Its client is told that the operation will never be applied. But the table has no space to store its id, and a

@@ -72,6 +72,24 @@ extension LeaseState {
     /// The number of operations whose results are stored.
     package var storedResultCount: Int { self.results.count }
 
+    /// Returns how long the leader must wait after it has proposed these operations, or nil if it need not wait.
+    ///
+    /// Without pauses, a sustained high load would use all space for results, and replicas would then reject every extension for
+    /// several seconds. Pauses begin when half of the space is in use. They also delay critical operations, so they last at most 100 ms.
+    package func pause(after batch: some Sequence<ArraySlice<LeaseOperation>>) -> Duration? {
+        guard self.results.count > self.results.limit / 2 else { return nil }
+        let (now, horizon) = (self.globalTime.milliseconds, self.horizon.milliseconds)
+        var (count, timeLeft): (UInt64, UInt64) = (0, 0)
+        for operations in batch {
+            count += UInt64(operations.count)
+            for index in operations.indices {
+                timeLeft += min(max(operations[index].notAfter.milliseconds, now), horizon) - now
+            }
+        }
+        let pause = self.results.timePerOutcome(notAfter: now + timeLeft / max(count, 1)) * count
+        return pause < .milliseconds(1) ? nil : min(pause, .milliseconds(100))
+    }
+
     /// Returns the lease with this key, or nil if it is free.
     package func lease(_ key: LeaseKey) -> Lease? {
         guard let slot = self.table.slot(of: key), !self.hasEnded(slot) else { return nil }
