@@ -62,9 +62,7 @@ package struct Submission: Sendable {
         deadline: Uptime,
         address: ReplyAddress
     ) -> [Submission] {
-        let isBulk =
-            operations.count >= Self.smallestBulk
-            && operations.indices.allSatisfy { operations[$0].operationClass == .extend }
+        let isBulk = operations.count >= Self.smallestBulk && operations.haveExtendClass
         if isBulk || operations.isEmpty || operations.count == 1 && !operations[operations.startIndex].isPacked {
             return [Submission(operations, deadline: deadline, address: address)]
         }

@@ -64,6 +64,16 @@ extension LeaseOperation {
 }
 
 extension ArraySlice<LeaseOperation> {
-    /// The total `approximateBytes` of the operations. A loop in another module would copy each operation.
+    // Loops in other modules would copy each operation.
+
+    /// Whether all operations have the class `extend`.
+    package var haveExtendClass: Bool { self.indices.allSatisfy { self[$0].operationClass == .extend } }
+
+    /// Whether all operations extend leases that are neither sessions nor the controllers' own.
+    package var areOrdinaryExtensions: Bool {
+        self.indices.allSatisfy { self[$0].kind == .extend && !self[$0].isSession && !self[$0].isSingularController }
+    }
+
+    /// The total `approximateBytes` of the operations.
     package var approximateBytes: Int { self.indices.reduce(0) { $0 + self[$1].approximateBytes } }
 }

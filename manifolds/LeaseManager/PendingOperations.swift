@@ -143,11 +143,7 @@ struct PendingOperations: Sendable {
 
     /// Whether this is a bulk call that only extends leases, none of which is a session or belongs to the controllers.
     var isBulkOfOrdinaryExtensions: Bool {
-        self.operations.count >= Submission.smallestBulk
-            && self.operations.indices.allSatisfy {
-                self.operations[$0].kind == .extend && self.operations[$0].operationClass == .extend
-                    && !self.operations[$0].extendsSession
-            }
+        self.operations.count >= Submission.smallestBulk && self.operations[...].areOrdinaryExtensions
     }
 
     var isSettled: Bool { self.openCount == 0 }

@@ -49,6 +49,7 @@ struct EncodedOperations {
 
     // MARK: Reading
 
+    @inline(__always)
     private mutating func item(
         from reader: inout ByteReader,
         _ previous: inout OperationEncoding.Previous
@@ -116,6 +117,7 @@ struct EncodedOperations {
         return number
     }
 
+    @inline(__always)
     private static func readRest(of item: inout Item, _ reader: inout ByteReader) throws(LeaseCodecError) {
         try reader.require(item.kind == .extend || !item.hasCovers, "covered operations")
         switch item.kind {

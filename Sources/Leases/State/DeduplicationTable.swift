@@ -176,6 +176,7 @@ struct DeduplicationTable: Sendable {
     }
 
     /// Whether an entry of a block must be in the hash table, because it cannot be found from the first entry of its group.
+    @inline(__always)
     private static func isIndexed(_ index: Int, in block: Block) -> Bool {
         let id = block[index].id
         return id.offsetInGroup == 0 || index < id.offsetInGroup
