@@ -18,12 +18,13 @@ import Testing
         }
     }
 
-    private func pause(after batch: (count: Int, notAfter: UInt64)...) -> Duration? {
+    private func pause(after batch: (count: Int, notAfter: UInt64)..., covers: Int = 0) -> Duration? {
         let command = LeaseCommand.pin(LeaseKey(namespace: "n", model: "m", name: "a"), entity: "e")
         return self.state.pause(
             after: batch.map { count, notAfter in
                 let id = OperationID(high: 2, low: 0)
-                let operation = LeaseOperation(id: id, notAfter: GlobalTime(milliseconds: notAfter), command: command)
+                var operation = LeaseOperation(id: id, notAfter: GlobalTime(milliseconds: notAfter), command: command)
+                operation.covers = Array(repeating: id, count: covers)
                 return ArraySlice(repeating: operation, count: count)
             }
         )
@@ -50,6 +51,7 @@ import Testing
         #expect(self.pause(after: (4_096, .max)) == .milliseconds(100))
         #expect(self.pause(after: (500, .max)) == .milliseconds(50))
         #expect(self.pause(after: (9, .max)) == nil)
+        #expect(self.pause(after: (100, .max), covers: 4) == .milliseconds(50))
         #expect(self.pause() == nil)
         // About 110,000 results fit, and the new ones expire after about 10 s. One late `notAfter` changes little.
         let pause = try #require(self.pause(after: (499, 0), (1, .max)))

@@ -105,7 +105,7 @@ import Utilities
         try await bench.close()
     }
 
-    @Test("the leader pauses after a batch if space for results is short, and then continues by itself")
+    @Test("the leader pauses after a batch if little space for results is left, and all callers get an outcome")
     func pausing() async throws {
         let bench = try await ShellBench()
         bench.store.release()

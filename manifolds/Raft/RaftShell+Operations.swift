@@ -22,7 +22,7 @@ extension RaftShell {
         }
     }
 
-    /// Proposes a log entry so that the global time advances. If no operations are queued, the entry is empty.
+    /// Proposes a log entry so that the global time advances. If no operations are queued or the leader is pausing, the entry is empty.
     ///
     /// Does nothing if this controller is not the leader. Proposes no empty entry while another one is in flight,
     /// because that entry advances the global time too.

@@ -72,7 +72,8 @@ struct DeduplicationTable: Sendable {
         self.count + count <= priority.share(of: self.limit)
     }
 
-    /// Returns the shortest average time between new outcomes at which space for extensions remains, but at most 0.1 ms.
+    /// Returns how much time must pass for each new outcome, so that extensions do not run out of space. The result is at most
+    /// 0.1 ms, so that the cluster still serves critical operations when the table is full.
     ///
     /// - Parameter notAfter: the `notAfter` of a typical new operation. It must not be far ahead of global time.
     func timePerOutcome(notAfter: UInt64) -> Duration {
