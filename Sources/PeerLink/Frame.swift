@@ -99,19 +99,6 @@ extension ByteBuffer {
         return Frame(stream: stream, remaining: Int(remaining), payload: content)
     }
 
-    /// Removes and returns the next frame of this buffer followed by `input`. Copies only incomplete frames into this buffer.
-    mutating func readFrame(continuingWith input: inout ByteBuffer) throws(FrameError) -> Frame? {
-        if self.readableBytes == 0, let frame = try input.readFrame() { return frame }
-        self.discardReadBytes()
-        while input.readableBytes > 0 {
-            let size = Frame.prefixBytes + Int(self.getInteger(at: 0, as: UInt32.self) ?? 0)
-            let part = input.readableBytesView.prefix(size - self.readableBytes)
-            input.moveReaderIndex(forwardBy: self.writeImmutableBuffer(ByteBuffer(part)))
-            if let frame = try self.readFrame() { return frame }
-        }
-        return nil
-    }
-
     mutating func writeFrame(_ stream: PeerStream, remaining: Int = 0, _ payload: some Collection<UInt8>) {
         let start = self.writerIndex
         self.writeMultipleIntegers(0 as UInt64, stream.rawValue, UInt32(remaining))

@@ -121,11 +121,10 @@ final class LinkHandler: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard self.state != .ended else { return }
-        var input = Self.unwrapInboundIn(data)
+        self.buffer.writeImmutableBuffer(Self.unwrapInboundIn(data))
+        defer { self.buffer.discardReadBytes() }
         do {
-            while self.state != .ended, let frame = try self.buffer.readFrame(continuingWith: &input) {
-                try self.receive(frame, context)
-            }
+            while self.state != .ended, let frame = try self.buffer.readFrame() { try self.receive(frame, context) }
         } catch {
             self.reject("controller \(self.peer) sent \(error)", context)
         }

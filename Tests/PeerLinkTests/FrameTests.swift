@@ -26,15 +26,14 @@ import Testing
     func splits() throws {
         var all = Self.bytes("one")
         all.writeImmutableBuffer(Self.bytes("two"))
-        all.writeImmutableBuffer(Self.bytes("three"))
-        for size in 1...all.readableBytes {
-            var (buffer, rest, payloads) = (ByteBuffer(), all, [String]())
-            while rest.readableBytes > 0, var part = rest.readSlice(length: min(size, rest.readableBytes)) {
-                while let frame = try buffer.readFrame(continuingWith: &part) {
-                    payloads.append(String(buffer: frame.payload))
-                }
+        for split in 0...all.readableBytes {
+            var (buffer, payloads) = (ByteBuffer(), [String]())
+            var rest = all
+            for part in [rest.readSlice(length: split), rest] {
+                buffer.writeImmutableBuffer(try #require(part))
+                while let frame = try buffer.readFrame() { payloads.append(String(buffer: frame.payload)) }
             }
-            #expect(payloads == ["one", "two", "three"], "parts of \(size) bytes")
+            #expect(payloads == ["one", "two"], "split at \(split)")
         }
     }
 
