@@ -76,14 +76,14 @@ extension LeaseState {
     ///
     /// Without pauses, a sustained high load would use all space for results, and replicas would then reject every extension for
     /// several seconds. Pauses begin when more than half of the space is in use. They also delay reads and critical operations, so they
-    /// last at most 100 ms. Pauses under 1 ms are left out, so that a light load is never delayed.
+    /// last at most 100 ms. Pauses under 1 ms are left out, so that single operations are not delayed.
     package func pause(after batch: some Sequence<ArraySlice<LeaseOperation>>) -> Duration? {
         guard self.results.count > self.results.limit / 2 else { return nil }
         let (now, horizon) = (self.globalTime.milliseconds, self.horizon.milliseconds)
         var (count, timeLeft): (UInt64, UInt64) = (0, 0)
         for operations in batch {
             for index in operations.indices {
-                let results = UInt64(1 + operations[index].covers.count)
+                let results = UInt64(1 + (operations[index].coveredIDs?.count ?? 0))
                 count += results
                 timeLeft += results * (min(max(operations[index].notAfter.milliseconds, now), horizon) - now)
             }
