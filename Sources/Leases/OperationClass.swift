@@ -64,9 +64,9 @@ extension LeaseOperation {
 }
 
 extension ArraySlice<LeaseOperation> {
-    // Loops in other modules would copy each operation.
+    // These properties are in this module for speed. In any other module, the compiler would copy each operation to read it.
 
-    /// Whether all operations have the class `extend`.
+    /// Whether all operations are in `OperationClass.extend`, which also contains `resolve` commands.
     package var haveExtendClass: Bool { self.indices.allSatisfy { self[$0].operationClass == .extend } }
 
     /// Whether all operations extend leases that are neither sessions nor the controllers' own.

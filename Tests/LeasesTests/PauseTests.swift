@@ -57,4 +57,19 @@ import Testing
         let pause = try #require(self.pause(after: (499, 0), (1, .max)))
         #expect((.milliseconds(45) ... .milliseconds(47)).contains(pause))
     }
+
+    @Test("results that expire soon shorten the pause")
+    mutating func expiringResults() throws {
+        self.store(135_000, notAfter: 0)
+        // Without the space of the expired results, the pause would reach its limit of 0.1 ms for each operation.
+        #expect(try #require(self.pause(after: (500, 10_000))) < .milliseconds(48))
+    }
+
+    @Test("the pause is limited if the table is full and notAfter has passed")
+    mutating func fullTable() throws {
+        _ = try self.state.apply(entry: LeaseBatch(clock: GlobalTime(milliseconds: 60_000), operations: []).encoded())
+        self.state.results.limit = 64
+        self.store(64, notAfter: 60_000)
+        #expect(self.pause(after: (10, 0)) == .milliseconds(1))
+    }
 }

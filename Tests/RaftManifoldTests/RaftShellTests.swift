@@ -105,13 +105,15 @@ import Utilities
         try await bench.close()
     }
 
-    @Test("the leader pauses after a batch if little space for results is left, and all callers get an outcome")
+    @Test(
+        "the leader pauses after a batch if little space for results is left, and proposes the next when the pause ends"
+    )
     func pausing() async throws {
         let bench = try await ShellBench()
         bench.store.release()
         for await status in bench.access.statusChanges() where status.isServing { break }
         let (outcomes, outcome) = AsyncStream.makeStream(of: OperationOutcome.self)
-        let inFlight = try await bench.onLoop { shell in
+        let (duringPause, afterPause) = try await bench.onLoop { shell in
             var state = LeaseState()
             state.results.limit = 1_000
             for id in 0...500 as ClosedRange<UInt64> {
@@ -130,10 +132,26 @@ import Utilities
                 }
             )
             for _ in 1...2 { shell.proposeNextBatch() }
+            // `lastTag` counts the proposed entries.
+            return (shell.lastTag, shell.pauseTimer?.futureResult.assumeIsolated().map { shell.lastTag }.nonisolated())
+        }
+        #expect(duringPause == 1)
+        #expect(try await afterPause?.get() == 2)
+        #expect(await outcomes.prefix(48).allSatisfy { if case .applied = $0 { true } else { false } })
+        try await bench.close()
+    }
+
+    @Test("the leader advances global time during a pause, so that stored results still expire")
+    func tickDuringPause() async throws {
+        let bench = try await ShellBench()
+        bench.store.release()
+        for await status in bench.access.statusChanges() where status.isServing { break }
+        let inFlight = try await bench.onLoop { shell in
+            shell.pauseTimer = shell.parts.eventLoop.scheduleTask(in: .hours(1)) {}
+            shell.tickClock()
             return shell.inFlight.count
         }
         #expect(inFlight == 1)
-        #expect(await outcomes.prefix(48).allSatisfy { if case .applied = $0 { true } else { false } })
         try await bench.close()
     }
 

@@ -22,7 +22,7 @@ extension RaftShell {
         }
     }
 
-    /// Proposes a log entry so that the global time advances. If no operations are queued or the leader is pausing, the entry is empty.
+    /// Proposes a log entry so that the global time advances. The entry is empty if no operations are queued or `pauseTimer` is running.
     ///
     /// Does nothing if this controller is not the leader. Proposes no empty entry while another one is in flight,
     /// because that entry advances the global time too.
@@ -75,8 +75,8 @@ extension RaftShell {
         let proposed = InFlightBatch(tag: self.lastTag, proposedAt: now, submissions: batch.submissions)
         if proposed.isUrgent { self.appends.suspend() }
         self.inFlight.append(proposed)
-        if let pause = self.node.machine.replica.read({ $0.pause(after: batch.submissions.lazy.map { $0.operations }) })
-        {
+        let operations = batch.submissions.lazy.map { $0.operations }
+        if let pause = self.node.machine.replica.read({ $0.pause(after: operations) }) {
             self.pauseTimer = self.parts.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(pause)) {
                 self.pauseTimer = nil
                 self.proposeNextBatch()

@@ -72,16 +72,19 @@ struct DeduplicationTable: Sendable {
         self.count + count <= priority.share(of: self.limit)
     }
 
-    /// Returns how much time must pass for each new outcome, so that extensions do not run out of space. The result is at most
-    /// 0.1 ms, so that the cluster still serves critical operations when the table is full.
+    /// Returns how long the leader must wait for each outcome that it adds, so that this table keeps space for extensions.
     ///
-    /// - Parameter notAfter: the `notAfter` of a typical new operation. It must not be far ahead of global time.
+    /// Returns at most 0.1 ms, so that the leader still proposes critical operations when the table is full.
+    ///
+    /// - Parameter notAfter: the mean `notAfter` of the new operations. It must be 0 to
+    ///   `LeaseLimits.notAfterHorizonMilliseconds` later than global time.
     func timePerOutcome(notAfter: UInt64) -> Duration {
-        // Leave space for the log entries in flight.
+        // Reserve 1/64 of the table for operations that the leader has proposed but not applied yet.
         var free = ResultPriority.extend.share(of: self.limit) - self.limit / 64 - self.count
         var nanoseconds = 0
-        // Until the new outcomes begin to expire, they must fit into the space that is free by the end of each interval.
-        for index in 0...Int(max(Self.lastInterval(notAfter), self.firstInterval) - self.firstInterval) {
+        // For each interval until the new outcomes expire, divide the time until its end by the space that is free by then.
+        // Use the largest result, so that the table has space in all these intervals.
+        for index in 0...Int(Self.lastInterval(notAfter) - self.firstInterval) {
             nanoseconds = max(nanoseconds, ((index + 1) << Self.intervalBits) * 1_000_000 / max(free, 1))
             guard index < self.intervals.count, let last = self.intervals[index].last else { continue }
             free += (self.intervals[index].count - 1) << Self.blockBits + self.blocks[last].count

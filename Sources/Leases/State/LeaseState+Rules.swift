@@ -207,7 +207,7 @@ extension LeaseState {
     )
 
     /// The latest `notAfter` that is allowed at the current global time. Operations with a later one are invalid.
-    var horizon: GlobalTime {
+    private var horizon: GlobalTime {
         self.globalTime.advanced(byMilliseconds: LeaseLimits.notAfterHorizonMilliseconds)
     }
 

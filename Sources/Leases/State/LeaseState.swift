@@ -74,21 +74,22 @@ extension LeaseState {
 
     /// Returns how long the leader must wait after it has proposed these operations, or nil if it need not wait.
     ///
-    /// Without pauses, a sustained high load would use all space for results, and replicas would then reject every extension for
-    /// several seconds. Pauses begin when more than half of the space is in use. They also delay reads and critical operations, so they
-    /// last at most 100 ms. Pauses under 1 ms are left out, so that single operations are not delayed.
+    /// The leader pauses only while more than half of the space for results is in use. This gives old results time to expire.
+    /// Otherwise a sustained high load would fill that space, and replicas would reject every extension for several seconds.
+    ///
+    /// A pause lasts at most 100 ms, because reads and critical operations must also wait for it.
+    /// The leader skips a pause that would be shorter than 1 ms, so it never pauses after a single operation.
     package func pause(after batch: some Sequence<ArraySlice<LeaseOperation>>) -> Duration? {
         guard self.results.count > self.results.limit / 2 else { return nil }
-        let (now, horizon) = (self.globalTime.milliseconds, self.horizon.milliseconds)
-        var (count, timeLeft): (UInt64, UInt64) = (0, 0)
-        for operations in batch {
-            for index in operations.indices {
-                let results = UInt64(1 + (operations[index].coveredIDs?.count ?? 0))
-                count += results
-                timeLeft += results * (min(max(operations[index].notAfter.milliseconds, now), horizon) - now)
-            }
+        var (count, totalTimeLeft): (UInt64, UInt64) = (0, 0)
+        for operation in batch.joined() {
+            let results = UInt64(1 + (operation.coveredIDs?.count ?? 0))
+            let timeLeft = self.globalTime.milliseconds(until: operation.notAfter)
+            count += results
+            totalTimeLeft += results * min(timeLeft, LeaseLimits.notAfterHorizonMilliseconds)
         }
-        let pause = self.results.timePerOutcome(notAfter: now + timeLeft / max(count, 1)) * count
+        let meanNotAfter = self.globalTime.advanced(byMilliseconds: totalTimeLeft / max(count, 1))
+        let pause = self.results.timePerOutcome(notAfter: meanNotAfter.milliseconds) * count
         return pause < .milliseconds(1) ? nil : min(pause, .milliseconds(100))
     }
 
