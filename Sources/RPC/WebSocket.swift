@@ -232,7 +232,8 @@ extension ByteBuffer {
         let maskBytes = mask == nil ? 0 : 4
         let start = self.writerIndex
         let expectedPayload = start + 4 + maskBytes
-        self.writeRepeatingByte(0, count: expectedPayload - start)
+        self.reserveCapacity(expectedPayload)
+        self.moveWriterIndex(to: expectedPayload)
         writePayload(&self)
         let length = self.writerIndex - expectedPayload
         if let mask { self.applyWebSocketMask(mask, from: expectedPayload, length: length) }
@@ -244,14 +245,20 @@ extension ByteBuffer {
             self.moveWriterIndex(to: payload + length)
         }
         let flags = UInt16(0x80 | kind.rawValue) << 8 | (mask == nil ? 0 : 0x80)
-        switch length {
-        case ..<126: self.setInteger(flags | UInt16(length), at: start)
-        case ...Int(UInt16.max): self.setInteger(UInt32(flags | 126) << 16 | UInt32(length), at: start)
-        default:
-            self.setInteger(flags | 127, at: start)
-            self.setInteger(UInt64(length), at: start + 2)
+        let offset = start - self.readerIndex
+        self.withUnsafeMutableReadableBytes { bytes in
+            func store<Value: FixedWidthInteger & BitwiseCopyable>(_ value: Value, at position: Int) {
+                bytes.storeBytes(of: value.bigEndian, toByteOffset: offset + position, as: Value.self)
+            }
+            switch length {
+            case ..<126: store(flags | UInt16(length), at: 0)
+            case ...Int(UInt16.max): store(UInt32(flags | 126) << 16 | UInt32(length), at: 0)
+            default:
+                store(flags | 127, at: 0)
+                store(UInt64(length), at: 2)
+            }
+            if let mask { store(mask, at: payload - start - 4) }
         }
-        if let mask { self.setInteger(mask, at: payload - 4) }
     }
 
     /// Appends one frame that contains `payload` as a complete message.

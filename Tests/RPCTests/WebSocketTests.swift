@@ -55,8 +55,9 @@ struct WebSocketTests {
     func roundTrip(length: Int, mask: UInt32?) throws {
         let payload = ByteBuffer(bytes: (0..<length).map { UInt8(truncatingIfNeeded: $0 &* 37) })
         var buffer = ByteBuffer(string: "before")
+        buffer.moveReaderIndex(forwardBy: 2)
         buffer.writeWebSocketFrame(.text, payload, mask: mask)
-        #expect(buffer.readString(length: 6) == "before")
+        #expect(buffer.readString(length: 4) == "fore")
         let header = length < 126 ? 2 : length < 65_536 ? 4 : 10
         #expect(buffer.readableBytes == header + (mask == nil ? 0 : 4) + length)
         var reader = WebSocketReader(

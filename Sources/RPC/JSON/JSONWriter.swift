@@ -5,13 +5,14 @@ package import NIOCore
 /// The writer collects small pieces of text and appends them together, because each change of a `ByteBuffer` takes longer
 /// than copying a few bytes.
 @usableFromInline package struct JSONWriter: ~Copyable {
-    fileprivate var buffer: ByteBuffer
+    /// The buffer on which `writeJSON(with:)` was called. Like `pending`, it is valid only during that call.
+    fileprivate let buffer: UnsafeMutablePointer<ByteBuffer>
     /// The first `pendingCount` bytes have been written, but are not in `buffer` yet.
     @usableFromInline let pending: UnsafeMutableRawBufferPointer
     @usableFromInline var pendingCount = 0
 
     /// The position in the buffer at which the next byte is written.
-    package var writerIndex: Int { self.buffer.writerIndex + self.pendingCount }
+    package var writerIndex: Int { self.buffer.pointee.writerIndex + self.pendingCount }
 
     // MARK: Text that is JSON already
 
@@ -33,9 +34,9 @@ package import NIOCore
     }
 
     @usableFromInline mutating func flush(appending bytes: UnsafeRawBufferPointer) {
-        self.buffer.writeBytes(UnsafeRawBufferPointer(rebasing: self.pending[..<self.pendingCount]))
+        self.buffer.pointee.writeBytes(UnsafeRawBufferPointer(rebasing: self.pending[..<self.pendingCount]))
         self.pendingCount = 0
-        if !bytes.isEmpty { self.buffer.writeBytes(bytes) }
+        if !bytes.isEmpty { self.buffer.pointee.writeBytes(bytes) }
     }
 
     // MARK: Values
@@ -162,10 +163,11 @@ extension ByteBuffer {
     /// Appends the text that `body` writes.
     package mutating func writeJSON(with body: (inout JSONWriter) -> Void) {
         withUnsafeTemporaryAllocation(byteCount: 1_024, alignment: 1) { pending in
-            var writer = JSONWriter(buffer: exchange(&self, with: ByteBuffer()), pending: pending)
-            body(&writer)
-            writer.flush(appending: UnsafeRawBufferPointer(start: nil, count: 0))
-            self = writer.buffer
+            withUnsafeMutablePointer(to: &self) { buffer in
+                var writer = JSONWriter(buffer: buffer, pending: pending)
+                body(&writer)
+                writer.flush(appending: UnsafeRawBufferPointer(start: nil, count: 0))
+            }
         }
     }
 
