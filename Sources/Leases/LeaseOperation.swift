@@ -198,7 +198,7 @@ package struct LeaseOperation: Hashable, Sendable {
         if case .packed(let packed) = self.storage { self.storage = .plain(packed.command) }
     }
 
-    // Prefer `namespace`, `holder` and `leaseName` to `command`, which copies all texts of a packed extension.
+    // Prefer `namespace`, `holder`, `milliseconds` and `leaseName` to `command`, which copies all texts of a packed extension.
 
     package var namespace: String {
         switch self.storage {
@@ -216,6 +216,14 @@ package struct LeaseOperation: Hashable, Sendable {
             .plain(.revoke(_, let holder?, _)):
             holder
         case .plain: nil
+        }
+    }
+
+    /// See `LeaseCommand.milliseconds`.
+    var milliseconds: UInt64? {
+        switch self.storage {
+        case .plain(let command): command.milliseconds
+        case .packed(let packed): packed.milliseconds
         }
     }
 
@@ -246,13 +254,6 @@ package struct LeaseOperation: Hashable, Sendable {
         case .resolve(let key, _, _): return self.summary(.resolve, key, 32)
         case .account(let key, let record): return self.summary(.account, key, record?.utf8.count)
         }
-    }
-}
-
-extension [LeaseOperation] {
-    /// Unpacks all operations. Does not copy the array if none is packed.
-    package mutating func unpack() {
-        for index in self.indices where self[index].isPacked { self[index].unpack() }
     }
 }
 

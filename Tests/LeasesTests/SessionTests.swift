@@ -38,9 +38,11 @@ import Testing
         self.open(&scene)
         self.claimMany(LeaseLimits.expiriesPerBatch + 1, &scene)
         let session = key("s1", namespace: LeaseNamespace.session)
-        #expect(scene.state.extensibleLease(session, of: self.holder) == scene.state.lease(session))
+        var heartbeat = scene.operation(.extend(session, holder: self.holder, milliseconds: 5_000))
+        heartbeat.token = scene.state.lease(session)?.token
+        #expect(scene.state.possibleExtensions([heartbeat]).map { $0?.end } == [scene.state.lease(session)?.end])
         _ = scene.apply(.revoke(session, holder: self.holder, force: false), clock: 0)
-        #expect(scene.state.lease(session) != nil && scene.state.extensibleLease(session, of: self.holder) == nil)
+        #expect(scene.state.lease(session) != nil && scene.state.possibleExtensions([heartbeat]) == [nil])
     }
 
     @Test("a lease in a session lasts as long as the session, and needs no extension of its own")

@@ -13,29 +13,22 @@ struct FrequentHeartbeat: Sendable {
     private let token: FencingToken
     private let sessionVersion: UInt64
     private let end: GlobalTime
-    private let replicaTime: GlobalTime
     private let requested: UInt64
 
-    /// Returns `nil` if the operation is not a frequent heartbeat according to `state`.
-    ///
-    /// The operation must have a token. Without one, it could be meant for a later and shorter tenure that the replica does not
-    /// contain yet.
-    init?(_ operation: LeaseOperation, in state: borrowing LeaseState) {
-        guard let token = operation.token, case .extend(let key, let holder, let requested) = operation.command,
-            LeaseLimits.durationMilliseconds.contains(requested),
-            let session = state.extensibleLease(key, of: holder), session.token == token,
-            session.remainingMilliseconds >= requested - requested / 16
-        else { return nil }
-        (self.token, self.sessionVersion, self.end) = (token, session.sessionVersion, session.end)
-        (self.replicaTime, self.requested) = (state.globalTime, requested)
+    /// Returns `nil` if the session has too little time left at `replicaTime`.
+    init?(_ session: LeaseState.PossibleExtension, replicaTime: GlobalTime) {
+        let requested = session.requestedMilliseconds
+        guard replicaTime.milliseconds(until: session.end) >= requested - requested / 16 else { return nil }
+        (self.token, self.sessionVersion, self.end) = (session.token, session.sessionVersion, session.end)
+        self.requested = requested
     }
 
     /// Returns the grant without its holder, or `nil` unless the session certainly lasts for the requested time.
     /// `OperationResult.completed(with:)` adds the holder if the client needs it.
-    func grant(_ bound: GlobalTimeBound, now: Uptime) -> Grant? {
-        guard let remaining = bound.latest(replicaTime: self.replicaTime, now: now)?.milliseconds(until: self.end),
-            remaining >= self.requested
-        else { return nil }
+    ///
+    /// - Parameter latest: a global time that the leader's clock has not passed, or `nil` if none is known.
+    func grant(at latest: GlobalTime?) -> Grant? {
+        guard let remaining = latest?.milliseconds(until: self.end), remaining >= self.requested else { return nil }
         return Grant(
             holder: Holder(text: ""),
             token: self.token,
@@ -100,16 +93,16 @@ extension LeaseManagerWorker {
     /// Answers a call of heartbeats if none of them needs a log entry. Otherwise, adds the reserve to the frequent ones.
     func handleHeartbeats(_ call: inout LeaseCall) -> HeartbeatHandling {
         guard let raft = self.routing.raft.current else { return .collect }
-        // Unpack the heartbeats first, so that no memory is allocated for their commands while the replica is locked.
-        call.operations.unpack()
         let (bound, now) = (self.globalTimeBound.withLockedValue { $0 }, self.now)
-        let heartbeats = raft.read { state in call.operations.map { FrequentHeartbeat($0, in: state) } }
+        let (sessions, replicaTime) = raft.read { ($0.possibleExtensions(call.operations), $0.globalTime) }
+        let heartbeats = sessions.map { $0.flatMap { FrequentHeartbeat($0, replicaTime: replicaTime) } }
         guard heartbeats.contains(where: { $0 != nil }) else { return .collect }
         if bound.isReadDue(now: now) { self.renewGlobalTimeBound(now: now) }
+        let latest = bound.latest(replicaTime: replicaTime, now: now)
         var outcomes: [OperationOutcome] = []
         outcomes.reserveCapacity(heartbeats.count)
         for heartbeat in heartbeats {
-            guard let grant = heartbeat?.grant(bound, now: now) else { break }
+            guard let grant = heartbeat?.grant(at: latest) else { break }
             outcomes.append(.applied(.granted(grant), index: 0))
         }
         if outcomes.count == heartbeats.count, self.calls.countAnswered(heartbeats: outcomes.count) {

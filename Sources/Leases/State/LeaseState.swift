@@ -107,43 +107,48 @@ extension LeaseState {
     /// Returns the remaining time of the lease that `operation` extends, in milliseconds. Returns nil if the operation is not an
     /// extension, or if its holder does not hold the lease.
     package func remainingMilliseconds(ofLeaseExtendedBy operation: LeaseOperation) -> UInt64? {
-        operation.withExtension {
-            self.remaining($0, in: $1, heldBy: $2, hash: KeyedHash.process.hash($0, in: KeyedHash.process.prefix($1)))
+        operation.withExtension { name, group, holder in
+            let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
+            return self.table.slot(of: name, in: group, hash: hash).flatMap { self.remaining($0, heldBy: holder) }
         }
     }
 
     /// Returns the result of `remainingMilliseconds(ofLeaseExtendedBy:)` for each operation. This is faster than separate calls.
     package func remainingMilliseconds(ofLeasesExtendedBy operations: ArraySlice<LeaseOperation>) -> [UInt64?] {
         guard operations.count > 1 else { return operations.map { self.remainingMilliseconds(ofLeaseExtendedBy: $0) } }
-        let hashes = operations.map {
-            $0.withExtension { name, group, _ in KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group)) }
-                ?? 0
-        }
-        self.table.prefetch(hashes)
-        return zip(operations.indices, hashes).map { index, hash in
-            operations[index].withExtension { self.remaining($0, in: $1, heldBy: $2, hash: hash) }
-        }
+        return self.table.mapLeases(extendedBy: operations) { _, slot, holder in self.remaining(slot, heldBy: holder) }
     }
 
-    private func remaining(
-        _ name: UnsafeRawBufferPointer,
-        in group: LeaseKey,
-        heldBy holder: UnsafeRawBufferPointer,
-        hash: UInt64
-    ) -> UInt64? {
-        guard let slot = self.table.slot(of: name, in: group, hash: hash), self.table.isHeld(slot, by: holder) else {
-            return nil
-        }
-        return self.remaining(self.table.endTime(of: slot))
+    private func remaining(_ slot: Int, heldBy holder: UnsafeRawBufferPointer) -> UInt64? {
+        self.table.isHeld(slot, by: holder) ? self.remaining(self.table.endTime(of: slot)) : nil
     }
 
-    /// Returns a lease if `holder` could extend it now. The holder's `value` must be the same as in its claim.
-    package func extensibleLease(_ key: LeaseKey, of holder: Holder) -> Lease? {
-        guard let slot = self.table.slot(of: key), holder.text.withBytes({ self.table.hasHolderText(slot, $0) }),
-            !self.table.leases[slot].isRevoking, !self.hasEnded(slot),
-            self.table.endingSessions.isEmpty || self.table.sessions[slot]?.isEnding != true
-        else { return nil }
-        return self.lease(slot, holder: holder)
+    /// An extension that could be granted now, with its lease's token, end and session version.
+    package struct PossibleExtension: Hashable, Sendable {
+        package let requestedMilliseconds: UInt64
+        package let token: FencingToken
+        package let end: GlobalTime
+        package let sessionVersion: UInt64
+    }
+
+    /// Returns a value for each operation that has the token of its lease and could extend it now, and nil for the others.
+    ///
+    /// The holder's `value` must be the same as in its claim. An operation without a token could be meant for a later and shorter
+    /// tenure that this replica does not contain yet.
+    package func possibleExtensions(_ operations: [LeaseOperation]) -> [PossibleExtension?] {
+        self.table.mapLeases(extendedBy: operations[...]) { index, slot, holder in
+            guard let token = operations[index].token, token.rawValue == self.table.leases[slot].token,
+                let requested = operations[index].milliseconds, LeaseLimits.durationMilliseconds.contains(requested),
+                self.table.hasHolderText(slot, holder), !self.table.leases[slot].isRevoking, !self.hasEnded(slot),
+                self.table.endingSessions.isEmpty || self.table.sessions[slot]?.isEnding != true
+            else { return nil }
+            return PossibleExtension(
+                requestedMilliseconds: requested,
+                token: token,
+                end: GlobalTime(milliseconds: self.table.endTime(of: slot)),
+                sessionVersion: self.table.sessionVersion(of: slot)
+            )
+        }
     }
 
     /// The number of candidates for a lease.
@@ -234,10 +239,10 @@ extension LeaseState {
         return leases
     }
 
-    private func lease(_ slot: Int, holder: Holder? = nil) -> Lease {
+    private func lease(_ slot: Int) -> Lease {
         let lease = self.table.leases[slot]
         return Lease(
-            holder: holder ?? self.table.holder(slot),
+            holder: self.table.holder(slot),
             token: FencingToken(lease.token),
             end: GlobalTime(milliseconds: self.table.endTime(of: slot)),
             remainingMilliseconds: self.remaining(self.table.endTime(of: slot)),

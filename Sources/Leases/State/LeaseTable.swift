@@ -154,8 +154,40 @@ struct LeaseTable: Sendable {
         }
     }
 
+    /// Calls `transform` for each extension whose lease is held, with its index, the lease's slot and the holder that it names.
+    /// The result is nil for all other operations. This is faster than separate lookups.
+    @inline(__always)
+    func mapLeases<Value>(
+        extendedBy operations: ArraySlice<LeaseOperation>,
+        _ transform: (_ index: Int, _ slot: Int, _ holder: UnsafeRawBufferPointer) -> Value?
+    ) -> [Value?] {
+        // Most operations have the same namespace and model as the previous one, so look these up only once.
+        var group: (key: LeaseKey, prefix: KeyedHash.Prefix, number: Int?)?
+        let lookups = operations.indices.map { index in
+            operations[index].withExtension { name, key, _ -> (hash: UInt64, group: Int)? in
+                if group?.key.hasSameGroup(as: key) != true {
+                    group = (key, KeyedHash.process.prefix(key), self.groups.number(of: key))
+                }
+                guard let prefix = group?.prefix, let number = group?.number else { return nil }
+                return (KeyedHash.process.hash(name, in: prefix), number)
+            }
+        }
+        self.prefetch(lookups.lazy.map { $0?.hash ?? 0 })
+        return operations.indices.map { index in
+            guard let lookup = lookups[index - operations.startIndex] else { return nil }
+            return operations[index].withExtension { name, _, holder in
+                let slot = self.slotsByKey.find(lookup.hash) {
+                    Int(self.leases[$0].group) == lookup.group
+                        && self.names.withTexts(at: self.leases[$0].names) { stored, _ in stored.hasSameBytes(as: name)
+                        }
+                }
+                return slot.flatMap { transform(index, $0, holder) }
+            }
+        }
+    }
+
     /// Starts to load the leases with these `KeyedHash` values into the processor's cache. `findSlots` explains the three loops.
-    func prefetch(_ hashes: [UInt64]) {
+    private func prefetch(_ hashes: some Collection<UInt64>) {
         for hash in hashes { self.slotsByKey.prefetch(hash) }
         for hash in hashes {
             if let slot = self.slotsByKey.find(hash, where: { _ in true }) { self.leases.prefetch(at: slot) }
