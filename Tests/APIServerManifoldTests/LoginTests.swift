@@ -6,6 +6,19 @@ import Testing
 @testable import APIServerManifold
 
 @Suite struct LoginTests {
+    @Test("a session is freed when its connection has closed", arguments: [true, false])
+    func sessionIsFreed(isLoggedIn: Bool) async throws {
+        let agent = try TestServices()
+        var client: TestSession? = isLoggedIn ? try await agent.loggedIn() : agent.session()
+        weak let session = client?.session
+        let eventLoop = try #require(client?.eventLoop)
+        try await client?.close()
+        client = nil
+        // The event loop releases finished tasks at the end of an iteration, so wait for a later one.
+        try await eventLoop.flatSubmit { eventLoop.submit {} }.get()
+        withExtendedLifetime(agent) { #expect(session == nil) }
+    }
+
     @Test("a user's login with the correct token returns the controller, its servers and the facades")
     func user() async throws {
         let agent = try TestServices()

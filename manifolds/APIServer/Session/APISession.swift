@@ -13,6 +13,9 @@ import Utilities
 /// ends the calls in progress when the connection closes.
 ///
 /// Thread-safe. A log-in must run on the connection's event loop.
+///
+/// The timer and the list of connected accounts retain the session until `connectionClosed` is called. A weak reference would slow down
+/// the session's reference counting for each request.
 final class APISession: RPCHandler {
     private let connection: RPCConnectionInfo
     private let route: APIRoute
@@ -243,7 +246,7 @@ final class APISession: RPCHandler {
                 self.connection.close("")
                 throw .tryAgain("use a new connection for other credentials", retryAfter: 0)
             }
-            let end = { @Sendable [weak self] (reason: String) in _ = self?.end(reason) }
+            let end = { @Sendable (reason: String) in self.end(reason) }
             guard let client = try accounts.logIn(login, on: self.connection, controller: self.controllerID, end: end)
             else {
                 guard !isSecondCheck else { throw accounts.loginFailed() }
@@ -364,10 +367,7 @@ final class APISession: RPCHandler {
         switch self.state.withLockedValue({ $0.checkTimeout(now: .now()) }) {
         case .checkAgain(let deadline):
             self.replaceTimer(
-                self.connection.eventLoop.scheduleTask(deadline: deadline) { [weak self] in
-                    self?.checkTimeout()
-                    return
-                }
+                self.connection.eventLoop.scheduleTask(deadline: deadline) { self.checkTimeout() }
             )
         case .closeConnection(let reason): self.connection.close(reason)
         case .none: self.replaceTimer(nil)

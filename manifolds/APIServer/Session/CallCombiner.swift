@@ -59,8 +59,10 @@ final class CallCombiner: Sendable {
                 groups.append(Group(key: key, operations: operations, replies: [reply]))
                 return groups.count == 1
             }
-            groups[last].operations.reserveCapacity(Submission.smallestBulk)
-            groups[last].replies.reserveCapacity(Submission.smallestBulk)
+            if groups[last].replies.count == 1 {
+                groups[last].operations.reserveCapacity(key.mostCalls)
+                groups[last].replies.reserveCapacity(key.mostCalls)
+            }
             groups[last].operations.append(operations[0])
             groups[last].replies.append(reply)
             return false
