@@ -39,6 +39,17 @@
         return true
     }
 
+    /// Skips `text` if exactly these bytes come next. Returns whether they were skipped.
+    @inlinable @inline(__always)
+    package mutating func skip(exactly text: StaticString) -> Bool {
+        let end = self.index + text.utf8CodeUnitCount
+        guard end <= self.bytes.count, UnsafeBufferPointer(rebasing: self.bytes[self.index..<end]).equals(text) else {
+            return false
+        }
+        self.index = end
+        return true
+    }
+
     /// Skips white space. Returns whether the reader is then at the end of the text.
     package mutating func isAtEnd() -> Bool {
         self.skipWhiteSpace()

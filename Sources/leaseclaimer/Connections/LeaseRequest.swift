@@ -24,15 +24,20 @@ struct LeaseRequestWriter: Sendable {
         var token: UInt64?
     }
 
-    /// The constant parts of an item's text.
-    private struct Template: Sendable {
-        var terms: Terms
+    /// The constant parts of an item's text. This is a class, so that a call retains one object and not each part.
+    private final class Template: Sendable {
+        let terms: Terms
         /// The text before the number in the lease's name.
-        var start: [UInt8]
+        let start: [UInt8]
         /// The text between that number and the same number in the holder's name. Empty if the item has no holder.
-        var middle: [UInt8]
+        let middle: [UInt8]
         /// The rest, without the token and the closing brace.
-        var end: [UInt8]
+        let end: [UInt8]
+
+        init(terms: Terms, start: String, middle: String, end: String) {
+            self.terms = terms
+            (self.start, self.middle, self.end) = (Array(start.utf8), Array(middle.utf8), Array(end.utf8))
+        }
     }
 
     /// The template of the latest call of each `LoadOperation`.
@@ -110,17 +115,12 @@ struct LeaseRequestWriter: Sendable {
         }
         if operation == .claim, self.areCandidates { end += #","priority":0"# }
         let start = #"{"lease":"\#(name)"#
-        let template = Template(
-            terms: terms,
-            start: Array(start.utf8),
-            middle: Array(middle.utf8),
-            end: Array(end.utf8)
-        )
+        let template = Template(terms: terms, start: start, middle: middle, end: end)
         self.templates[operation.rawValue] = template
         return template
     }
 
-    private static func write(_ item: Item, _ template: borrowing Template, to buffer: inout JSONWriter) {
+    private static func write(_ item: Item, _ template: Template, to buffer: inout JSONWriter) {
         template.start.withUnsafeBytes { buffer.writeBytes($0) }
         buffer.writeDecimal(UInt64(item.lease))
         if !template.middle.isEmpty {

@@ -104,7 +104,9 @@ struct LeaseResponse {
 
     /// Returns why the call has failed as a whole, or `nil` if there is one answer for each of its operations.
     func failure(of call: Call, answers: [Answer]) -> CallFailure? {
-        guard self.failure == nil, call.operation.isMeasured, answers.count != call.count else { return self.failure }
+        guard case nil = self.failure, call.operation.isMeasured, answers.count != call.count else {
+            return self.failure
+        }
         guard self.resultCount == Int64(call.count), answers.count == 1, answers[0].outcome == .refused else {
             return CallFailure(isRejected: true, reason: "wrong number of answers")
         }
@@ -119,10 +121,8 @@ struct LeaseResponse {
     private static func readBulk(_ reader: inout JSONReader, _ answers: inout [Answer]) -> (
         id: UInt64, resultCount: Int64?
     )? {
-        guard reader.skip(UInt8(ascii: "{")), reader.plainKey()?.equals("request-id") == true,
-            let id = reader.wholeNumber(), id > 0, reader.skip(UInt8(ascii: ",")),
-            reader.plainKey()?.equals("response") == true, reader.skip(UInt8(ascii: "{")),
-            reader.plainKey()?.equals("results") == true, reader.skip(UInt8(ascii: "["))
+        guard reader.skip(exactly: #"{"request-id":"#), let id = reader.wholeNumber(), id > 0,
+            reader.skip(exactly: #","response":{"results":["#)
         else { return nil }
         repeat {
             guard let answer = Self.readAnswer(&reader) else { return nil }
@@ -140,7 +140,7 @@ struct LeaseResponse {
 
     private static func readAnswer(_ reader: inout JSONReader) -> Answer? {
         guard reader.skip(UInt8(ascii: "{")) else { return nil }
-        var answer = Answer(outcome: .error)
+        var answer = Answer(outcome: reader.skip(exactly: #""outcome":"applied","#) ? .applied : .error)
         repeat {
             guard let key = reader.plainKey() else { return nil }
             if let text = reader.plainString() {
