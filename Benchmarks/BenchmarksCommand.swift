@@ -23,7 +23,8 @@ struct MeasureCommand: AsyncParsableCommand {
         commandName: "measure",
         abstract: "Measure single figures.",
         discussion: """
-            Prints a line for each figure: its name, unit, median and range, and the number of runs. Also writes the figures to \
+            Prints a line for each figure: its name, unit, median and range, and the number of runs. With ten or more runs, it adds \
+            the 95 % confidence interval of the median. Also writes the figures to \
             run/bench.json. These parts take minutes, so they are measured only if --only names them: \
             \(BenchmarkPart.allCases.filter(\.takesMinutes).map(\.rawValue).joined(separator: ", ")).
 
@@ -74,13 +75,14 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
     case isolatedOverload = "overload-isolated"
     case pausedOverload = "overload-paused"
     case mixedRenewals = "mixed-renewals"
+    case busyClaims = "busy-claims"
 
     static var names: String { Self.allCases.map(\.rawValue).joined(separator: ", ") }
 
     var takesMinutes: Bool {
         [
             .leases600k, .sessions, .candidates, .faults, .overload, .bulkOverload, .renewals, .mixedRenewals, .holding,
-            .peers, .isolatedOverload, .pausedOverload,
+            .peers, .isolatedOverload, .pausedOverload, .busyClaims,
         ].contains(
             self
         )
@@ -112,6 +114,7 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
                 isMixed: self == .mixedRenewals,
                 children: children
             ).measure()
+        case .busyClaims: return try await BusyClaimBenchmark(runs: runs, children: children).measure()
         case .holding: return try await HoldingBenchmark(minutes: runs, children: children).measure()
         case .connections: return try await ConnectionBenchmark(children: children).measure()
         case .peers: return try await PeerBenchmark(runs: runs, children: children).measure()

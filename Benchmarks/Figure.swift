@@ -18,10 +18,22 @@ struct Figure: Sendable, Hashable {
     var lowest: Double { self.samples[0] }
     var highest: Double { self.samples[self.samples.count - 1] }
 
+    /// The approximate 95 % confidence interval of the median, or `nil` for fewer than ten samples. It uses the ranks of the sign
+    /// test, so it assumes no distribution.
+    private var interval: ClosedRange<Double>? {
+        let count = self.samples.count
+        guard count >= 10 else { return nil }
+        let rank = Int((Double(count) / 2 - 0.98 * Double(count).squareRoot()).rounded())
+        return self.samples[rank - 1]...self.samples[count - rank]
+    }
+
     var line: String {
+        let interval = self.interval.map {
+            ", 95 % interval \(threeDigits($0.lowerBound))–\(threeDigits($0.upperBound))"
+        }
         let range = "\(threeDigits(self.lowest))–\(threeDigits(self.highest))"
         return self.name.padded(to: 30) + self.unit.padded(to: 6) + threeDigits(self.median).padded(to: 10)
-            + range.padded(to: 20) + "\(self.samples.count) runs"
+            + range.padded(to: 20) + "\(self.samples.count) runs\(interval ?? "")"
     }
 }
 

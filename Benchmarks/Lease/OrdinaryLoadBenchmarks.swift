@@ -39,6 +39,49 @@ struct RenewalBenchmark {
     }
 }
 
+/// Compares claims under the load of `RenewalBenchmark` with claims on an idle cluster. It alternates between the two, because the
+/// machine's speed varies from minute to minute.
+struct BusyClaimBenchmark {
+    let runs: Int
+    let children: ChildProcesses
+
+    func measure() async throws -> [Figure] {
+        var pairs: [(idle: LoadResult.Latency, busy: LoadResult.Latency)] = []
+        for run in 0..<self.runs { pairs.append(try await self.measurePair(isIdleFirst: run % 2 == 0)) }
+        return [("p50", \LoadResult.Latency.p50), ("p99", \.p99)].flatMap { name, percentile in
+            let (idle, busy) = (pairs.map { $0.idle[keyPath: percentile] }, pairs.map { $0.busy[keyPath: percentile] })
+            return [
+                Figure("busy-claims.\(name)-idle", unit: "ms", idle), Figure("busy-claims.\(name)", unit: "ms", busy),
+                Figure("busy-claims.\(name)-ratio", unit: "times", zip(busy, idle).map(/)),
+            ]
+        }
+    }
+
+    private func measurePair(isIdleFirst: Bool) async throws -> (idle: LoadResult.Latency, busy: LoadResult.Latency) {
+        try await LocalCluster.with(self.children) { cluster in
+            func start(_ arguments: String) async throws -> LoadProcess {
+                try await LoadProcess(arguments.split(separator: " ").map(String.init), on: cluster, self.children)
+            }
+            // The first writes of a new cluster are slower, because its files still grow.
+            _ = try await start("--mix claim=1 --in-flight 1 --fresh-time 1h --for 3s").result()
+            let claims = "--mix claim=1 --rate 50 --fresh-time 1h --for 8s"
+            let idle = isIdleFirst ? try await start(claims).result() : nil
+            let load = try await start("--mix extend=1 --rate 5000 --leases 20000 --claim-time 8s --for 16s")
+            // Give the load generator time to claim its leases.
+            try await Task.sleep(for: .seconds(5))
+            let busy = try await start(claims).result()
+            let result = try await load.result()
+            guard result.grantedPerSecond(of: "extend") > 4_500, result.failedExtends + result.lost == 0 else {
+                throw BenchmarkError("the cluster granted too few extensions: stop other programs and try again")
+            }
+            if let idle { return try (idle.latency(of: "claim"), busy.latency(of: "claim")) }
+            // Wait until the leases have expired.
+            try await Task.sleep(for: .seconds(9))
+            return try await (start(claims).result().latency(of: "claim"), busy.latency(of: "claim"))
+        }
+    }
+}
+
 /// Measures the processor time for leases that the client library holds, with one call for each extension. Thirty clients hold 25,000 leases
 /// of 10 s, so they send 5,000 extensions a second.
 struct HoldingBenchmark {
