@@ -43,6 +43,7 @@ import Testing
             (key("a"), "x", 1, 7_000, 5_000), (other, "x", 2, 7_000, 9_000), (key("a"), "x", 2, 7_000, nil),
             (key("a"), "x", nil, 7_000, nil), (key("a"), "y", 1, 7_000, nil), (key("a"), "x", 1, 0, nil),
             (key("a", model: "other"), "x", 1, 7_000, nil), (key("b"), "x", 1, 7_000, nil),
+            (key("a"), Holder("x", value: "new"), 1, 7_000, nil),
         ]
         let plain = cases.map {
             var operation = scene.operation(.extend($0.key, holder: $0.holder, milliseconds: $0.milliseconds))
