@@ -10,17 +10,14 @@ import Utilities
 /// heartbeats would change nothing, so the controller answers them from its replica. These answers promise only time that the
 /// cluster has already committed.
 struct FrequentHeartbeat: Sendable {
-    private let token: FencingToken
-    private let sessionVersion: UInt64
-    private let end: GlobalTime
-    private let requested: UInt64
+    private let session: LeaseState.PossibleExtension
+    private var requested: UInt64 { self.session.requestedMilliseconds }
 
-    /// Returns `nil` if the session has too little time left at `replicaTime`.
+    /// Returns `nil` if the session has less than 15/16 of the requested time left, according to the replica's global time.
     init?(_ session: LeaseState.PossibleExtension, replicaTime: GlobalTime) {
         let requested = session.requestedMilliseconds
         guard replicaTime.milliseconds(until: session.end) >= requested - requested / 16 else { return nil }
-        (self.token, self.sessionVersion, self.end) = (session.token, session.sessionVersion, session.end)
-        self.requested = requested
+        self.session = session
     }
 
     /// Returns the grant without its holder, or `nil` unless the session certainly lasts for the requested time.
@@ -28,12 +25,14 @@ struct FrequentHeartbeat: Sendable {
     ///
     /// - Parameter latest: a global time that the leader's clock has not passed, or `nil` if none is known.
     func grant(at latest: GlobalTime?) -> Grant? {
-        guard let remaining = latest?.milliseconds(until: self.end), remaining >= self.requested else { return nil }
+        guard let remaining = latest?.milliseconds(until: self.session.end), remaining >= self.requested else {
+            return nil
+        }
         return Grant(
             holder: Holder(text: ""),
-            token: self.token,
+            token: self.session.token,
             remainingMilliseconds: remaining,
-            sessionVersion: self.sessionVersion
+            sessionVersion: self.session.sessionVersion
         )
     }
 

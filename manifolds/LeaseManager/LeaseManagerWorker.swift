@@ -262,13 +262,10 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     /// Whether a call is small and only extends leases, and neither its time-out nor one of these leases ends within a second.
     private func mayWait(_ call: LeaseCall) -> Bool {
-        guard call.operations.count < Submission.smallestBulk, call.timeout >= .seconds(1),
-            call.operations.allSatisfy({ $0.operationClass == .extend })
-        else { return false }
-        let remaining = self.routing.raft.current?.read {
-            $0.remainingMilliseconds(ofLeasesExtendedBy: call.operations[...])
-        }
-        return (remaining ?? []).allSatisfy { ($0 ?? .max) >= 1_000 }
+        call.operations.count < Submission.smallestBulk && call.timeout >= .seconds(1)
+            && call.operations.allSatisfy {
+                $0.operationClass == .extend && self.leaseExpiry($0, now: .zero) ?? .seconds(1) >= .seconds(1)
+            }
     }
 
     private func delay(_ call: PendingCall, requests: Int = 1) {

@@ -133,8 +133,8 @@ extension LeaseState {
 
     /// Returns a value for each operation that has the token of its lease and could extend it now, and nil for the others.
     ///
-    /// The holder's `value` must be the same as in its claim. An operation without a token could be meant for a later and shorter
-    /// tenure that this replica does not contain yet.
+    /// The operation's holder must equal the stored one, including `Holder.value`. The token is required because this replica can be
+    /// behind: the holder may have released the lease and claimed it again for a shorter time.
     package func possibleExtensions(_ operations: [LeaseOperation]) -> [PossibleExtension?] {
         self.table.mapLeases(extendedBy: operations[...]) { index, slot, holder in
             guard let token = operations[index].token, token.rawValue == self.table.leases[slot].token,

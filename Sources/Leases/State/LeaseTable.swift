@@ -113,8 +113,12 @@ struct LeaseTable: Sendable {
 
     @inline(__always)
     private func isLease(_ lease: LeaseRecord, _ name: UnsafeRawBufferPointer, in group: LeaseKey) -> Bool {
+        self.hasName(lease, name) && self.groups.keys[Int(lease.group)].hasSameGroup(as: group)
+    }
+
+    @inline(__always)
+    private func hasName(_ lease: LeaseRecord, _ name: UnsafeRawBufferPointer) -> Bool {
         self.names.withTexts(at: lease.names) { stored, _ in stored.hasSameBytes(as: name) }
-            && self.groups.keys[Int(lease.group)].hasSameGroup(as: group)
     }
 
     /// Looks up several leases at once, and sets `slot` in each lookup that finds its lease.
@@ -144,7 +148,7 @@ struct LeaseTable: Sendable {
         for index in lookups.indices where lookups[index].slot != nil {
             let (lookup, lease) = (lookups[index], lookups[index].lease)
             let isKnownGroup = sameGroups?.wanted == lookup.group && sameGroups?.stored == lease.group
-            if self.names.withTexts(at: lease.names, { stored, _ in stored.hasSameBytes(as: lookup.name) }),
+            if self.hasName(lease, lookup.name),
                 isKnownGroup || self.groups.keys[Int(lease.group)].hasSameGroup(as: groups[lookup.group].key)
             {
                 sameGroups = (lookup.group, lease.group)
@@ -154,8 +158,10 @@ struct LeaseTable: Sendable {
         }
     }
 
-    /// Calls `transform` for each extension whose lease is held, with its index, the lease's slot and the holder that it names.
-    /// The result is nil for all other operations. This is faster than separate lookups.
+    /// Looks up the leases of several extensions together, which is faster than one at a time.
+    ///
+    /// - Parameter transform: receives the index of an operation, the slot of its lease, and the holder that the operation names.
+    /// - Returns: the result of `transform` for each operation, or nil if the operation is not an extension or its lease is free.
     @inline(__always)
     func mapLeases<Value>(
         extendedBy operations: ArraySlice<LeaseOperation>,
@@ -177,9 +183,7 @@ struct LeaseTable: Sendable {
             guard let lookup = lookups[index - operations.startIndex] else { return nil }
             return operations[index].withExtension { name, _, holder in
                 let slot = self.slotsByKey.find(lookup.hash) {
-                    Int(self.leases[$0].group) == lookup.group
-                        && self.names.withTexts(at: self.leases[$0].names) { stored, _ in stored.hasSameBytes(as: name)
-                        }
+                    Int(self.leases[$0].group) == lookup.group && self.hasName(self.leases[$0], name)
                 }
                 return slot.flatMap { transform(index, $0, holder) }
             }

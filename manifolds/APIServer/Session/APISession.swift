@@ -14,8 +14,8 @@ import Utilities
 ///
 /// Thread-safe. A log-in must run on the connection's event loop.
 ///
-/// The timer and the list of connected accounts retain the session until `connectionClosed` is called. A weak reference would slow down
-/// the session's reference counting for each request.
+/// The timer and the list of connected accounts retain the session until `connectionClosed` is called. These references are strong,
+/// because Swift retains and releases an object more slowly once it has had a weak reference.
 final class APISession: RPCHandler {
     private let connection: RPCConnectionInfo
     private let route: APIRoute
