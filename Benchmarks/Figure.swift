@@ -18,8 +18,9 @@ struct Figure: Sendable, Hashable {
     var lowest: Double { self.samples[0] }
     var highest: Double { self.samples[self.samples.count - 1] }
 
-    /// The approximate 95 % confidence interval of the median, or `nil` for fewer than ten samples. It uses the ranks of the sign
-    /// test, so it assumes no distribution.
+    /// The approximate 95 % confidence interval of the median, or `nil` for fewer than ten samples.
+    ///
+    /// Of n samples, n/2 ± 0.98 √n are below the true median in 95 % of all cases. The samples at these two positions are the limits.
     private var interval: ClosedRange<Double>? {
         let count = self.samples.count
         guard count >= 10 else { return nil }

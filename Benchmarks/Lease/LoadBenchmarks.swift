@@ -33,6 +33,11 @@ struct LoadProcess: Sendable {
         self.child = try await children.spawn(self.command, log: self.log, environment: environment)
     }
 
+    /// Starts `leaseclaimer` with arguments that are separated by spaces.
+    init(_ arguments: String, on cluster: LocalCluster, only id: Int? = nil, _ children: ChildProcesses) async throws {
+        try await self.init(arguments.split(separator: " ").map(String.init), on: cluster, only: id, children)
+    }
+
     /// Waits until `leaseclaimer` has ended, and returns its result.
     func result() async throws -> LoadResult {
         _ = await self.children.status(of: self.child)

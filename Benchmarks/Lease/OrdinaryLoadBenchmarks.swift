@@ -13,7 +13,7 @@ struct RenewalBenchmark {
     func measure() async throws -> [Figure] {
         try await LocalCluster.with(self.children) { cluster in
             func start(_ arguments: String) async throws -> LoadProcess {
-                try await LoadProcess(arguments.split(separator: " ").map(String.init), on: cluster, self.children)
+                try await LoadProcess(arguments, on: cluster, self.children)
             }
             let claims = "--mix claim=1 --rate 20 --for 50s"
             let idle = try await start(claims).result().latency(of: "claim")
@@ -60,7 +60,7 @@ struct BusyClaimBenchmark {
     private func measurePair(isIdleFirst: Bool) async throws -> (idle: LoadResult.Latency, busy: LoadResult.Latency) {
         try await LocalCluster.with(self.children) { cluster in
             func start(_ arguments: String) async throws -> LoadProcess {
-                try await LoadProcess(arguments.split(separator: " ").map(String.init), on: cluster, self.children)
+                try await LoadProcess(arguments, on: cluster, self.children)
             }
             // The first writes of a new cluster are slower, because its files still grow.
             _ = try await start("--mix claim=1 --in-flight 1 --fresh-time 1h --for 3s").result()

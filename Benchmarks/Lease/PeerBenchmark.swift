@@ -73,8 +73,7 @@ struct PeerBenchmark {
                 // As with etcd, no lease expires during a run.
                 let arguments =
                     "\(work.holdfast) --leases \(work.leases) --claim-time 1h --fresh-time 1h --connections 16 \(more)"
-                let words = arguments.split(separator: " ").map(String.init)
-                return try await LoadProcess(words, on: cluster, only: cluster.leader(), self.children).result()
+                return try await LoadProcess(arguments, on: cluster, only: cluster.leader(), self.children).result()
             }
             // As with etcd, the first second is not measured. `grantedPerSecond` also leaves out the last one.
             guard work.isLatency else {

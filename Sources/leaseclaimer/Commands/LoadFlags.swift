@@ -38,7 +38,10 @@ struct LoadFlags: ParsableArguments {
     )
     var prefix: String?
 
-    @Option(help: "The namespace of the leases. Use \"session\" to measure sessions. (default: the cluster's default)")
+    @Option(
+        help:
+            "The namespace of the leases. Use \"session\" to measure sessions. Their extensions (heartbeats) can wait up to 1 s to be replicated together. (default: the cluster's default)"
+    )
     var namespace: String?
 
     @Flag(help: "Revoke the leases at the end.")

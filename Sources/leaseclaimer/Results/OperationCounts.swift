@@ -4,7 +4,7 @@ import NIOCore
 
 /// Counts the operations of one kind, and stores their latencies by outcome.
 struct OperationCounts: Sendable {
-    enum Outcome: Int, Sendable, CaseIterable {
+    enum Outcome: Sendable, CaseIterable {
         case failed, granted, held, never, refused, unknown
     }
 
@@ -12,8 +12,8 @@ struct OperationCounts: Sendable {
     var totals = LoadResult.ClassCounts()
     /// The number of operations that a controller answered.
     private(set) var answered = 0
-    /// The latencies for each `Outcome` that occurred, in microseconds and with three significant digits.
-    private var latencies: [Histogram<UInt64>?] = Outcome.allCases.map { _ in nil }
+    /// The latencies by outcome, in microseconds and with three significant digits.
+    private var latencies: [Outcome: Histogram<UInt64>] = [:]
 
     // MARK: Recording
 
@@ -54,8 +54,8 @@ struct OperationCounts: Sendable {
     private mutating func record(_ outcome: Outcome, _ latency: TimeAmount?, count: Int) {
         guard count > 0, let latency else { return }
         let microseconds = UInt64(clamping: latency.nanoseconds / 1_000)
-        if case nil = self.latencies[outcome.rawValue] { self.latencies[outcome.rawValue] = Self.emptyHistogram }
-        self.latencies[outcome.rawValue]?.record(min(microseconds, Self.longestLatency), count: UInt64(count))
+        self.latencies[outcome, default: Self.emptyHistogram]
+            .record(min(microseconds, Self.longestLatency), count: UInt64(count))
     }
 
     /// The longest latency that can be recorded: one hour, in microseconds. Longer latencies are recorded as one hour.
@@ -65,9 +65,10 @@ struct OperationCounts: Sendable {
     mutating func add(_ other: OperationCounts) {
         self.totals.add(other.totals)
         self.answered += other.answered
-        for case (let index, var latencies?) in other.latencies.enumerated() {
-            if let earlier = self.latencies[index] { latencies.add(earlier) }
-            self.latencies[index] = latencies
+        self.latencies.merge(other.latencies) { latencies, more in
+            var latencies = latencies
+            latencies.add(more)
+            return latencies
         }
     }
 
@@ -76,10 +77,10 @@ struct OperationCounts: Sendable {
     /// The counters, together with the percentiles of the latencies of grants and rejections.
     var summary: LoadResult.ClassCounts {
         var summary = self.totals
-        summary.p50 = self.latencies[Outcome.granted.rawValue]?.milliseconds(percentile: 50)
-        summary.p99 = self.latencies[Outcome.granted.rawValue]?.milliseconds(percentile: 99)
-        var rejected = self.latencies[Outcome.refused.rawValue] ?? Self.emptyHistogram
-        if let never = self.latencies[Outcome.never.rawValue] { rejected.add(never) }
+        summary.p50 = self.latencies[.granted]?.milliseconds(percentile: 50)
+        summary.p99 = self.latencies[.granted]?.milliseconds(percentile: 99)
+        var rejected = self.latencies[.refused] ?? Self.emptyHistogram
+        if let never = self.latencies[.never] { rejected.add(never) }
         if rejected.totalCount > 0 { summary.rejectionP99 = rejected.milliseconds(percentile: 99) }
         return summary
     }
@@ -87,7 +88,7 @@ struct OperationCounts: Sendable {
     /// Returns the latencies for each outcome that occurred. The outcomes are in alphabetical order.
     func latencyRows(_ operation: LoadOperation) -> [LoadResult.Latency] {
         Outcome.allCases.compactMap { outcome in
-            self.latencies[outcome.rawValue].map { .init(operation: operation.name, outcome: "\(outcome)", $0) }
+            self.latencies[outcome].map { .init(operation: operation.name, outcome: "\(outcome)", $0) }
         }
     }
 }
