@@ -32,9 +32,10 @@ struct Figure: Sendable, Hashable {
         let interval = self.interval.map {
             ", 95 % interval \(threeDigits($0.lowerBound))–\(threeDigits($0.upperBound))"
         }
+        let runs = self.samples.count == 1 ? "1 run" : "\(self.samples.count) runs"
         let range = "\(threeDigits(self.lowest))–\(threeDigits(self.highest))"
         return self.name.padded(to: 30) + self.unit.padded(to: 6) + threeDigits(self.median).padded(to: 10)
-            + range.padded(to: 20) + "\(self.samples.count) runs\(interval ?? "")"
+            + range.padded(to: 20) + runs + (interval ?? "")
     }
 }
 

@@ -41,44 +41,64 @@ struct RenewalBenchmark {
 
 /// Compares claims under the load of `RenewalBenchmark` with claims on an idle cluster. It alternates between the two, because the
 /// machine's speed varies from minute to minute.
+///
+/// It also measures a second cluster that has no load but shares the machine with the busy one. This control separates delays in the
+/// controllers from competition for the cores and the disk.
 struct BusyClaimBenchmark {
     let runs: Int
     let children: ChildProcesses
 
+    private typealias Latencies = (idle: LoadResult.Latency, busy: LoadResult.Latency, control: LoadResult.Latency)
+
     func measure() async throws -> [Figure] {
-        var pairs: [(idle: LoadResult.Latency, busy: LoadResult.Latency)] = []
-        for run in 0..<self.runs { pairs.append(try await self.measurePair(isIdleFirst: run % 2 == 0)) }
+        var results: [Latencies] = []
+        for run in 0..<self.runs {
+            let latencies = try await LocalCluster.with(self.children) { cluster in
+                try await LocalCluster.with(self.children) { control in
+                    try await self.measure(cluster, control: control, isBusyFirst: run % 2 == 1)
+                }
+            }
+            results.append(latencies)
+        }
         return [("p50", \LoadResult.Latency.p50), ("p99", \.p99)].flatMap { name, percentile in
-            let (idle, busy) = (pairs.map { $0.idle[keyPath: percentile] }, pairs.map { $0.busy[keyPath: percentile] })
+            let idle = results.map { $0.idle[keyPath: percentile] }
+            let busy = results.map { $0.busy[keyPath: percentile] }
+            let control = results.map { $0.control[keyPath: percentile] }
             return [
-                Figure("busy-claims.\(name)-idle", unit: "ms", idle), Figure("busy-claims.\(name)", unit: "ms", busy),
-                Figure("busy-claims.\(name)-ratio", unit: "times", zip(busy, idle).map(/)),
+                Figure("busy-claims.\(name)", unit: "ms", busy),
+                Figure("busy-claims.\(name)-idle", unit: "ms", idle),
+                Figure("busy-claims.\(name)-idle-ratio", unit: "times", zip(busy, idle).map(/)),
+                Figure("busy-claims.\(name)-control", unit: "ms", control),
+                Figure("busy-claims.\(name)-control-ratio", unit: "times", zip(busy, control).map(/)),
             ]
         }
     }
 
-    private func measurePair(isIdleFirst: Bool) async throws -> (idle: LoadResult.Latency, busy: LoadResult.Latency) {
-        try await LocalCluster.with(self.children) { cluster in
-            func start(_ arguments: String) async throws -> LoadProcess {
-                try await LoadProcess(arguments, on: cluster, self.children)
-            }
-            // The first writes of a new cluster are slower, because its files still grow.
-            _ = try await start("--mix claim=1 --in-flight 1 --fresh-time 1h --for 3s").result()
-            let claims = "--mix claim=1 --rate 50 --fresh-time 1h --for 8s"
-            let idle = isIdleFirst ? try await start(claims).result() : nil
-            let load = try await start("--mix extend=1 --rate 5000 --leases 20000 --claim-time 8s --for 16s")
-            // Give the load generator time to claim its leases.
-            try await Task.sleep(for: .seconds(5))
-            let busy = try await start(claims).result()
-            let result = try await load.result()
-            guard result.grantedPerSecond(of: "extend") > 4_500, result.failedExtends + result.lost == 0 else {
-                throw BenchmarkError("the cluster granted too few extensions: stop other programs and try again")
-            }
-            if let idle { return try (idle.latency(of: "claim"), busy.latency(of: "claim")) }
-            // Wait until the leases have expired.
-            try await Task.sleep(for: .seconds(9))
-            return try await (start(claims).result().latency(of: "claim"), busy.latency(of: "claim"))
+    private func measure(_ cluster: LocalCluster, control: LocalCluster, isBusyFirst: Bool) async throws -> Latencies {
+        // The first writes of a new cluster are slower, because its files still grow.
+        for new in [cluster, control] { _ = try await self.claims(on: new, pace: "--in-flight 1 --for 3s") }
+        let idle = isBusyFirst ? nil : try await self.claims(on: cluster)
+        let extensions = "--mix extend=1 --rate 5000 --leases 20000 --claim-time 8s --for 25s"
+        let load = try await LoadProcess(extensions, on: cluster, self.children)
+        // Give the load generator time to claim its leases.
+        try await Task.sleep(for: .seconds(5))
+        let first = try await self.claims(on: isBusyFirst ? cluster : control)
+        let second = try await self.claims(on: isBusyFirst ? control : cluster)
+        let result = try await load.result()
+        guard result.grantedPerSecond(of: "extend") > 4_500, result.failedExtends + result.lost == 0 else {
+            throw BenchmarkError("the cluster granted too few extensions: stop other programs and try again")
         }
+        if let idle { return (idle: idle, busy: second, control: first) }
+        // Wait until the leases have expired.
+        try await Task.sleep(for: .seconds(9))
+        return (idle: try await self.claims(on: cluster), busy: first, control: second)
+    }
+
+    private func claims(on cluster: LocalCluster, pace: String = "--rate 50 --for 8s") async throws
+        -> LoadResult.Latency
+    {
+        let load = try await LoadProcess("--mix claim=1 --fresh-time 1h \(pace)", on: cluster, self.children)
+        return try await load.result().latency(of: "claim")
     }
 }
 
