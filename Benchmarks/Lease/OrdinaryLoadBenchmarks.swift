@@ -42,7 +42,7 @@ struct RenewalBenchmark {
 /// Compares claims under the load of `RenewalBenchmark` with claims on an idle cluster. It alternates between the two, because the
 /// machine's speed varies from minute to minute.
 ///
-/// It also measures a second cluster that has no load but shares the machine with the busy one. This control separates delays in the
+/// It also measures a second cluster that has no load but shares the machine with the busy one. This control helps to tell delays in the
 /// controllers from competition for the cores and the disk.
 struct BusyClaimBenchmark {
     let runs: Int
@@ -74,16 +74,21 @@ struct BusyClaimBenchmark {
         }
     }
 
+    /// Measures in the order idle, control, busy, or in the reverse order.
     private func measure(_ cluster: LocalCluster, control: LocalCluster, isBusyFirst: Bool) async throws -> Latencies {
         // The first writes of a new cluster are slower, because its files still grow.
-        for new in [cluster, control] { _ = try await self.claims(on: new, pace: "--in-flight 1 --for 3s") }
+        for new in [cluster, control] { _ = try await self.claims(on: new, flags: "--in-flight 1 --for 3s") }
         let idle = isBusyFirst ? nil : try await self.claims(on: cluster)
         let extensions = "--mix extend=1 --rate 5000 --leases 20000 --claim-time 8s --for 25s"
+        let loadEnd = ContinuousClock.now + .seconds(25)
         let load = try await LoadProcess(extensions, on: cluster, self.children)
         // Give the load generator time to claim its leases.
         try await Task.sleep(for: .seconds(5))
         let first = try await self.claims(on: isBusyFirst ? cluster : control)
         let second = try await self.claims(on: isBusyFirst ? control : cluster)
+        guard .now < loadEnd else {
+            throw BenchmarkError("the load ended before the claims: stop other programs and try again")
+        }
         let result = try await load.result()
         guard result.grantedPerSecond(of: "extend") > 4_500, result.failedExtends + result.lost == 0 else {
             throw BenchmarkError("the cluster granted too few extensions: stop other programs and try again")
@@ -94,10 +99,10 @@ struct BusyClaimBenchmark {
         return (idle: try await self.claims(on: cluster), busy: first, control: second)
     }
 
-    private func claims(on cluster: LocalCluster, pace: String = "--rate 50 --for 8s") async throws
+    private func claims(on cluster: LocalCluster, flags: String = "--rate 50 --for 8s") async throws
         -> LoadResult.Latency
     {
-        let load = try await LoadProcess("--mix claim=1 --fresh-time 1h \(pace)", on: cluster, self.children)
+        let load = try await LoadProcess("--mix claim=1 --fresh-time 1h \(flags)", on: cluster, self.children)
         return try await load.result().latency(of: "claim")
     }
 }

@@ -264,7 +264,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     private func mayWait(_ call: LeaseCall) -> Bool {
         call.operations.count < Submission.smallestBulk && call.timeout >= .seconds(1)
             && call.operations.allSatisfy {
-                $0.operationClass == .extend && self.leaseExpiry($0, now: .zero) ?? .seconds(1) >= .seconds(1)
+                $0.operationClass == .extend && (self.leaseExpiry($0, now: .zero) ?? .seconds(1)) >= .seconds(1)
             }
     }
 

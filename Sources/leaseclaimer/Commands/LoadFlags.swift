@@ -40,7 +40,7 @@ struct LoadFlags: ParsableArguments {
 
     @Option(
         help:
-            "The namespace of the leases. Use \"session\" to measure sessions. Their extensions (heartbeats) can wait up to 1 s to be replicated together. (default: the cluster's default)"
+            "The namespace of the leases (default: the cluster's default). Use \"session\" to measure heartbeats, which can wait up to 1 s."
     )
     var namespace: String?
 
