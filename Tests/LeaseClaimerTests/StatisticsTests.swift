@@ -76,6 +76,16 @@ struct StatisticsTests {
         #expect(counts.summary.denied == 2)
     }
 
+    @Test("merging counts keeps the latencies of all rejections", arguments: [false, true])
+    func addedLatencies(isNever: Bool) throws {
+        var (counts, other) = (OperationCounts(), OperationCounts())
+        counts.record([Answer(outcome: isNever ? .never : .refused)], latency: .milliseconds(30))
+        other.record([Answer(outcome: .never), Answer(outcome: .refused)], latency: .milliseconds(1))
+        counts.add(other)
+        #expect(counts.latencyRows(.claim).map(\.count).sorted() == [1, 2])
+        #expect(abs(try #require(counts.summary.rejectionP99) - 30) < 0.1)
+    }
+
     @Test("latencies are recorded for each outcome, with three significant digits")
     func latencies() throws {
         var counts = OperationCounts()

@@ -24,6 +24,15 @@ import Testing
         try await test.stop()
     }
 
+    @Test("at most 15 extensions share a call", arguments: [(15, true), (16, false)] as [(UInt64, Bool)])
+    func limit(count: UInt64, isShared: Bool) async throws {
+        let test = try await ManagerUnderTest(leader: 2)
+        let operations = (1...count).map { operation(extend("db-\($0)"), id: $0) }
+        let call = LeaseCall(operations: operations, timeout: .seconds(5)) { _, _ in }
+        #expect(test.manager.performTogether(call) == isShared)
+        try await test.stop()
+    }
+
     @Test("extensions that share a call are retried after the shortest delay that the leader has requested")
     func retries() async throws {
         let test = try await ManagerUnderTest(leader: 2)
