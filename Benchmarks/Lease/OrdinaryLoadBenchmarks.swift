@@ -10,6 +10,9 @@ struct RenewalBenchmark {
     let isMixed: Bool
     let children: ChildProcesses
 
+    static let rateFlags = "--mix extend=1 --rate 5000"
+    static let leaseFlags = "--leases 20000 --claim-time 8s"
+
     func measure() async throws -> [Figure] {
         try await LocalCluster.with(self.children) { cluster in
             func start(_ arguments: String) async throws -> LoadProcess {
@@ -17,8 +20,8 @@ struct RenewalBenchmark {
             }
             let claims = "--mix claim=1 --rate 20 --for 50s"
             let idle = try await start(claims).result().latency(of: "claim")
-            let rates = self.isMixed ? "--mix extend=250,claim=1 --rate 5020" : "--mix extend=1 --rate 5000"
-            let load = try await start("\(rates) --leases 20000 --claim-time 8s --for \(self.minutes)m")
+            let rates = self.isMixed ? "--mix extend=250,claim=1 --rate 5020" : Self.rateFlags
+            let load = try await start("\(rates) \(Self.leaseFlags) --for \(self.minutes)m")
             // Give the load generator time to claim its 20,000 leases before the measured claims begin.
             try await Task.sleep(for: .seconds(5))
             let otherClient = self.isMixed ? nil : try await start(claims).result()
@@ -42,8 +45,8 @@ struct RenewalBenchmark {
 /// Compares claims under the load of `RenewalBenchmark` with claims on an idle cluster. It alternates between the two, because the
 /// machine's speed varies from minute to minute.
 ///
-/// It also measures a second cluster that has no load but shares the machine with the busy one. This control helps to tell delays in the
-/// controllers from competition for the cores and the disk.
+/// For comparison, it also sends claims to a second cluster (`control`) while the first one is busy. The second cluster has no other load.
+/// If its claims slow down too, the probable cause is that both clusters share the cores and the disk.
 struct BusyClaimBenchmark {
     let runs: Int
     let children: ChildProcesses
@@ -74,13 +77,15 @@ struct BusyClaimBenchmark {
         }
     }
 
-    /// Measures in the order idle, control, busy, or in the reverse order.
+    /// Measures claims three times: on the idle `cluster`, on `control` while `cluster` is busy, and on the busy `cluster`.
+    /// `isBusyFirst` reverses this order.
     private func measure(_ cluster: LocalCluster, control: LocalCluster, isBusyFirst: Bool) async throws -> Latencies {
-        // The first writes of a new cluster are slower, because its files still grow.
+        // Warm up both clusters. Their first writes are slower, because their files are still growing.
         for new in [cluster, control] { _ = try await self.claims(on: new, flags: "--in-flight 1 --for 3s") }
         let idle = isBusyFirst ? nil : try await self.claims(on: cluster)
-        let extensions = "--mix extend=1 --rate 5000 --leases 20000 --claim-time 8s --for 25s"
-        let loadEnd = ContinuousClock.now + .seconds(25)
+        let loadSeconds = 25
+        let extensions = "\(RenewalBenchmark.rateFlags) \(RenewalBenchmark.leaseFlags) --for \(loadSeconds)s"
+        let loadEnd = ContinuousClock.now + .seconds(loadSeconds)
         let load = try await LoadProcess(extensions, on: cluster, self.children)
         // Give the load generator time to claim its leases.
         try await Task.sleep(for: .seconds(5))

@@ -161,7 +161,7 @@ struct LeaseTable: Sendable {
     /// Looks up the leases of several extensions together, which is faster than one at a time.
     ///
     /// - Parameter transform: receives the index of an operation, the slot of its lease, and the holder that the operation names.
-    /// - Returns: the result of `transform` for each operation, or nil if the operation is not an extension or its lease is free.
+    /// - Returns: one element for each operation. It is the result of `transform`, or nil if the operation does not extend a held lease.
     @inline(__always)
     func mapLeases<Value>(
         extendedBy operations: ArraySlice<LeaseOperation>,

@@ -14,7 +14,7 @@ import Utilities
 ///
 /// Thread-safe. A log-in must run on the connection's event loop.
 ///
-/// The timer and the list of connected accounts retain the session until `connectionClosed` is called. These references are strong,
+/// The session's timer and the server's list of connected accounts retain the session until `connectionClosed` is called. These references are strong,
 /// because Swift retains and releases an object more slowly once it has had a weak reference.
 final class APISession: RPCHandler {
     private let connection: RPCConnectionInfo
