@@ -74,14 +74,13 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
     case bulkOverload = "overload-bulk"
     case isolatedOverload = "overload-isolated"
     case pausedOverload = "overload-paused"
-    case mixedRenewals = "mixed-renewals"
     case busyClaims = "busy-claims"
 
     static var names: String { Self.allCases.map(\.rawValue).joined(separator: ", ") }
 
     var takesMinutes: Bool {
         [
-            .leases600k, .sessions, .candidates, .faults, .overload, .bulkOverload, .renewals, .mixedRenewals, .holding,
+            .leases600k, .sessions, .candidates, .faults, .overload, .bulkOverload, .renewals, .holding,
             .peers, .isolatedOverload, .pausedOverload, .busyClaims,
         ].contains(
             self
@@ -108,12 +107,7 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
         case .sessions: return try await SessionBenchmark(children: children).measure()
         case .candidates: return try await CandidateBenchmark(children: children).measure()
         case .faults: return try await SessionFaultBenchmark(children: children).measure()
-        case .renewals, .mixedRenewals:
-            return try await RenewalBenchmark(
-                minutes: runs,
-                isMixed: self == .mixedRenewals,
-                children: children
-            ).measure()
+        case .renewals: return try await RenewalBenchmark(minutes: runs, children: children).measure()
         case .busyClaims: return try await BusyClaimBenchmark(runs: runs, children: children).measure()
         case .holding: return try await HoldingBenchmark(minutes: runs, children: children).measure()
         case .connections: return try await ConnectionBenchmark(children: children).measure()

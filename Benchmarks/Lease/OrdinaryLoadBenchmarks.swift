@@ -6,8 +6,6 @@ import MetricsClient
 /// without this load.
 struct RenewalBenchmark {
     let minutes: Int
-    /// Whether the claims use the same connections as the extensions. The controllers then read each call immediately.
-    let isMixed: Bool
     let children: ChildProcesses
 
     static let rateFlags = "--mix extend=1 --rate 5000"
@@ -20,23 +18,20 @@ struct RenewalBenchmark {
             }
             let claims = "--mix claim=1 --rate 20 --for 50s"
             let idle = try await start(claims).result().latency(of: "claim")
-            let rates = self.isMixed ? "--mix extend=250,claim=1 --rate 5020" : Self.rateFlags
-            let load = try await start("\(rates) \(Self.leaseFlags) --for \(self.minutes)m")
+            let load = try await start("\(Self.rateFlags) \(Self.leaseFlags) --for \(self.minutes)m")
             // Give the load generator time to claim its 20,000 leases before the measured claims begin.
             try await Task.sleep(for: .seconds(5))
-            let otherClient = self.isMixed ? nil : try await start(claims).result()
+            let busy = try await start(claims).result().latency(of: "claim")
             let result = try await load.result()
-            let busy = try (otherClient ?? result).latency(of: "claim")
-            let name = self.isMixed ? "mixed-renewals" : "renewals"
             return [
-                Figure("\(name).cores", unit: "cores", [result.controllerSeconds / Double(60 * self.minutes)]),
-                Figure("\(name).granted", unit: "1/s", [result.grantedPerSecond(of: "extend")]),
-                Figure("\(name).late", unit: "", [Double(result.failedExtends + result.lost)]),
-                Figure("\(name).extension-p99", unit: "ms", [try result.latency(of: "extend").p99]),
-                Figure("\(name).claim-p50-idle", unit: "ms", [idle.p50]),
-                Figure("\(name).claim-p50", unit: "ms", [busy.p50]),
-                Figure("\(name).claim-p99-idle", unit: "ms", [idle.p99]),
-                Figure("\(name).claim-p99", unit: "ms", [busy.p99]),
+                Figure("renewals.cores", unit: "cores", [result.controllerSeconds / Double(60 * self.minutes)]),
+                Figure("renewals.granted", unit: "1/s", [result.grantedPerSecond(of: "extend")]),
+                Figure("renewals.late", unit: "", [Double(result.failedExtends + result.lost)]),
+                Figure("renewals.extension-p99", unit: "ms", [try result.latency(of: "extend").p99]),
+                Figure("renewals.claim-p50-idle", unit: "ms", [idle.p50]),
+                Figure("renewals.claim-p50", unit: "ms", [busy.p50]),
+                Figure("renewals.claim-p99-idle", unit: "ms", [idle.p99]),
+                Figure("renewals.claim-p99", unit: "ms", [busy.p99]),
             ]
         }
     }

@@ -78,7 +78,7 @@ public final class ControllerConnection: Sendable {
     private static func logIn(_ rpc: RPCClient, _ configuration: ClientConfiguration) async throws -> JSONValue {
         let params: JSONValue = [
             "auth-tag": .string(configuration.account), "credentials": .string(configuration.token), "nonce": "",
-            "macaroons": [], "brief-results": true, "read-interval-ms": 0,
+            "macaroons": [], "brief-results": true,
         ]
         do {
             return try await rpc.call(

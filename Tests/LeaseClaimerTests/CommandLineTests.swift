@@ -88,13 +88,6 @@ struct CommandLineTests {
         #expect(try LoadTarget(target).path == "/model/m/api")
     }
 
-    @Test("a read interval of up to 50 ms is accepted and recorded in the result")
-    func readInterval() throws {
-        let options = try RunCommand.parse(["--read-interval", "50ms"]).options()
-        #expect(options.readIntervalMilliseconds == 50 && options.settings["read-interval"] == "50ms")
-        #expect(throws: (any Error).self) { try RunCommand.parse(["--read-interval", "51ms"]) }
-    }
-
     @Test("a schedule selects an open loop, whose load is distributed among the event loops")
     func open() throws {
         let command = try RunCommand.parse([

@@ -10,12 +10,9 @@ import Testing
 
 @Suite("Calls over a real connection", .timeLimit(.minutes(10)))
 struct RPCConnectionTests {
-    @Test("a thousand simultaneous calls each get their own response", arguments: [false, true])
-    func pipelined(hasReadInterval: Bool) async throws {
-        let router = ServerFixture.serving { connection in
-            if hasReadInterval { connection.setReadInterval(.milliseconds(1), 0) }
-            return ClosureHandler { $1.succeed($0.params) }
-        }
+    @Test("a thousand simultaneous calls each get their own response")
+    func pipelined() async throws {
+        let router = ServerFixture.serving { _ in ClosureHandler { $1.succeed($0.params) } }
         try await ServerFixture.with(router: router) { fixture in
             let client = try await fixture.client()
             try await withThrowingTaskGroup(of: (Int64, JSONValue).self) { group in

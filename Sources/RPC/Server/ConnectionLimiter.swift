@@ -126,20 +126,6 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         self.charge(ClientBudget.connectionBytes)
     }
 
-    /// See `RPCConnectionInfo.setReadInterval`.
-    func setReadInterval(_ interval: TimeAmount, serverNumber: UInt64) {
-        let pipeline = self.context?.pipeline.syncOperations
-        if let handler = try? pipeline?.handler(type: ReadIntervalHandler.self) {
-            handler.interval = interval
-        } else if interval > .zero {
-            // This fails only if the connection is closed.
-            try? pipeline?.addHandler(
-                ReadIntervalHandler(interval: interval, serverNumber: serverNumber),
-                position: .first
-            )
-        }
-    }
-
     /// Records how much memory the connection uses for requests and responses. Returns false if the connection must be closed,
     /// because its account uses too much.
     func setMemory(_ bytes: @autoclosure () -> Int) -> Bool {

@@ -212,13 +212,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
             peerCertificate: self.certificate,
             eventLoop: eventLoop,
             close: close,
-            logIn: { limiter.value.logIn(budget: $0) },
-            setReadInterval: { interval, number in
-                if limiter.eventLoop.inEventLoop {
-                    return limiter.value.setReadInterval(interval, serverNumber: number)
-                }
-                limiter.eventLoop.execute { limiter.value.setReadInterval(interval, serverNumber: number) }
-            }
+            logIn: { limiter.value.logIn(budget: $0) }
         )
     }
 

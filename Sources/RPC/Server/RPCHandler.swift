@@ -83,10 +83,6 @@ package struct RPCConnectionInfo: Sendable {
     /// Ends the limits for clients that have not logged in. The connection then uses the budget, or has no limit for its rate
     /// if that is `nil`. Call this on `eventLoop`.
     package var logIn: @Sendable (ClientBudget?) -> Void
-    /// Sets how long the server may leave requests unread; see `ReadIntervalHandler`. At first this is zero. Any thread may call it.
-    ///
-    /// Servers with different numbers read at different times within the interval.
-    package var setReadInterval: @Sendable (TimeAmount, _ serverNumber: UInt64) -> Void
 
     package init(
         id: UInt64,
@@ -94,15 +90,13 @@ package struct RPCConnectionInfo: Sendable {
         peerCertificate: NIOSSLCertificate?,
         eventLoop: any EventLoop,
         close: @escaping @Sendable (_ reason: String) -> Void,
-        logIn: @escaping @Sendable (ClientBudget?) -> Void,
-        setReadInterval: @escaping @Sendable (TimeAmount, UInt64) -> Void = { _, _ in }
+        logIn: @escaping @Sendable (ClientBudget?) -> Void
     ) {
         self.id = id
         self.peerCertificate = peerCertificate
         self.eventLoop = eventLoop
         self.close = close
         self.logIn = logIn
-        self.setReadInterval = setReadInterval
         self.address = address
     }
 }

@@ -71,12 +71,6 @@ struct LoadFlags: ParsableArguments {
     )
     var obeyHints = true
 
-    @Option(
-        help:
-            "Let the controllers read busy connections only this often: 0ms to 50ms. Delays calls, but saves processor time. By default, they do so only for connections that carry nothing but extensions."
-    )
-    var readInterval: DurationArgument?
-
     @Option(help: "The number of event loops.")
     var threads = 1
 
@@ -128,7 +122,6 @@ struct LoadFlags: ParsableArguments {
             !self.candidates || !isOpen && !isJuju,
             "--candidates does not work with --rate, --schedule and Juju's units"
         )
-        try require(self.readInterval?.milliseconds ?? 0 <= 50, "--read-interval must be at most 50ms")
         try require((1...16).contains(self.threads), "--threads must be 1 to 16")
         try require((1...10_000).contains(self.dials ?? 1), "--dials must be 1 to 10000")
         try require(

@@ -24,8 +24,6 @@ struct LoadOptions: Sendable {
     var threads: Int
     /// The maximum number of connections that each event loop opens at the same time.
     var dials: Int
-    /// The log-in parameter `read-interval-ms`.
-    var readIntervalMilliseconds: Int64?
     /// The start of the leases' names.
     var prefix: String
     /// The value of `--namespace`. Empty for the cluster's default.

@@ -86,7 +86,6 @@ struct RunCommand: AsyncParsableCommand {
             bulk: load.bulk,
             threads: load.threads,
             dials: load.dials ?? 32,
-            readIntervalMilliseconds: load.readInterval?.milliseconds,
             prefix: load.prefix ?? "leaseclaimer-\(runID)",
             namespace: load.namespace ?? "",
             runID: runID,
@@ -126,7 +125,6 @@ struct RunCommand: AsyncParsableCommand {
         }
         var settings = ["claim-time": load.claimTime.text, "bulk": "\(load.bulk)", "threads": "\(load.threads)"]
         settings["connections-are"] = load.connections?.text
-        settings["read-interval"] = load.readInterval?.text
         if self.open.isUsed {
             settings["mix"] = self.open.mix.text
             if let inFlight = self.open.inFlight {

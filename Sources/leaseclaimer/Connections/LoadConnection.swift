@@ -107,7 +107,6 @@ final class LoadConnection {
         let parameters: JSONValue = [
             "auth-tag": .string(self.account), "credentials": .string(self.loop.target.token), "nonce": "",
             "macaroons": [], "brief-results": true,
-            "read-interval-ms": self.loop.options.readIntervalMilliseconds.map(JSONValue.int) ?? .null,
         ]
         self.send(.login, "Admin", version: 3, "Login", parameters, timeout: TimeAmount(Self.connectTimeout), now: now)
         self.loop.flush(now)

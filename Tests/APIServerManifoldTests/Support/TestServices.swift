@@ -119,8 +119,6 @@ struct TestSession {
     let eventLoop: any EventLoop
     /// Yields a reason when the session asks the server to close the connection.
     let closed: AsyncStream<String>
-    let serverNumber = NIOLockedValueBox<UInt64?>(nil)
-    let readInterval = NIOLockedValueBox<TimeAmount?>(nil)
 
     init(services: APIServices, route: APIRoute, limits: SessionLimits) {
         var limits = limits
@@ -136,11 +134,7 @@ struct TestSession {
                 peerCertificate: nil,
                 eventLoop: eventLoop,
                 close: { closing.yield($0) },
-                logIn: { _ in },
-                setReadInterval: { [readInterval, serverNumber] interval, number in
-                    readInterval.withLockedValue { $0 = interval }
-                    serverNumber.withLockedValue { $0 = number }
-                }
+                logIn: { _ in }
             ),
             route: route,
             services: services,

@@ -21,8 +21,6 @@ struct Login: Sendable {
     let token: String
     /// See `APIClient.wantsBriefResults`.
     private(set) var wantsBriefResults = false
-    /// How long the client allows the server to leave its requests unread, in milliseconds. With `nil`, `AutomaticReadInterval` decides.
-    private(set) var readInterval: Int64?
     /// The version of Juju's client. Clients for Juju 2.9 send none.
     private var clientVersion: String?
 
@@ -38,7 +36,6 @@ struct Login: Sendable {
         self.token = try fields.text("credentials", bytes: 0...1_024) ?? ""
         self.clientVersion = try fields.text("client-version", bytes: 0...64)
         self.wantsBriefResults = try fields.flag("brief-results") ?? false
-        self.readInterval = try fields.whole("read-interval-ms", in: 0...50, unit: "milliseconds")
     }
 
     /// Reads the value of an HTTP header `Authorization` with the scheme `Basic`. The prefix `user-` of the name is optional.

@@ -28,7 +28,6 @@ final class APISession: RPCHandler {
     /// This token is cancelled when the connection closes or the server stops.
     private let waitCancellation = CancellationToken()
     private let combiner: CallCombiner
-    private let readInterval = NIOLockedValueBox(AutomaticReadInterval())
     private let timer = NIOLockedValueBox<Scheduled<Void>?>(nil)
 
     init(
@@ -60,7 +59,6 @@ final class APISession: RPCHandler {
 
     func handle(_ request: RPCRequest, reply: RPCReply) {
         self.combiner.startWaiting()
-        self.updateReadInterval(canWait: false)
         let name = RPCCallName(facade: request.facade, version: request.version, method: request.method)
         let reply = self.services.meter.counting(name, reply)
         guard self.services.gate.isOpen else { return reply.fail(.stopping) }
@@ -121,7 +119,6 @@ final class APISession: RPCHandler {
                 BulkFastPath.countOrdinaryItems(parameters)
             })
         {
-            self.updateReadInterval(canWait: false)
             return { reply in
                 self.services.meter.counting(call, reply).succeed {
                     $0.writeRefusals(rejection, count: count, isBrief: client.wantsBriefResults)
@@ -137,7 +134,6 @@ final class APISession: RPCHandler {
                 ids: client.operationIDs
             )
         else { return nil }
-        self.updateReadInterval(canWait: AutomaticReadInterval.canWait(operations, timeout: timeout))
         return { reply in
             do throws(RPCFailure) { try client.authorize(operations, raft: self.services.raft.current) } catch {
                 self.services.audit.record(error, client, method: "Lease.\(method.name.method)")
@@ -147,11 +143,6 @@ final class APISession: RPCHandler {
             let reply = self.services.meter.counting(method.name, reply)
             self.services.perform(operations, by: client, timeout: timeout, cancellation: self.cancellation, reply)
         }
-    }
-
-    private func updateReadInterval(canWait: Bool) {
-        guard let interval = self.readInterval.withLockedValue({ $0.received(canWait: canWait) }) else { return }
-        self.connection.setReadInterval(interval, self.services.identity.id)
     }
 
     // MARK: Plain HTTP
@@ -259,10 +250,6 @@ final class APISession: RPCHandler {
             }
             self.state.withLockedValue { $0.loggedIn(as: client, now: .now()) }
             self.connection.logIn(client.quota?.requests)
-            if let interval = login.readInterval {
-                self.readInterval.withLockedValue { $0.disable() }
-                self.connection.setReadInterval(.milliseconds(interval), self.services.identity.id)
-            }
             // The timer is still set to the time limit for the log-in. Set it again: an agent must now call
             // `Pinger.Ping` in time, and a user has no time limit.
             self.checkTimeout()
