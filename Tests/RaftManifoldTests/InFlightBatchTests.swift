@@ -6,23 +6,6 @@ import Testing
 @testable import RaftManifold
 
 @Suite struct InFlightBatchTests {
-    @Test("a read or a revoke makes a batch urgent, but a claim does not")
-    func urgency() {
-        let key = LeaseKey(namespace: "lease", model: "model", name: "db")
-        let claim = LeaseCommand.claim(key, holder: "a", milliseconds: 1_000)
-        for (last, isUrgent) in [(claim, false), (.revoke(key, holder: "a", force: false), true), (nil, true)]
-            as [(LeaseCommand?, Bool)]
-        {
-            let submissions = [claim, last].map { command in
-                let operation = command.map {
-                    LeaseOperation(id: OperationID(high: 0, low: 1), notAfter: .zero, command: $0)
-                }
-                return Submission(operation: operation, deadline: .zero) { _ in }
-            }
-            #expect(InFlightBatch(tag: 1, proposedAt: .zero, submissions: submissions).isUrgent == isUrgent)
-        }
-    }
-
     @Test("each operation receives its own result, and reads receive only the index")
     func results() {
         let outcomes = NIOLockedValueBox<[String: OperationOutcome]>([:])

@@ -42,24 +42,6 @@ import Utilities
         try await bench.close()
     }
 
-    @Test("a delayed entry is sent even if no other message follows")
-    func delayedEntry() async throws {
-        let bench = try await ShellBench()
-        var sent = bench.sent.stream.makeAsyncIterator()
-        for message in [Message.entries(1...1), .entries(2...2)] {
-            let isDelayed = try await bench.onLoop { shell in
-                shell.appends.committed(proposedAt: .sinceBoot() + .seconds(60), without: [ServerID(2)])
-                shell.send(message, to: ServerID(2))
-                return !shell.appends.isEmpty
-            }
-            #expect(isDelayed)
-            #expect(await sent.next() == message)
-        }
-        await bench.store.waitForSave()
-        bench.store.release()
-        try await bench.close()
-    }
-
     @Test("a caller whose deadline has passed is notified although its entry was never applied")
     func expiredWaiters() async throws {
         let bench = try await ShellBench()

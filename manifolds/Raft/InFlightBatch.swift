@@ -10,14 +10,6 @@ struct InFlightBatch {
     let proposedAt: Uptime
     let submissions: [Submission]
 
-    /// Whether clients of any follower may be waiting for this entry, because it has a read or a critical operation such as a revoke.
-    var isUrgent: Bool {
-        self.submissions.indices.contains {
-            let operationClass = self.submissions[$0].operationClass
-            return operationClass == .read || operationClass == .critical
-        }
-    }
-
     /// Sends the results of the applied log entry to the callers.
     ///
     /// - Parameter results: one result for each operation, or `nil` if the entry could not be decoded. Such an entry

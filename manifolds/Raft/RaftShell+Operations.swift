@@ -72,9 +72,7 @@ extension RaftShell {
             bytes: entry.count
         )
         self.lastTag += 1
-        let proposed = InFlightBatch(tag: self.lastTag, proposedAt: now, submissions: batch.submissions)
-        if proposed.isUrgent { self.appends.suspend() }
-        self.inFlight.append(proposed)
+        self.inFlight.append(InFlightBatch(tag: self.lastTag, proposedAt: now, submissions: batch.submissions))
         let operations = batch.submissions.lazy.map { $0.operations }
         if let pause = self.node.machine.replica.read({ $0.pause(after: operations) }) {
             self.pauseTimer = self.parts.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(pause)) {
@@ -98,11 +96,7 @@ extension RaftShell {
         let now = Uptime.sinceBoot()
         let batch = tag.flatMap { self.takeInFlight($0) }
         self.parts.meter.applied(output, after: batch.map { now - $0.proposedAt }, now: now)
-        guard let batch else { return }
-        batch.reply(output.results, index: index)
-        let lagging = self.node.configuration.servers.map(\.id).filter { self.node.lastCommitted(storedBy: $0) < index }
-        // Followers apply an entry when the next message reports its commit. So that message must not be delayed after an urgent entry.
-        self.appends.committed(proposedAt: batch.proposedAt, without: batch.isUrgent ? [] : lagging)
+        batch?.reply(output.results, index: index)
     }
 
     /// Replies to the callers of a batch that could not be proposed, or whose outcome is unknown.

@@ -73,7 +73,6 @@ final class RaftShell {
     /// The callers that wait for a change of the members, by tag.
     var memberChanges: [UInt64: (MemberChangeFailure?) -> Void] = [:]
     var lag = LagReports()
-    var appends = AppendBatcher()
 
     /// The actions that are not performed yet. While a term and vote are being written to the disk, all later actions
     /// wait here.
@@ -83,7 +82,6 @@ final class RaftShell {
     private var isSaving = false
     private var isPerforming = false
     private var timer: (at: Milliseconds, task: Scheduled<Void>)?
-    private var appendTimer: Scheduled<Void>?
     private var handovers: [EventLoopPromise<Void>] = []
 
     init(node: consuming Node<LeaseMachine>, parts: Parts) {
@@ -134,7 +132,6 @@ final class RaftShell {
         self.timer?.task.cancel()
         self.timer = nil
         self.pauseTimer.take()?.cancel()
-        self.sendDelayedEntries()
         self.parts.operations.detach(self.parts.consumer)
         for batch in exchange(&self.inFlight, with: []) { batch.submissions.reply(.unknown(Rejection(.stopping))) }
         self.waiters.failAll()
@@ -277,21 +274,10 @@ final class RaftShell {
             if message.lacksData { self.waitingForDisk[peer] = [] }
         }
         if message.lacksData {
-            self.sendDelayedEntries()
-            return self.parts.disk.loadData(of: message, for: peer)
+            self.parts.disk.loadData(of: message, for: peer)
+        } else {
+            self.parts.send(message, peer)
         }
-        self.appends.add(message, for: peer, now: .sinceBoot(), send: self.parts.send)
-        guard !self.appends.isEmpty, self.appendTimer == nil else { return }
-        let delay = TimeAmount(AppendBatcher.longestDelay)
-        self.appendTimer = self.parts.eventLoop.assumeIsolated().scheduleTask(in: delay) {
-            self.appendTimer = nil
-            self.sendDelayedEntries()
-        }
-    }
-
-    private func sendDelayedEntries() {
-        self.appendTimer.take()?.cancel()
-        self.appends.flush(send: self.parts.send)
     }
 
     private func encodeSnapshot(at index: LogIndex) {
