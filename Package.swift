@@ -58,9 +58,7 @@ let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift
 func settings(of name: String) -> [SwiftSetting] {
     // These modules run for each lease operation. Swift's run-time checks for exclusive access to memory would take 5 % of their
     // time, so release builds omit them. The tests use debug builds, which keep the checks.
-    let frequent = [
-        "ServerTLS", "RPC", "PeerLink", "APIServer", "LeaseManager", "OperationHub", "Raft", "leaseclaimer",
-    ]
+    let frequent = ["RPC", "PeerLink", "APIServer", "LeaseManager", "OperationHub", "Raft", "leaseclaimer"]
     // These modules run rarely. They are optimized for size, so that the agent needs less memory.
     let rare = [
         "ClusterIdentity", "HoldfastAgent", "Prometheus", "Systemd", "DataDirectory", "HealthMonitor", "Identity",
@@ -160,7 +158,6 @@ let package = Package(
 
         .target(name: "CFileIdentity"),
         .target(name: "CProcess"),
-        .target(name: "CServerTLS", dependencies: [nioSSL]),
         .systemLibrary(name: "CChecksum"),
         .systemLibrary(name: "CPrefetch"),
 
@@ -187,8 +184,7 @@ let package = Package(
         // Libraries with effects
         library("Prometheus", ["Utilities", metrics]),
         library("LogStore", ["CFileIdentity", "Checksum", "Consensus", sqlite]),
-        library("ServerTLS", ["CServerTLS", nioCore, nioSSL]),
-        library("ClusterIdentity", ["ServerTLS", "Utilities", nioSSL, openSSL]),
+        library("ClusterIdentity", ["Utilities", nioSSL, openSSL]),
         library(
             "RPC",
             ["Utilities", deque, heap, logging, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
@@ -231,8 +227,9 @@ let package = Package(
         manifold(
             "APIServer",
             [
-                "ClusterIdentity", "Dashboard", "Leases", "PeerLink", "RPC", "ServerTLS", deque, nioConcurrency,
-                nioCore, nioHTTP1, nioPosix, nioSSL,
+                "ClusterIdentity", "Dashboard", "Leases", "PeerLink", "RPC", deque, nioConcurrency, nioCore, nioHTTP1,
+                nioPosix,
+                nioSSL,
             ]
         ),
 
@@ -330,8 +327,8 @@ let package = Package(
         .target(
             name: "PeerTesting",
             dependencies: [
-                "ClusterIdentity", "HoldfastResources", "PeerLink", "RPC", "ServerTLS", logging, nioConcurrency,
-                nioCore, nioHTTP1, nioPosix,
+                "ClusterIdentity", "HoldfastResources", "PeerLink", "RPC", logging, nioConcurrency, nioCore, nioHTTP1,
+                nioPosix,
             ],
             path: "Tests/PeerTesting",
             swiftSettings: settings
@@ -386,8 +383,8 @@ let package = Package(
         tests(
             "RPCTests",
             [
-                "RPC", "ServerTLS", "Utilities", logging, nioConcurrency, nioCore, nioEmbedded, nioHTTP1, nioPosix,
-                nioSSL, nioWebSocket,
+                "RPC", "Utilities", logging, nioConcurrency, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL,
+                nioWebSocket,
             ]
         ),
         tests(
@@ -409,8 +406,8 @@ let package = Package(
         tests(
             "HoldfastClientTests",
             [
-                "HoldfastClient", "Holding", "RPC", "ServerTLS", logging, metrics, metricsTestKit, nioConcurrency,
-                nioCore, nioHTTP1, nioPosix, nioSSL,
+                "HoldfastClient", "Holding", "RPC", logging, metrics, metricsTestKit, nioConcurrency, nioCore, nioHTTP1,
+                nioPosix, nioSSL,
             ]
         ),
         tests(
@@ -436,8 +433,7 @@ let package = Package(
             "APIServerManifoldTests",
             [
                 "APIServerManifold", "ClusterIdentity", "DependencyEngine", "HoldfastResources", "LeaseQueue",
-                "Leases", "PeerLink", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioEmbedded, nioHTTP1,
-                nioPosix, nioSSL,
+                "Leases", "PeerLink", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
         tests(

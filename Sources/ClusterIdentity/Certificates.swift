@@ -1,6 +1,5 @@
 package import FoundationEssentials
 import NIOSSL
-import ServerTLS
 
 /// The certificate of a controller and the authorities that it trusts, after they have been checked.
 package struct Certificates: Sendable {
@@ -23,7 +22,7 @@ package struct Certificates: Sendable {
     package let issuer: Summary
     package let own: Summary
     let controller: CertificateAndKey
-    let serverTLS: ServerTLSContext
+    let serverTLS: NIOSSLContext
     let peerTLS: NIOSSLContext
 
     /// When the certificate of the controller or of its issuer expires, whichever is earlier.
@@ -93,11 +92,13 @@ package struct Certificates: Sendable {
             )
             let roots = NIOSSLTrustRoots.certificates(try NIOSSLCertificate.fromPEMBytes(Array(authority.utf8)))
 
-            self.serverTLS = try ServerTLSContext(
-                chain: controller.certificate,
-                privateKey: controller.privateKey,
-                authorities: authority
-            )
+            var server = TLSConfiguration.makeServerConfiguration(certificateChain: chain, privateKey: privateKey)
+            server.minimumTLSVersion = .tlsv12
+            // The default also allows P-384, with which a client could make each handshake several times as expensive.
+            server.curves = [.x25519_MLKEM768, .x25519, .secp256r1]
+            server.certificateVerification = .optionalVerification
+            server.trustRoots = roots
+            self.serverTLS = try NIOSSLContext(configuration: server)
 
             var peer = TLSConfiguration.makeClientConfiguration()
             peer.minimumTLSVersion = .tlsv12

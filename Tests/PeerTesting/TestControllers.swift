@@ -8,7 +8,6 @@ import NIOHTTP1
 import NIOPosix
 package import PeerLink
 import RPC
-import ServerTLS
 
 /// An API server that only accepts connections from other controllers. It listens on a real port with TLS.
 package final class TestAPIServer: APIServer {
@@ -23,7 +22,7 @@ package final class TestAPIServer: APIServer {
             host: "127.0.0.1",
             port: port,
             group: MultiThreadedEventLoopGroup.singleton,
-            tls: { try identity.serverTLS.makeHandler() },
+            tls: { identity.serverTLS },
             logger: .silent
         ) { request in
             guard request.path == PeerLinks.path, let certificate = request.peerCertificate,

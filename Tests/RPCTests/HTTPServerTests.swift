@@ -5,7 +5,6 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOWebSocket
-import ServerTLS
 import TestSupport
 import Testing
 import Utilities
@@ -496,7 +495,7 @@ struct HTTPServerTests {
                     host: "127.0.0.1",
                     port: fixture.port,
                     group: ServerFixture.group,
-                    tls: tls.makeHandler,
+                    tls: { tls },
                     logger: Logger(label: "test"),
                     router: ServerFixture.echo()
                 )
@@ -509,7 +508,7 @@ struct HTTPServerTests {
                     host: "192.0.2.1",
                     port: 0,
                     group: ServerFixture.group,
-                    tls: tls.makeHandler,
+                    tls: { tls },
                     logger: Logger(label: "test"),
                     router: ServerFixture.echo()
                 )

@@ -1,4 +1,5 @@
 import NIOConcurrencyHelpers
+import NIOSSL
 import Testing
 
 @testable import RPC
@@ -9,10 +10,10 @@ struct ListenerTests {
     func contextOfTheMoment() async throws {
         let current = NIOLockedValueBox(try ServerFixture.serverTLS())
         try await ServerFixture.with(tls: { current.withLockedValue { $0 } }) { fixture in
-            let old = try await fixture.client(asPeer: true)
-            let strict = try ServerFixture.serverTLS(trusting: TestCertificates.foreignAuthority)
+            let old = try await fixture.client(maximum: .tlsv12)
+            let strict = try ServerFixture.serverTLS(minimum: .tlsv13)
             current.withLockedValue { $0 = strict }
-            await #expect(throws: RPCConnectError.self) { _ = try await fixture.client(asPeer: true) }
+            await #expect(throws: RPCConnectError.self) { _ = try await fixture.client(maximum: .tlsv12) }
             let new = try await fixture.client()
             for client in [old, new] {
                 let answer = try await client.call(facade: "F", version: 1, method: "M", params: ["a": "b"])

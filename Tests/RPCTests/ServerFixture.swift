@@ -5,7 +5,6 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOWebSocket
-import ServerTLS
 
 @testable import RPC
 
@@ -28,7 +27,7 @@ struct ServerFixture {
     /// Starts a server that calls `tls` for each new connection to get the current TLS context, runs `body`, and closes
     /// the server.
     static func with(
-        tls: @escaping @Sendable () -> ServerTLSContext,
+        tls: @escaping @Sendable () -> NIOSSLContext,
         limits: HTTPServerLimits = .init(),
         router: @escaping HTTPRouter = Self.echo(),
         _ body: (ServerFixture) async throws -> Void
@@ -37,7 +36,7 @@ struct ServerFixture {
             host: "127.0.0.1",
             port: 0,
             group: Self.group,
-            tls: { try tls().makeHandler() },
+            tls: tls,
             limits: limits,
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
             router: router
@@ -52,12 +51,21 @@ struct ServerFixture {
         await server.close(grace: .zero)
     }
 
-    static func serverTLS(trusting authority: String = TestCertificates.authority) throws -> ServerTLSContext {
-        try ServerTLSContext(
-            chain: TestCertificates.controller,
-            privateKey: TestCertificates.controllerKey,
-            authorities: authority
+    static func serverTLS(minimum: TLSVersion = .tlsv12) throws -> NIOSSLContext {
+        var configuration = TLSConfiguration.makeServerConfiguration(
+            certificateChain: [
+                .certificate(try NIOSSLCertificate(bytes: Array(TestCertificates.controller.utf8), format: .pem))
+            ],
+            privateKey: .privateKey(
+                try NIOSSLPrivateKey(bytes: Array(TestCertificates.controllerKey.utf8), format: .pem)
+            )
         )
+        configuration.trustRoots = .certificates([
+            try NIOSSLCertificate(bytes: Array(TestCertificates.authority.utf8), format: .pem)
+        ])
+        configuration.certificateVerification = .optionalVerification
+        configuration.minimumTLSVersion = minimum
+        return try NIOSSLContext(configuration: configuration)
     }
 
     static func clientTLS(
@@ -102,11 +110,11 @@ struct ServerFixture {
 
     static func echo() -> HTTPRouter { Self.serving { _ in ClosureHandler { $1.succeed($0.params) } } }
 
-    func client(asPeer: Bool = false) async throws -> RPCClient {
+    func client(maximum: TLSVersion? = nil) async throws -> RPCClient {
         try await RPCClient.connect(
             host: "127.0.0.1",
             port: self.port,
-            tls: try Self.clientTLS(asPeer: asPeer),
+            tls: try Self.clientTLS(maximum: maximum),
             group: Self.group,
             timeout: .seconds(60)
         )

@@ -184,7 +184,6 @@ private struct ShellBench: Sendable {
     let threads = RaftThreads(eventLoop: MultiThreadedEventLoopGroup.singleton.next())
     let access: RaftAccess
     let halts: AsyncStream<NodeHalt>
-    let sent = AsyncStream.makeStream(of: Message.self)
     private let mailbox: RaftMailbox
 
     var loop: any EventLoop { self.threads.eventLoop }
@@ -209,7 +208,7 @@ private struct ShellBench: Sendable {
         self.mailbox = mailbox
         self.access = RaftAccess(mailbox: mailbox, replica: replica, meter: meter, status: status, events: events)
         self.halts = halts
-        let (store, threads, sent) = (self.store, self.threads, self.sent.continuation)
+        let (store, threads) = (self.store, self.threads)
         try await loop.submit {
             let server = Server(id: ServerID(1), address: "127.0.0.1:20001")
             let now = Milliseconds(clamping: Uptime.sinceBoot().wholeMilliseconds)
@@ -225,7 +224,7 @@ private struct ShellBench: Sendable {
                 parts: RaftShell.Parts(
                     eventLoop: loop,
                     disk: DiskQueue(store: store, pool: threads.disk, eventLoop: loop),
-                    send: { message, _ in sent.yield(message) },
+                    send: { _, _ in },
                     snapshots: threads.snapshots,
                     operations: TestOperations(),
                     limits: RaftShell.Limits(operations: 16, bytes: 1 << 20),

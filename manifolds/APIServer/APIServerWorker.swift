@@ -7,7 +7,6 @@ import NIOConcurrencyHelpers
 import NIOCore
 import PeerLink
 import RPC
-import ServerTLS
 import Utilities
 
 /// Serves the agent's ports: JSON-RPC for clients, connections of other controllers, the health check and metrics.
@@ -53,7 +52,7 @@ package struct APIServerWorker: Worker {
                 port: address.port,
                 socket: socket,
                 group: group,
-                tls: { try services.identity.serverTLS.makeHandler() },
+                tls: { services.identity.serverTLS },
                 limits: limits,
                 logger: logger,
                 router: route

@@ -45,7 +45,6 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         didSet { self.codec.splitter?.isDropping = !self.acceptsRequests }
     }
     private var handler: (any RPCHandler)?
-    private var certificate: NIOSSLCertificate?
     private var context: ChannelHandlerContext?
     /// When the connection is closed, unless a request arrives or a response has been sent before.
     private var deadline: NIODeadline
@@ -109,7 +108,6 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if let certificate = event as? NIOSSLCertificate { self.certificate = certificate }
         if event is ConnectionLimiter.Resumed { self.handleNext() }
         context.fireUserInboundEventTriggered(event)
     }
@@ -120,7 +118,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         case HTTPParserError.headerOverflow, is ByteToMessageDecoderError:
             self.reject(HTTPResponse(.requestHeaderFieldsTooLarge, "address and headers of the request are too large"))
         case is HTTPParserError: self.reject(HTTPResponse(.badRequest, "not a valid HTTP request"))
-        case _ where ["CERTIFICATE", "UNKNOWN_CA"].contains(where: "\(error)".contains):
+        case NIOSSLError.handshakeFailed(let cause)
+        where ["CERTIFICATE", "UNKNOWN_CA"].contains(where: "\(cause)".contains):
             self.server.warn(
                 "certificate",
                 """
@@ -160,7 +159,9 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         guard !self.server.connections(on: context.eventLoop).isDraining else {
             return self.write(HTTPResponse(.serviceUnavailable, "apiserver shutdown in progress"), to: head)
         }
-        var request = HTTPRequest(path: String(head.uri.prefix { $0 != "?" }), peerCertificate: self.certificate)
+        // This call throws if the connection has no TLS handler.
+        let certificate = try? context.pipeline.syncOperations.nioSSL_peerCertificate()
+        var request = HTTPRequest(path: String(head.uri.prefix { $0 != "?" }), peerCertificate: certificate)
         (request.method, request.headers, request.body) = (head.method, head.headers, body)
         // The HTTP decoder stops after a request for an upgrade. So the connection cannot be used for another request.
         let isReusable = head.isKeepAlive && !head.headers.contains(name: "upgrade")
@@ -169,10 +170,10 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         case .rpc where self.handler != nil, .detach where self.handler != nil:
             self.write(HTTPResponse(.badRequest, "use a new connection for an upgrade"), to: head)
         case .detach(let protocolName, let attach):
-            self.upgrade(head, to: protocolName, context: context, attach: attach)
+            self.upgrade(head, certificate, to: protocolName, context: context, attach: attach)
         case .respond(let response): self.write(response, to: head, keepAlive: isReusable)
         // If there are too many connections, reject clients, but not controllers. Only controllers have certificates.
-        case _ where self.server.loggedInCount >= limit && !self.limiter.isLoggedIn && self.certificate == nil:
+        case _ where self.server.loggedInCount >= limit && !self.limiter.isLoggedIn && certificate == nil:
             self.server.warn(
                 "connections",
                 "rejecting clients, because \(limit) are connected: raise \"limits.connections\" or the limit of open files"
@@ -184,7 +185,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
             let handler =
                 self.handler
                 ?? makeHandler(
-                    self.info(on: eventLoop) { _ in
+                    self.info(certificate, on: eventLoop) { _ in
                         eventLoop.execute { connection.value.closeAfterResponse() }
                     }
                 )
@@ -195,11 +196,12 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
                 eventLoop.execute { connection.value.write(response, to: head, keepAlive: isReusable) }
             }
         case .rpc(let makeHandler):
-            self.upgradeToWebSocket(head, context: context, makeHandler: makeHandler)
+            self.upgradeToWebSocket(head, certificate, context: context, makeHandler: makeHandler)
         }
     }
 
     private func info(
+        _ certificate: NIOSSLCertificate?,
         on eventLoop: any EventLoop,
         close: @escaping @Sendable (String) -> Void
     )
@@ -209,7 +211,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         return RPCConnectionInfo(
             id: self.id,
             address: self.limiter.address,
-            peerCertificate: self.certificate,
+            peerCertificate: certificate,
             eventLoop: eventLoop,
             close: close,
             logIn: { limiter.value.logIn(budget: $0) }
@@ -272,6 +274,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
 
     private func upgradeToWebSocket(
         _ request: HTTPRequestHead,
+        _ certificate: NIOSSLCertificate?,
         context: ChannelHandlerContext,
         makeHandler: @escaping @Sendable (RPCConnectionInfo) -> any RPCHandler
     ) {
@@ -293,7 +296,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
                 self.switchProtocol(headers, context: context) { channel in
                     let session = RPCSession(server: self.server, limiter: self.limiter, eventLoop: channel.eventLoop) {
                         close in
-                        makeHandler(self.info(on: channel.eventLoop, close: close))
+                        makeHandler(self.info(certificate, on: channel.eventLoop, close: close))
                     }
                     let connections = self.server.connections(on: channel.eventLoop)
                     connections.insert(session, id: self.id)
@@ -306,6 +309,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
 
     private func upgrade(
         _ request: HTTPRequestHead,
+        _ certificate: NIOSSLCertificate?,
         to protocolName: String,
         context: ChannelHandlerContext,
         attach: @escaping @Sendable (any Channel, NIOSSLCertificate) -> EventLoopFuture<Void>

@@ -3,6 +3,7 @@ package import Logging
 package import NIOCore
 import NIOHTTP1
 package import NIOPosix
+package import NIOSSL
 
 /// A TLS server on one port for JSON-RPC over WebSockets, plain HTTP requests, and upgrades to other protocols.
 /// Thread-safe.
@@ -39,8 +40,9 @@ package final class HTTPServer: Sendable {
     ///
     /// - Parameters:
     ///   - socket: a listening socket to use instead of `host` and `port`. It stays open when the server closes.
-    ///   - tls: returns the TLS handler for a new connection; see `ServerTLSContext.makeHandler`. It runs on the connection's
-    ///     event loop and must not block.
+    ///   - tls: returns the TLS context for a new connection. It is called for each connection, so that new connections
+    ///     use a renewed certificate while existing ones stay open. It runs on the connection's event loop and must not
+    ///     block.
     ///   - router: chooses the response to each request.
     /// - Throws: `HTTPServerError`.
     package static func bind(
@@ -48,7 +50,7 @@ package final class HTTPServer: Sendable {
         port: Int,
         socket: Int32? = nil,
         group: any EventLoopGroup,
-        tls: @escaping @Sendable () throws -> any ChannelHandler,
+        tls: @escaping @Sendable () -> NIOSSLContext,
         limits: HTTPServerLimits = .init(),
         logger: Logger,
         router: @escaping HTTPRouter
@@ -73,7 +75,7 @@ package final class HTTPServer: Sendable {
                 .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .childChannelOption(.writeBufferWaterMark, value: waterMark)
                 .childChannelOption(.recvAllocator, value: Self.receiveBuffers)
-                // With several reads in a row, a connection would keep several receive buffers, and could not be paused in between.
+                // With several reads in a row, SwiftNIO SSL would need and keep a larger buffer for the decrypted bytes.
                 .childChannelOption(.maxMessagesPerRead, value: 1)
                 .childChannelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {
@@ -107,14 +109,14 @@ package final class HTTPServer: Sendable {
         try self.configure(channel, tls: nil, context: context)
     }
 
-    private static func configure(_ channel: any Channel, tls: (any ChannelHandler)?, context: ServerContext) throws {
+    private static func configure(_ channel: any Channel, tls: NIOSSLContext?, context: ServerContext) throws {
         let limiter = ConnectionLimiter(
             server: context,
             id: context.admit(),
             address: channel.remoteAddress?.ipAddress ?? ""
         )
         try channel.pipeline.syncOperations.addHandler(limiter)
-        if let tls { try channel.pipeline.syncOperations.addHandler(tls) }
+        if let tls { try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: tls)) }
         let headBytes = context.limits.requestHeadBytes
         var limits = NIOHTTPDecoderLimitConfiguration()
         limits.maxHeaderFieldSize = headBytes

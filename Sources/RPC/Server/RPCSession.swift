@@ -58,8 +58,7 @@ final class RPCSession: ChannelDuplexHandler {
 
     /// The largest number of bytes in one write.
     ///
-    /// The channel keeps the buffer of a write until its last byte is sent, but `checkMemory` counts only unsent bytes. So each buffer must
-    /// be small. This number of bytes and their encryption fit into 16 KiB.
+    /// SwiftNIO SSL keeps a buffer as large as the largest write. This number of bytes and their encryption fit into 16 KiB.
     private static let writeBytes = 16_000
     /// Messages with more bytes than this are handled by `largeMessageThreads`, so that they do not delay other connections.
     private static let largeMessageBytes = 16 << 10

@@ -3,8 +3,8 @@ import NIOConcurrencyHelpers
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import NIOSSL
 import RPC
-import ServerTLS
 
 @testable import HoldfastClient
 
@@ -35,7 +35,7 @@ final class FakeController: Sendable {
             host: "127.0.0.1",
             port: 0,
             group: MultiThreadedEventLoopGroup.singleton,
-            tls: tls.makeHandler,
+            tls: { tls },
             logger: Logger(label: "fake") { _ in SwiftLogNoOpLogHandler() }
         ) { request in
             guard request.path == "/model/m-1/api" else { return .respond(HTTPResponse(.notFound, "nothing here")) }
@@ -79,11 +79,16 @@ final class FakeController: Sendable {
         func connectionClosed() {}
     }
 
-    private static func tls() throws -> ServerTLSContext {
-        try ServerTLSContext(
-            chain: TestCertificates.controller,
-            privateKey: TestCertificates.controllerKey,
-            authorities: TestCertificates.authority
+    private static func tls() throws -> NIOSSLContext {
+        try NIOSSLContext(
+            configuration: .makeServerConfiguration(
+                certificateChain: [
+                    .certificate(try NIOSSLCertificate(bytes: Array(TestCertificates.controller.utf8), format: .pem))
+                ],
+                privateKey: .privateKey(
+                    try NIOSSLPrivateKey(bytes: Array(TestCertificates.controllerKey.utf8), format: .pem)
+                )
+            )
         )
     }
 }
