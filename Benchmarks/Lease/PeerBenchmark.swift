@@ -15,7 +15,6 @@ struct PeerBenchmark {
         var etcd: String
         /// The arguments of `leaseclaimer`.
         var holdfast: String
-        var leases = 10_000
         var isLatency = false
     }
 
@@ -25,13 +24,11 @@ struct PeerBenchmark {
         Work(name: "extensions", etcd: "extend:256", holdfast: "--mix extend=1 --in-flight 256"),
         Work(name: "bulk", etcd: "batch128:32", holdfast: "--mix extend=1 --in-flight 4096 --bulk 128"),
         Work(name: "one-claim", etcd: "claim:1", holdfast: "--mix claim=1 --in-flight 1", isLatency: true),
-        // etcd and Holdfast both answer these heartbeats from memory. Holdfast first replicates one heartbeat of each session.
-        // The small number of sessions and the short time-out let it finish that before the measurement begins.
+        // etcd answers these from memory. Holdfast collects and replicates them, so it needs more of them in flight.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",
-            holdfast: "--mix extend=1 --in-flight 256 --namespace session --timeout 400ms",
-            leases: 1_000
+            holdfast: "--mix extend=1 --in-flight 4096 --namespace session --timeout 400ms"
         ),
     ]
 
@@ -72,7 +69,7 @@ struct PeerBenchmark {
             func run(_ more: String) async throws -> LoadResult {
                 // As with etcd, no lease expires during a run.
                 let arguments =
-                    "\(work.holdfast) --leases \(work.leases) --claim-time 1h --fresh-time 1h --connections 16 \(more)"
+                    "\(work.holdfast) --leases 10000 --claim-time 1h --fresh-time 1h --connections 16 \(more)"
                 return try await LoadProcess(arguments, on: cluster, only: cluster.leader(), self.children).result()
             }
             // As with etcd, the first second is not measured. `grantedPerSecond` also leaves out the last one.

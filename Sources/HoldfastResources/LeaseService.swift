@@ -112,13 +112,13 @@ package protocol LeaseService: Sendable {
     /// has an outcome. Shortly after the time-out, operations that still have none get the outcome `rejected` or
     /// `unknown`.
     ///
-    /// An operation that is sent twice with the same id and time limit (`notAfter`) is applied only once. If a session already
-    /// lasts longer than its extension requests, this controller may grant the extension without asking the leader.
+    /// An operation that is sent twice with the same id and time limit (`notAfter`) is applied only once.
     func perform(_ call: LeaseCall)
 
     /// Performs the operations of separate requests as one call, which needs less processor time.
     ///
-    /// There must be at least one operation. They must be all claims, all heartbeats or all other extensions, and none may be critical.
+    /// There must be at least one operation. They must be all claims or all extensions. None may be critical or
+    /// extend a session.
     ///
     /// - Returns: false if the operations need separate calls, for example during an overload. The lease manager has then performed nothing
     ///   and does not call `completion`. The caller must pass each operation to `perform` separately.

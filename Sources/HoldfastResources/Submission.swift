@@ -156,7 +156,7 @@ package enum OperationOutcome: Sendable, Hashable {
     /// that has applied this entry can answer the read. A grant may lack its holder; see `ReplyReceiver.needsHolders`.
     ///
     /// The lease manager also uses this for a claim that it denies itself, because another client holds the lease.
-    /// `index` is then the last entry that this controller has applied. For a heartbeat that it answers itself, `index` is 0.
+    /// `index` is then the last entry that this controller has applied.
     case applied(OperationResult?, index: UInt64)
     /// The operation was not applied, and this submission will not cause it to be applied later.
     case rejected(Rejection)

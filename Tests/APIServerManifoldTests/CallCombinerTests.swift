@@ -48,12 +48,6 @@ import Testing
         )
     }
 
-    @Test("up to 32 heartbeats form a group")
-    func heartbeats() async throws {
-        let calls = (0..<33).map { self.call($0, isClaim: false, in: LeaseNamespace.session) }
-        #expect(try await self.combine(calls) == [Array(0..<32), [32]])
-    }
-
     @Test("a group has one time-out, and only claims, only heartbeats or only other extensions")
     func keys() async throws {
         let calls = [
@@ -75,7 +69,7 @@ import Testing
     /// Performs a group with claims of the leases `0` and `1`, and returns the meter that counts them.
     private func performPair(with leases: FakeLeases) throws -> APIMeter {
         let group = CallCombiner.Group(
-            key: .init(method: .claim, isHeartbeat: false, timeout: .seconds(3), isBrief: false),
+            key: .init(method: .claim, timeout: .seconds(3), isBrief: false),
             operations: self.call(0).operations + self.call(1).operations,
             replies: [0, 1].map { position in
                 RPCReply { response in

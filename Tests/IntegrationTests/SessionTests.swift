@@ -24,38 +24,6 @@ import Testing
         }
     }
 
-    @Test("each controller answers frequent heartbeats without storing a result, until the session ends")
-    func frequentHeartbeats() async throws {
-        try await TestCluster.withClient { client, cluster in
-            let session = Lease("s1", namespace: "session")
-            let token = try #require(try await client.claim(session, holder: "a", for: .seconds(3_600)).token)
-            let item: JSONValue = [
-                "namespace": "session", "lease": "s1", "holder": "a", "duration-ms": 3_600_000,
-                "token": .int(Int64(token)),
-            ]
-            func heartbeat(_ connection: RPCClient) async throws -> JSONValue? {
-                let call: JSONValue = ["leases": [item], "timeout-ms": 2_000]
-                return try await connection.call(facade: "Lease", version: 1, method: "Extend", params: call)[
-                    "results"
-                ]?
-                .array?.first
-            }
-            var connections: [RPCClient] = []
-            for id in 1...3 as ClosedRange<UInt64> { connections.append(try await cluster.connect(id)) }
-            for connection in connections {
-                // The controller chooses a `not-after-ms` only for operations that it sends to the leader.
-                try await eventually("the controller answers from memory") {
-                    let result = try await heartbeat(connection)
-                    return result?["not-after-ms"] == nil && result?["expires-in-ms"]?.int ?? 0 >= 3_600_000
-                }
-            }
-            _ = try await client.revoke(session, force: true)
-            for connection in connections {
-                try await eventually { try await heartbeat(connection)?["reason"]?.string == "not-held" }
-            }
-        }
-    }
-
     @Test("a holder notices a forced revoke before its next extension, also if a candidate gets the lease")
     func forcedRevoke() async throws {
         try await TestCluster.withClient { client, _ in

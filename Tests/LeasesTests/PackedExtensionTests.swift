@@ -31,35 +31,6 @@ import Testing
         }
     }
 
-    @Test(
-        "an extension in either form is possible only with the key, holder and token of its lease, and a valid duration"
-    )
-    func possibleExtensions() throws {
-        var scene = Scene()
-        scene.claim("a", by: "x", for: 5_000)
-        let other = key("a", namespace: "other")
-        _ = scene.apply(.claim(other, holder: "x", milliseconds: 9_000), clock: 0)
-        let cases: [(key: LeaseKey, holder: Holder, token: UInt64?, milliseconds: UInt64, end: UInt64?)] = [
-            (key("a"), "x", 1, 7_000, 5_000), (other, "x", 2, 7_000, 9_000), (key("a"), "x", 2, 7_000, nil),
-            (key("a"), "x", nil, 7_000, nil), (key("a"), "y", 1, 7_000, nil), (key("a"), "x", 1, 0, nil),
-            (key("a", model: "other"), "x", 1, 7_000, nil), (key("b"), "x", 1, 7_000, nil),
-            (key("a"), Holder("x", value: "new"), 1, 7_000, nil),
-        ]
-        let plain = cases.map {
-            var operation = scene.operation(.extend($0.key, holder: $0.holder, milliseconds: $0.milliseconds))
-            operation.token = $0.token.map(FencingToken.init)
-            return operation
-        }
-        for operations in [plain, try plain.map(self.packed)] {
-            let possible = scene.state.possibleExtensions(operations)
-            #expect(possible.map { $0?.end.milliseconds } == cases.map(\.end))
-            #expect(possible[0]?.requestedMilliseconds == 7_000)
-        }
-        var claim = plain[0]
-        claim.command = .claim(key("a"), holder: "x", milliseconds: 7_000)
-        #expect(scene.state.possibleExtensions([plain[0], claim])[1] == nil)
-    }
-
     private func entry(_ operations: [LeaseOperation]) -> [UInt8] {
         LeaseBatch(clock: .zero, operations: operations).encoded()
     }

@@ -38,31 +38,12 @@ import Testing
         self.open(&scene)
         self.claimMany(LeaseLimits.expiriesPerBatch + 1, &scene)
         let session = key("s1", namespace: LeaseNamespace.session)
-        let keys = [session] + (0...LeaseLimits.expiriesPerBatch).map { key("lease-\($0)") }
-        let extensions = keys.map {
-            var operation = scene.operation(.extend($0, holder: self.holder, milliseconds: 5_000))
-            operation.token = scene.state.lease($0)?.token
-            return operation
-        }
-        let possible = scene.state.possibleExtensions(extensions)
-        #expect(!possible.contains(nil) && possible[0]?.end == scene.state.lease(session)?.end)
         _ = scene.apply(.revoke(session, holder: self.holder, force: false), clock: 0)
         #expect(scene.state.lease(session) != nil)
-        #expect(scene.state.possibleExtensions(extensions).allSatisfy { $0 == nil })
-    }
-
-    @Test("a possible extension of a session has the session's current version")
-    func versionOfPossibleExtension() throws {
-        var scene = Scene()
-        self.open(&scene)
-        self.claimMany(2, &scene)
-        _ = scene.apply(.revoke(key("lease-0"), holder: nil, force: true), clock: 0)
-        let session = key("s1", namespace: LeaseNamespace.session)
-        let lease = try #require(scene.state.lease(session))
-        var heartbeat = scene.operation(.extend(session, holder: self.holder, milliseconds: 5_000))
-        heartbeat.token = lease.token
-        #expect(lease.sessionVersion > 0)
-        #expect(scene.state.possibleExtensions([heartbeat])[0]?.sessionVersion == lease.sessionVersion)
+        for key in [session, key("lease-0"), key("lease-\(LeaseLimits.expiriesPerBatch)")] {
+            var copy = scene
+            #expect(copy.apply(.extend(key, holder: self.holder, milliseconds: 5_000), clock: 0) == .notHeld)
+        }
     }
 
     @Test("a lease in a session lasts as long as the session, and needs no extension of its own")

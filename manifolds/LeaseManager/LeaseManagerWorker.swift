@@ -59,7 +59,6 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let waiters: LeaseWaiters
     let watchers = LeaseWatchers()
     let reads = ReadIndexQueue()
-    let globalTimeBound = NIOLockedValueBox(GlobalTimeBound())
     /// Extensions of sessions that were not sent yet; see `perform`.
     private let sessionCalls = NIOLockedValueBox<[PendingCall]>([])
     private let sessionTimer: SoonestTimer
@@ -180,15 +179,12 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     func perform(_ call: LeaseCall) {
         guard !call.operations.isEmpty else { return call.completion([], []) }
-        var call = call
-        let handling = call.operations.allSatisfy(\.extendsSession) ? self.handleHeartbeats(&call) : .send
-        guard handling != .answered else { return }
         let pendingCall = self.makePendingCall(call)
         if call.isPart { return pendingCall.start() }
-        if call.operations.count >= Submission.smallestBulk, handling == .send {
-            return self.startBulk(pendingCall, operations: call.operations.count)
-        }
-        guard handling == .collect else {
+        guard call.operations.allSatisfy(\.extendsSession) else {
+            if call.operations.count >= Submission.smallestBulk {
+                return self.startBulk(pendingCall, operations: call.operations.count)
+            }
             return self.mayWait(call) ? self.delay(pendingCall) : pendingCall.start()
         }
         // Thousands of clients extend one session each. Without this delay, almost every extension would cause a message to
@@ -207,10 +203,6 @@ final class LeaseManagerWorker: Worker, LeaseService {
         if call.operations[0].kind == .claim {
             self.perform(call)
             return true
-        }
-        if call.operations[0].extendsSession {
-            var call = call
-            return self.handleHeartbeats(&call) == .answered
         }
         // During an overload, the retry of one extension would have to wait for the outcomes of the others.
         guard !self.isOverloaded, self.mayWait(call) else { return false }

@@ -55,16 +55,6 @@ final class OpenCalls: Sendable {
     /// Changes the statistics. Use this for values that `remove` does not count.
     func count(_ body: (inout LeaseStatistics) -> Void) { self.state.withLockedValue { body(&$0.statistics) } }
 
-    /// Counts a call of heartbeats that this controller answers itself. Returns false if the lease manager has stopped.
-    func countAnswered(heartbeats: Int) -> Bool {
-        self.state.withLockedValue { state in
-            guard !state.isClosed else { return false }
-            state.statistics.calls += 1
-            state.statistics[.extend, .applied] += UInt64(heartbeats)
-            return true
-        }
-    }
-
     /// Updates the limits for bulk claims and bulk extensions. Call this every `LeaseManagerWorker.checkInterval`.
     func tick(now: Uptime) {
         self.state.withLockedValue { state in

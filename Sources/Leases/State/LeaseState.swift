@@ -123,34 +123,6 @@ extension LeaseState {
         self.table.isHeld(slot, by: holder) ? self.remaining(self.table.endTime(of: slot)) : nil
     }
 
-    /// An extension that could be granted now, with its lease's token, end and session version.
-    package struct PossibleExtension: Hashable, Sendable {
-        package let requestedMilliseconds: UInt64
-        package let token: FencingToken
-        package let end: GlobalTime
-        package let sessionVersion: UInt64
-    }
-
-    /// Returns a value for each operation that has the token of its lease and could extend it now, and nil for the others.
-    ///
-    /// The operation's holder must equal the stored one, including `Holder.value`. The token is required because this replica can be
-    /// behind: the holder may have released the lease and claimed it again for a shorter time.
-    package func possibleExtensions(_ operations: [LeaseOperation]) -> [PossibleExtension?] {
-        self.table.mapLeases(extendedBy: operations[...]) { index, slot, holder in
-            guard let token = operations[index].token, token.rawValue == self.table.leases[slot].token,
-                let requested = operations[index].milliseconds, LeaseLimits.durationMilliseconds.contains(requested),
-                self.table.hasHolderText(slot, holder), !self.table.leases[slot].isRevoking, !self.hasEnded(slot),
-                self.table.endingSessions.isEmpty || self.table.sessions[slot]?.isEnding != true
-            else { return nil }
-            return PossibleExtension(
-                requestedMilliseconds: requested,
-                token: token,
-                end: GlobalTime(milliseconds: self.table.endTime(of: slot)),
-                sessionVersion: self.table.sessionVersion(of: slot)
-            )
-        }
-    }
-
     /// The number of candidates for a lease.
     package func candidateCount(_ key: LeaseKey) -> Int {
         (self.table.candidates.byLease[key] ?? []).count { self.tenureEnd(of: $0, for: key) != nil }

@@ -20,8 +20,6 @@ struct LeaseRequestWriter: Sendable {
         var lease: Int
         /// Which of the lease's contenders this is, counted from 0.
         var contender: Int
-        /// The token of the tenure to extend, or `nil` to send none.
-        var token: UInt64?
     }
 
     /// The constant parts of an item's text. This is a class, so that a call retains one object and not each part.
@@ -31,7 +29,7 @@ struct LeaseRequestWriter: Sendable {
         let start: [UInt8]
         /// The text between that number and the same number in the holder's name. Empty if the item has no holder.
         let middle: [UInt8]
-        /// The rest, without the token and the closing brace.
+        /// The rest, without the closing brace.
         let end: [UInt8]
 
         init(terms: Terms, start: String, middle: String, end: String) {
@@ -130,10 +128,6 @@ struct LeaseRequestWriter: Sendable {
             buffer.writeDecimal(UInt64(item.contender))
         }
         template.end.withUnsafeBytes { buffer.writeBytes($0) }
-        if let token = item.token {
-            buffer.writeStaticString(",\"token\":")
-            buffer.writeDecimal(token)
-        }
         buffer.writeStaticString("}")
     }
 

@@ -31,8 +31,6 @@ final class OpenWorkload: Workload {
     private let loop: LoadLoop
     private let plan: Plan
     private let bulk: Int
-    /// True for sessions, because controllers answer their extensions from memory only if these have a token.
-    private let sendsTokens: Bool
     /// The maximum number of unanswered operations of this event loop.
     private let limit: Int
     private var held: HeldLeases
@@ -62,7 +60,6 @@ final class OpenWorkload: Workload {
         self.loop = loop
         self.plan = plan
         self.bulk = loop.options.bulk
-        self.sendsTokens = loop.options.namespace == "session"
         self.limit = plan.outstanding / loop.options.threads
         let leases = plan.mix.share(of: .extend) > 0 ? max(loop.options.leases / loop.options.threads, 1) : 0
         self.held = HeldLeases(count: leases)
@@ -237,8 +234,7 @@ final class OpenWorkload: Workload {
         self.loop.send(call, terms, on: connection) { owner in
             LeaseRequestWriter.Item(
                 lease: Int(owner & ~Self.freshMark) * threads + thread,
-                contender: 0,
-                token: operation == .extend && self.sendsTokens ? self.held.leases[Int(owner)].token : nil
+                contender: 0
             )
         }
     }

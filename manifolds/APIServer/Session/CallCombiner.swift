@@ -12,15 +12,9 @@ final class CallCombiner: Sendable {
     /// The properties that all calls of a group have in common.
     struct Key: Sendable, Equatable {
         var method: BulkFastPath.Method
-        var isHeartbeat: Bool
         var timeout: Duration
         /// See `APIClient.wantsBriefResults`.
         var isBrief: Bool
-
-        /// The maximum size of a group. With more claims or extensions, the lease manager would apply its limits for bulk calls. A
-        /// group of heartbeats never reaches these limits, because it is either answered from memory or split. Larger groups would be
-        /// split too often.
-        var mostCalls: Int { self.isHeartbeat ? 32 : Submission.smallestBulk - 1 }
     }
 
     /// Consecutive calls, each with one operation and one reply.
@@ -29,6 +23,9 @@ final class CallCombiner: Sendable {
         var operations: [LeaseOperation]
         var replies: [RPCReply]
     }
+
+    /// The maximum size of a group. With more operations, the lease manager would apply its limits for bulk calls.
+    private static let mostCalls = Submission.smallestBulk - 1
 
     private let waiting = Mutex<[Group]>([])
     private let eventLoop: any EventLoop
@@ -41,27 +38,27 @@ final class CallCombiner: Sendable {
 
     /// Keeps a call of `Claim` or `Extend` until the event loop has handled its current events.
     ///
-    /// - Returns: false if the call has several operations or a critical one. The caller must then start the call itself.
+    /// - Returns: false if the call has several operations, a critical one or a heartbeat.
+    ///   The caller must then start the call itself.
     func add(_ operations: [LeaseOperation], timeout: Duration, isBrief: Bool, _ reply: RPCReply) -> Bool {
-        guard operations.count == 1, operations[0].operationClass != .critical else {
+        guard operations.count == 1, operations[0].operationClass != .critical, !operations[0].extendsSession else {
             self.startWaiting()
             return false
         }
         let key = Key(
             method: operations[0].kind == .claim ? .claim : .extend,
-            isHeartbeat: operations[0].extendsSession,
             timeout: timeout,
             isBrief: isBrief
         )
         let isFirst = self.waiting.withLock { groups in
-            guard let last = groups.indices.last, groups[last].key == key, groups[last].replies.count < key.mostCalls
+            guard let last = groups.indices.last, groups[last].key == key, groups[last].replies.count < Self.mostCalls
             else {
                 groups.append(Group(key: key, operations: operations, replies: [reply]))
                 return groups.count == 1
             }
             if groups[last].replies.count == 1 {
-                groups[last].operations.reserveCapacity(key.mostCalls)
-                groups[last].replies.reserveCapacity(key.mostCalls)
+                groups[last].operations.reserveCapacity(Self.mostCalls)
+                groups[last].replies.reserveCapacity(Self.mostCalls)
             }
             groups[last].operations.append(operations[0])
             groups[last].replies.append(reply)
