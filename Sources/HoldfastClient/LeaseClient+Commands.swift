@@ -373,10 +373,6 @@ extension LeaseClient {
 extension JSONValue {
     /// Returns the results in a response. Throws if their number is not `count`.
     func results(count: Int) throws(LeaseClientError) -> [JSONValue] {
-        // If the controller has refused the whole call, one result applies to all items.
-        if self["result-count"]?.int == Int64(count), let results = self["results"]?.array, results.count == 1 {
-            return Array(repeating: results[0], count: count)
-        }
         guard let results = self["results"]?.array, results.count == count else {
             throw .unknownReply("it should have \(count) results")
         }

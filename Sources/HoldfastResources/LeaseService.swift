@@ -124,13 +124,6 @@ package protocol LeaseService: Sendable {
     ///   and does not call `completion`. The caller must pass each operation to `perform` separately.
     func performTogether(_ call: LeaseCall) -> Bool
 
-    /// Rejects claims that the caller has not parsed, if the leader is too busy for claims, or if this controller
-    /// already has too many claims in progress. Returns `nil` if the claims may proceed.
-    ///
-    /// - Parameter count: returns the number of claims, or `nil` if they must not be rejected. The lease manager calls it only
-    ///   when it is about to reject them.
-    func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)?
-
     /// Returns the current holder of each lease, or `nil` for a free lease without pins. Linearizable: the result includes all
     /// changes that were complete before the call.
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?]

@@ -177,49 +177,4 @@ import Utilities
         }
         #expect(accepted > 500, "seed \(seed)")
     }
-
-    @Test(
-        "items are counted without parsing them, unless they may name the controllers' namespace",
-        arguments: [
-            (1, "lease", 1), (1_000, "{}{", 1_000), (0, "lease", nil), (1_001, "lease", nil),
-            (2, LeaseNamespace.singularController, nil), (2, "é{é", 2), (1, "unfinished\"", nil),
-            (2, #"singular\u002dcontroller"#, nil), (2, #"a\"{\\"#, 2), (3, #"\u00e9{"#, 3), (1, #"a\"#, nil),
-        ] as [(Int, String, Int?)]
-    )
-    func counting(items: Int, namespace: String, expected: Int?) {
-        let list = repeatElement(#"{"namespace":"\#(namespace)"}"#, count: items).joined(separator: ",")
-        #expect(
-            Array(#"{"leases":[\#(list)]}"#.utf8).withUnsafeBufferPointer(BulkFastPath.countOrdinaryItems) == expected
-        )
-    }
-
-    @Test(
-        "during an overload, the items of a large call of Claim are refused, and do not reach the lease manager",
-        arguments: [false, true]
-    )
-    func overload(isBrief: Bool) async throws {
-        let leases = FakeLeases { $0.rejectionOfClaims = Rejection(.overloaded, retryAfterMilliseconds: 300) }
-        let agent = try TestServices(leases: leases)
-        let client = agent.session()
-        let login: JSONValue = [
-            "auth-tag": "user-admin", "credentials": .string(agent.token), "brief-results": .bool(isBrief),
-        ]
-        _ = try await client.call("Admin", 3, "Login", login)
-        func call(_ method: String, items: Int) async throws -> Result<RPCResult, RPCFailure> {
-            let item: JSONValue = ["lease": "db", "holder": "a", "duration-ms": 30_000]
-            let text = JSONValue.object(["leases": .array(Array(repeating: item, count: items))]).serialized
-            let name = RPCCallName(facade: "Lease", version: 1, method: method)
-            let execute = try #require(text.withUnsafeBufferPointer { client.session.readFrequentCall(name, $0) })
-            return await withCheckedContinuation { done in execute(RPCReply { done.resume(returning: $0) }) }
-        }
-        let refused: JSONValue = ["outcome": "refused", "reason": "overloaded", "retry-after-ms": 300]
-        let response = try await call("Claim", items: 100).get().value
-        let expected: JSONValue =
-            isBrief
-            ? ["results": [refused], "result-count": 100] : ["results": .array(Array(repeating: refused, count: 100))]
-        #expect(response == expected && leases.operations.isEmpty)
-        _ = try await call("Claim", items: 2).get()
-        _ = try await call("Extend", items: 100).get()
-        #expect(leases.operations.count == 102)
-    }
 }

@@ -29,19 +29,6 @@ struct LeaseClientTests {
         await controller.stop()
     }
 
-    @Test("one result applies to all claims only if result-count is their number")
-    func sharedResult() async throws {
-        let response: JSONValue = ["results": [["outcome": "refused", "reason": "overloaded"]], "result-count": 3]
-        let controller = try await FakeController.start { _, _ in .success(response) }
-        let client = try self.client([controller.address])
-        let claims = (["a", "b", "c"] as [Lease]).map { ClaimRequest($0, holder: "h", for: .seconds(30)) }
-        let results = try await client.claim(claims, timeout: .long)
-        #expect(results.map(\.lease) == claims.map(\.lease) && results.allSatisfy { $0.outcome == .refused })
-        #expect(throws: LeaseClientError.self) { try response.results(count: 2) }
-        await client.close()
-        await controller.stop()
-    }
-
     @Test("a claim sends the fields of the protocol, and returns the holder, the token and the times")
     func claim() async throws {
         try await self.with { client, controller, _ in

@@ -126,20 +126,6 @@ struct ConnectionTests {
         #expect(answers[1].retryAfter == .milliseconds(250))
     }
 
-    @Test(
-        "only a refusal with the correct result-count applies to all operations of a call",
-        arguments: ["refused", "applied"],
-        [2, 3]
-    )
-    func sharedResult(outcome: String, count: Int) throws {
-        let (response, answers) = try self.read(
-            #"{"request-id":7,"response":{"results":[{"outcome":"\#(outcome)","retry-after-ms":300}],"result-count":\#(count)}}"#
-        )
-        let call = self.call(.claim, owners: [0, 1])
-        let failure = try #require(response.failure(of: call, answers: answers))
-        #expect(failure.answers(for: call) == (outcome == "refused" && count == 2 ? answers + answers : nil))
-    }
-
     @Test("results with escapes, errors and unknown members are read too")
     func unusualResults() throws {
         let (_, answers) = try self.read(

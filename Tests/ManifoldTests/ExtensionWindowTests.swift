@@ -149,11 +149,11 @@ import Testing
     func claims() async throws {
         try await self.call(extend("long"))
         try await self.call(claim("new"), count: 64 - self.bulk)
-        #expect(self.test.manager.rejectClaims { 100 } == nil)
+        #expect(!self.test.rejectsBulkClaims())
         try await self.call(claim("new"))
-        #expect(self.test.manager.rejectClaims { 100 } != nil)
+        #expect(self.test.rejectsBulkClaims())
         try await self.grantCall(startingAt: 0)
-        #expect(self.test.manager.rejectClaims { 100 } == nil)
+        #expect(!self.test.rejectsBulkClaims())
         try await self.test.stop()
     }
 

@@ -176,16 +176,14 @@ import Testing
     )
     func elsewhere() async throws {
         let test = try await ManagerUnderTest(leader: 2)
-        #expect(test.manager.rejectClaims { 10 } == nil)
         test.transport.set(OperationLoad(claimRetryAfterMilliseconds: 1_000))
         for number in 0..<64 as Range<UInt64> { #expect(test.performing(claim("b"), id: number).count == 1) }
         let read = try await test.transport.submittedItem(0).submission
         try await test.advanceClock(by: .milliseconds(1))
         #expect(read.isRead && test.transport.count == 1)
         read.reply(.applied(nil, index: 1))
-        let rejection = test.manager.rejectClaims { 10 }?.rejection
-        #expect((1_000..<2_000).contains(rejection?.retryAfterMilliseconds ?? 0))
-        #expect(test.manager.statistics[.claim, .shed] == 74 && test.manager.statistics.rejectedLocally == 74)
+        #expect(test.performing(claim("b"), id: 100).count == 1)
+        #expect(test.manager.statistics[.claim, .shed] == 65 && test.manager.statistics.rejectedLocally == 65)
         #expect(try await test.transport.submittedItem(1).submission.isRead)
         test.transport.set(OperationLoad())
         for number in 0..<64 as Range<UInt64> { test.performing(claim("b"), id: 200 + number) }
@@ -196,7 +194,6 @@ import Testing
     @Test("after the leader has rejected claims of a bulk call, others are rejected while too many are in progress")
     func claimWindow() async throws {
         let test = try await ManagerUnderTest(leader: 1)
-        func isRejected() -> Bool { test.manager.rejectClaims { 100 } != nil }
         func start(claims count: Int, in namespace: String = "lease") -> ArraySlice<Submission> {
             let operations = (0..<count).map {
                 operation(
@@ -210,17 +207,17 @@ import Testing
         let overloaded = OperationOutcome.rejected(Rejection(.overloaded))
         let (first, second) = (start(claims: ClaimWindow.bulkClaims), start(claims: ClaimWindow.bulkClaims))
         start(claims: ClaimWindow.bulkClaims - 1).reply(overloaded)
-        #expect(!isRejected())
+        #expect(!test.rejectsBulkClaims())
         first.reply(overloaded)
-        #expect(isRejected())
+        #expect(test.rejectsBulkClaims())
         // Smaller calls and claims of the controllers' own leases do not keep a bulk call from starting.
         _ = start(claims: ClaimWindow.bulkClaims, in: LeaseNamespace.singularController)
         _ = start(claims: ClaimWindow.bulkClaims - 1)
         second.reply(overloaded)
-        #expect(!isRejected())
+        #expect(!test.rejectsBulkClaims())
         for _ in 0..<ClaimWindow.quietTicks { try await test.advanceClock(by: LeaseManagerWorker.checkInterval) }
         _ = start(claims: ClaimWindow.bulkClaims)
-        #expect(!isRejected())
+        #expect(!test.rejectsBulkClaims())
         try await test.stop()
     }
 
@@ -228,13 +225,13 @@ import Testing
     func fixedLimit(leader: UInt64) async throws {
         let test = try await ManagerUnderTest(leader: leader)
         for first in stride(from: 0, to: ClaimWindow.fixedLimit, by: 512) {
-            #expect(test.manager.rejectClaims { 512 } == nil)
+            #expect(!test.rejectsBulkClaims())
             let operations = (first..<first + 512).map { operation(claim("lease-\($0)"), id: UInt64($0)) }
             test.manager.perform(LeaseCall(operations: operations, timeout: .seconds(60)) { _, _ in })
         }
-        #expect(test.manager.rejectClaims { 512 } != nil)
+        #expect(test.rejectsBulkClaims())
         for call in test.manager.calls.all.filter({ $0.bulkClaims > 0 }).prefix(1) { call.finish(.abandoned) }
-        #expect(test.manager.rejectClaims { 512 } == nil)
+        #expect(!test.rejectsBulkClaims())
         try await test.stop()
     }
 

@@ -52,7 +52,7 @@ enum AdmissionControl {
     /// Returns a rejection with one to two times the given delay, so that the clients do not all retry at the same time.
     ///
     /// - Parameter seed: a number that differs between clients.
-    static func rejection(retryAfter: UInt64, seed: UInt64) -> Rejection {
+    private static func rejection(retryAfter: UInt64, seed: UInt64) -> Rejection {
         let spread = retryAfter * ((seed &* 0x9E37_79B9_7F4A_7C15) >> 54) / 1_024
         return Rejection(.overloaded, retryAfterMilliseconds: retryAfter + spread)
     }
@@ -72,9 +72,7 @@ struct ClaimWindow: Sendable {
     static let bulkClaims = Submission.smallestBulk
     /// The limit ends when this many ticks have counted since `ended` last received a rejected claim.
     static let quietTicks = 8
-    /// The delay that clients should wait after a rejection, in milliseconds.
-    static let retryAfterMilliseconds: UInt32 = 250
-    /// A controller rejects large calls while it has this many claims in progress, even before the leader has rejected any. They are enough
+    /// A controller rejects bulk calls while it has this many claims in progress, even before the leader has rejected any. They are enough
     /// to fill a log entry. At the start of an overload, further claims would keep the leader so busy that it would report the overload late.
     static let fixedLimit = 4_096
     /// The limit while extensions wait in `ExtensionWindow`. The leader does not see those, and would give their space in its

@@ -330,21 +330,6 @@ final class LeaseManagerWorker: Worker, LeaseService {
         return isRoundOver
     }
 
-    func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? {
-        guard let route = self.routing.state().state.route,
-            let retryAfter = self.load(by: route).claimRetryAfterMilliseconds
-                ?? (self.calls.admitsBulkClaims ? nil : ClaimWindow.retryAfterMilliseconds),
-            let count = count()
-        else { return nil }
-        self.calls.count { statistics in
-            statistics.rejectedLocally += UInt64(count)
-            statistics[.claim, .shed] += UInt64(count)
-        }
-        self.pingLeader(by: route)
-        let seed = UInt64(truncatingIfNeeded: self.now.attoseconds)
-        return (AdmissionControl.rejection(retryAfter: UInt64(retryAfter), seed: seed), count)
-    }
-
     /// On a follower, sends a read to the leader unless the previous one is unanswered. The response contains a new report, which
     /// shows whether an overload has ended. The leader's log entry for the read also tells this controller which entries are committed.
     func pingLeader(by route: Route) {

@@ -33,6 +33,10 @@ final class OpenCalls: Sendable {
         var extensions = Window()
         var revokeIndex: UInt64 = 0
         var isClosed = false
+
+        var admitsBulkClaims: Bool {
+            self.extensions.hasWaiting ? self.claims.admitsCallWhileExtensionsWait : self.claims.admitsCall
+        }
     }
 
     private let state = NIOLockedValueBox(State())
@@ -78,12 +82,6 @@ final class OpenCalls: Sendable {
         }
     }
 
-    var admitsBulkClaims: Bool {
-        self.state.withLockedValue {
-            $0.extensions.hasWaiting ? $0.claims.admitsCallWhileExtensionsWait : $0.claims.admitsCall
-        }
-    }
-
     /// Whether so many bulk calls are in progress that an overload may be beginning.
     var isBusy: Bool { self.state.withLockedValue { $0.claims.isBusy || $0.extensions.hasWaiting } }
 
@@ -98,7 +96,7 @@ final class OpenCalls: Sendable {
     func add(_ call: PendingCall, limit: Int) -> Admission {
         self.state.withLockedValue { state in
             guard !state.isClosed else { return .closed }
-            guard state.calls.count < limit else { return .full }
+            guard state.calls.count < limit, call.bulkClaims == 0 || state.admitsBulkClaims else { return .full }
             if call.isCounted { state.statistics.calls += 1 }
             state.calls[ObjectIdentifier(call)] = call
             state.claims.started(call.bulkClaims)

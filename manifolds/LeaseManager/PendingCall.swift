@@ -53,7 +53,7 @@ final class PendingCall: Sendable {
         self.deadline = pending.deadline
         self.limit = OpenCalls.limit(for: pending)
         self.isCounted = isCounted
-        let claims = pending.entries.count { $0.isClaim }
+        let claims = pending.entries.allSatisfy(\.isClaim) ? pending.entries.count : 0
         self.bulkClaims = claims >= ClaimWindow.bulkClaims && !pending.isSingularController ? claims : 0
         self.bulkExtensions = pending.isBulkOfOrdinaryExtensions ? pending.operations.count : 0
         self.progress = progress

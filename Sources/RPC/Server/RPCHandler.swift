@@ -18,7 +18,7 @@ package protocol RPCHandler: Sendable {
     ///
     /// - Returns: a function that executes the call. The connection calls it before it reads the next message. Return `nil` for calls that
     ///   this method does not support, and if `parameters` is not exactly one valid JSON object. The connection then
-    ///   reads the parameters as a `JSONValue` and calls `handle`. A function that only rejects the call needs no such check.
+    ///   reads the parameters as a `JSONValue` and calls `handle`.
     func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> (
         @Sendable (RPCReply) -> Void
     )?

@@ -48,14 +48,8 @@ struct CallFailure: Sendable, Hashable {
     /// A short text, such as an error code. Failures with the same text are counted together.
     var reason: String
     var retryAfter: TimeAmount?
-    /// The answer for all operations, if an overloaded controller has refused the call without parsing it. Counting this
-    /// answer once takes less processor time than counting a copy for each operation.
-    var refusal: Answer?
 
     static let connectionLost = CallFailure(reason: "connection lost or not made")
-
-    /// Returns a copy of `refusal` for each operation.
-    func answers(for call: Call) -> [Answer]? { self.refusal.map { Array(repeating: $0, count: call.count) } }
 }
 
 /// A message from a controller, which contains the response to one call.
@@ -64,8 +58,6 @@ struct LeaseResponse {
 
     var id: UInt64
     var failure: CallFailure?
-    /// The number of operations to which the only answer applies, or `nil` if each has its own answer.
-    private var resultCount: Int64?
 
     /// Reads a message. The answers to the operations replace the content of `answers`.
     init(_ message: ByteBuffer, answers: inout [Answer]) throws(Malformed) {
@@ -75,7 +67,7 @@ struct LeaseResponse {
             return Self.readBulk(&reader, &answers)
         }
         if let bulk {
-            (self.id, self.resultCount) = bulk
+            self.id = bulk
             return
         }
         answers.removeAll(keepingCapacity: true)
@@ -94,7 +86,6 @@ struct LeaseResponse {
         } else if let results = value["response"]?["results"] {
             guard let results = results.array else { throw Malformed() }
             answers += results.map { Answer($0) }
-            self.resultCount = value["response"]?["result-count"]?.int
         } else {
             // This response does not contain a list of results. For example, the response of Juju's method that waits
             // for a lease contains at most an `error`. After a success, the `error` is missing or `null`.
@@ -107,10 +98,7 @@ struct LeaseResponse {
         guard case nil = self.failure, call.operation.isMeasured, answers.count != call.count else {
             return self.failure
         }
-        guard self.resultCount == Int64(call.count), answers.count == 1, answers[0].outcome == .refused else {
-            return CallFailure(isRejected: true, reason: "wrong number of answers")
-        }
-        return CallFailure(isRejected: true, reason: answers[0].reasonText, refusal: answers[0])
+        return CallFailure(isRejected: true, reason: "wrong number of answers")
     }
 
     // MARK: The common case
@@ -118,9 +106,7 @@ struct LeaseResponse {
     /// Reads a response with a list of results. This is faster than `JSONValue.parse`, because it does not create JSON
     /// values. Returns `nil` if the message has a different form. The caller must then parse it as
     /// `JSONValue`.
-    private static func readBulk(_ reader: inout JSONReader, _ answers: inout [Answer]) -> (
-        id: UInt64, resultCount: Int64?
-    )? {
+    private static func readBulk(_ reader: inout JSONReader, _ answers: inout [Answer]) -> UInt64? {
         guard reader.skip(exactly: #"{"request-id":"#), let id = reader.wholeNumber(), id > 0,
             reader.skip(exactly: #","response":{"results":["#)
         else { return nil }
@@ -129,13 +115,11 @@ struct LeaseResponse {
             answers.append(answer)
         } while reader.skip(UInt8(ascii: ","))
         guard reader.skip(UInt8(ascii: "]")) else { return nil }
-        var resultCount: Int64?
         while reader.skip(UInt8(ascii: ",")) {
-            guard let key = reader.plainKey(), let number = reader.wholeNumber() else { return nil }
-            if key.equals("result-count") { resultCount = number }
+            guard reader.plainKey() != nil, reader.wholeNumber() != nil else { return nil }
         }
         guard reader.skip(UInt8(ascii: "}")), reader.skip(UInt8(ascii: "}")), reader.isAtEnd() else { return nil }
-        return (UInt64(id), resultCount)
+        return UInt64(id)
     }
 
     private static func readAnswer(_ reader: inout JSONReader) -> Answer? {

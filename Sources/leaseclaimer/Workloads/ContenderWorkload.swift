@@ -333,7 +333,6 @@ final class ContenderWorkload: Workload {
     }
 
     func failed(_ call: Call, _ failure: CallFailure, now: Instant) {
-        if let answers = failure.answers(for: call) { return self.received(answers, for: call, now: now) }
         for position in 0..<call.count {
             self.handle(call.owner(position), .failed(reason: failure.reason), now: now)
         }

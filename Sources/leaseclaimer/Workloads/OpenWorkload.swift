@@ -287,7 +287,7 @@ final class OpenWorkload: Workload {
     }
 
     func failed(_ call: Call, _ failure: CallFailure, now: Instant) {
-        if call.isPreparation { return self.prepared(call, failure.answers(for: call), now) }
+        if call.isPreparation { return self.prepared(call, nil, now) }
         self.countFailure(call.operation, failure.reason, count: call.count)
         guard call.operation == .extend else { return }
         for position in 0..<call.count { self.held.notExtended(call.owner(position)) }

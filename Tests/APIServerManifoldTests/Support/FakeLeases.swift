@@ -29,7 +29,6 @@ final class FakeLeases: LeaseService {
         /// Whether `perform` completes its calls.
         var completes = true
         var performsTogether = true
-        var rejectionOfClaims: Rejection?
     }
 
     private struct State {
@@ -64,12 +63,6 @@ final class FakeLeases: LeaseService {
     var watched: [WatchQuery] { self.state.withLockedValue { $0.watched } }
     /// The cancellation tokens that were passed to `perform` and `whenFree`, in the order of the calls.
     var callers: [CancellationToken] { self.state.withLockedValue { $0.callers } }
-
-    func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? {
-        self.state.withLockedValue { $0.script.rejectionOfClaims }.flatMap { rejection in
-            count().map { (rejection, $0) }
-        }
-    }
 
     func performTogether(_ call: LeaseCall) -> Bool {
         guard self.state.withLockedValue({ $0.script.performsTogether }) else { return false }

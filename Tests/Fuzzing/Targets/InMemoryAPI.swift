@@ -81,8 +81,6 @@
 
         private let state = NIOLockedValueBox(LeaseState())
 
-        func rejectClaims(count: () -> Int?) -> (rejection: Rejection, count: Int)? { nil }
-
         func performTogether(_ call: LeaseCall) -> Bool { false }
 
         func perform(_ call: LeaseCall) {

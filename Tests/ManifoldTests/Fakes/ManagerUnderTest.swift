@@ -87,3 +87,17 @@ extension LeaseService {
         }
     }
 }
+
+extension ManagerUnderTest {
+    /// Makes a bulk call of claims, and returns whether it was rejected immediately. Otherwise abandons the call.
+    func rejectsBulkClaims() -> Bool {
+        let claims = (0..<ClaimWindow.bulkClaims).map { operation(claim("probe-\($0)"), id: 1_000_000 + UInt64($0)) }
+        let outcomes = Locked<[OperationOutcome]>([])
+        self.manager.perform(
+            LeaseCall(operations: claims, timeout: .seconds(60)) { _, all in outcomes.withLock { $0 = all } }
+        )
+        for call in self.manager.calls.all where call.operations.first?.id == claims[0].id { call.finish(.abandoned) }
+        let rejection = Rejection(.overloaded, retryAfterMilliseconds: OpenCalls.retryAfterMilliseconds)
+        return outcomes.withLock { $0.first } == .rejected(rejection)
+    }
+}

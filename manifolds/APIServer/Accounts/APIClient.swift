@@ -18,8 +18,7 @@ final class APIClient: Sendable {
     let backup = NIOLockedValueBox<[UInt8]>([])
     /// Whether the client has logged in with a join token.
     let isJoining: Bool
-    /// Whether the results of granted claims and extensions leave out the fields that repeat the request, and a call that is
-    /// refused without parsing gets one result for all its items.
+    /// Whether the results of granted claims and extensions leave out the fields that repeat the request.
     let wantsBriefResults: Bool
 
     init(tag: EntityTag, account: APIAccount?, quota: AccountQuota?, address: String, wantsBriefResults: Bool = false) {

@@ -162,25 +162,6 @@ extension JSONWriter {
         self.writeStaticString("}")
     }
 
-    /// Appends the response to a call whose items were rejected without reading them.
-    ///
-    /// - Parameter isBrief: whether to write the result only once, together with the number of items.
-    mutating func writeRefusals(_ rejection: Rejection, count: Int, isBrief: Bool) {
-        var item = ByteBuffer()
-        item.writeJSON { text in
-            text.writeStaticString("{\"outcome\":\"refused\"")
-            text.writeRejection(rejection)
-            text.writeStaticString("}")
-        }
-        item.withUnsafeReadableBytes { item in
-            guard isBrief else { return self.writeResults(0..<count) { text, _ in text.writeBytes(item) } }
-            self.writeStaticString("{\"results\":[")
-            self.writeBytes(item)
-            self.writeMember("],\"result-count\":", UInt64(count))
-            self.writeStaticString("}")
-        }
-    }
-
     private mutating func writeRejection(_ rejection: Rejection) {
         self.writeMember(",\"reason\":", rejection.reason.rawValue)
         if let retry = rejection.retryAfterMilliseconds { self.writeMember(",\"retry-after-ms\":", retry) }

@@ -36,37 +36,6 @@ struct BulkFastPath {
     private var lastHolder = ""
     private var latestNotAfter = GlobalTime.zero
 
-    /// During an overload, calls of `Claim` with more bytes than this are rejected without parsing them.
-    static let largeCallBytes = 4 << 10
-
-    /// Counts the items of a call without parsing them. Returns `nil` if there are none or too many, or if the call may name the
-    /// namespace of the controllers' own leases.
-    static func countOrdinaryItems(_ bytes: UnsafeBufferPointer<UInt8>) -> Int? {
-        var (objects, index) = (0, 0)
-        while index < bytes.count {
-            if bytes[index] == UInt8(ascii: "{") { objects += 1 }
-            if bytes[index] == UInt8(ascii: "\"") {
-                let start = index + 1
-                repeat {
-                    index = bytes.endOfPlainText(from: index + 1)
-                    guard index < bytes.count else { return nil }
-                    if bytes[index] == UInt8(ascii: "\\") {
-                        // Decode the string, because the name of the namespace can also be written with escapes.
-                        var reader = JSONReader(UnsafeBufferPointer(rebasing: bytes[(start - 1)...]))
-                        guard let text = try? reader.value().string, text != LeaseNamespace.singularController else {
-                            return nil
-                        }
-                        // Continue at the closing quote.
-                        index = start + reader.index - 2
-                    }
-                } while bytes[index] != UInt8(ascii: "\"")
-                if UnsafeBufferPointer(rebasing: bytes[start..<index]).equals("singular-controller") { return nil }
-            }
-            index += 1
-        }
-        return (1...LeaseCallLimits.itemsPerCall).contains(objects - 1) ? objects - 1 : nil
-    }
-
     /// Reads the parameters of a call. Returns `nil` if the general parser must read them.
     ///
     /// - Parameters:

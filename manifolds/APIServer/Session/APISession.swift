@@ -114,17 +114,6 @@ final class APISession: RPCHandler {
         guard let method = BulkFastPath.Method(call), self.services.gate.isOpen, let client = self.client,
             Facade.lease.admits(client)
         else { return nil }
-        if method == .claim, parameters.count > BulkFastPath.largeCallBytes,
-            let (rejection, count) = self.services.leases.current?.rejectClaims(count: {
-                BulkFastPath.countOrdinaryItems(parameters)
-            })
-        {
-            return { reply in
-                self.services.meter.counting(call, reply).succeed {
-                    $0.writeRefusals(rejection, count: count, isBrief: client.wantsBriefResults)
-                }
-            }
-        }
         guard
             let (operations, timeout) = BulkFastPath.read(
                 method,
