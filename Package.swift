@@ -8,11 +8,6 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
     // Packages that use only the engine disable this trait. New warnings of a compiler then do not break their build.
     .treatAllWarnings(as: .error, .when(traits: ["Agent"])),
-    // With a section for each function, the linker can remove unused functions and merge identical ones.
-    .unsafeFlags(
-        ["-Xfrontend", "-function-sections"],
-        .when(platforms: [.linux], configuration: .release, traits: ["Agent"])
-    ),
 ]
 
 // MARK: Dependencies by the name of their product
@@ -54,30 +49,8 @@ let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift
 
 // MARK: Kinds of targets
 
-/// Returns the settings of a module or of a manifold's folder. Some have other compiler options in release builds.
-func settings(of name: String) -> [SwiftSetting] {
-    // These modules run for each lease operation. Swift's run-time checks for exclusive access to memory would take 5 % of their
-    // time, so release builds omit them. The tests use debug builds, which keep the checks.
-    let frequent = ["RPC", "PeerLink", "APIServer", "LeaseManager", "OperationHub", "Raft", "leaseclaimer"]
-    // These modules run rarely. They are optimized for size, so that the agent needs less memory.
-    let rare = [
-        "ClusterIdentity", "HoldfastAgent", "Prometheus", "Systemd", "DataDirectory", "HealthMonitor", "Identity",
-        "Metrics", "Overview", "ServiceNotifier", "holdfastd",
-    ]
-    let flag: String? =
-        switch name {
-        // This option lets other modules specialize the generic `Node`. The linker accepts only one module with it; see
-        // findings/cmo-everything-duplicates-symbols.sh.
-        case "Consensus": "-enable-cmo-everything"
-        case _ where frequent.contains(name): "-enforce-exclusivity=unchecked"
-        case _ where rare.contains(name): "-Osize"
-        default: nil
-        }
-    return settings + (flag.map { [.unsafeFlags([$0], .when(configuration: .release))] } ?? [])
-}
-
 func library(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target {
-    .target(name: name, dependencies: dependencies, swiftSettings: settings(of: name))
+    .target(name: name, dependencies: dependencies, swiftSettings: settings)
 }
 
 /// One worker: its manifold and its worker, in a folder of its own.
@@ -86,7 +59,7 @@ func manifold(_ folder: String, _ dependencies: [Target.Dependency] = []) -> Tar
         name: "\(folder)Manifold",
         dependencies: ["HoldfastResources", "DependencyEngine", "Utilities", logging] + dependencies,
         path: "manifolds/\(folder)",
-        swiftSettings: settings(of: folder)
+        swiftSettings: settings
     )
 }
 
@@ -102,7 +75,7 @@ func executable(
         dependencies: dependencies,
         path: path,
         exclude: exclude,
-        swiftSettings: settings(of: name),
+        swiftSettings: settings,
         linkerSettings: linking
     )
 }
@@ -267,26 +240,14 @@ let package = Package(
                 "HoldfastAgent",
                 "Utilities", argumentParser, lifecycle, logging,
             ],
-            exclude: ["hidden-symbols.map"],
             // Plugins share the agent's engine, and know the build they fit by its id.
             linking: [
                 .unsafeFlags(
                     [
-                        "-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1", "-Xlinker",
-                        "--version-script=\(Context.packageDirectory)/Sources/holdfastd/hidden-symbols.map",
+                        "-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1",
                     ],
                     .when(platforms: [.linux])
-                ),
-                // These options make the program smaller, so it needs less memory. The default linker, gold, cannot pack relocations.
-                // `--icf` merges functions with identical code, so a backtrace can show the name of any of them.
-                // If the linker maps its output, the kernel caches the file in huge pages, and later also maps parts that are never used.
-                .unsafeFlags(
-                    [
-                        "-use-ld=lld", "-Xlinker", "-zpack-relative-relocs", "-Xlinker", "--icf=all", "-Xlinker",
-                        "--no-mmap-output-file",
-                    ],
-                    .when(platforms: [.linux], configuration: .release)
-                ),
+                )
             ]
         ),
         executable(

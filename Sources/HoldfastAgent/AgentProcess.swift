@@ -94,9 +94,7 @@ package enum AgentProcess {
     private static func keepMemory() {
         guard let symbol = dlsym(nil, "mallopt") else { return }
         let mallopt = unsafeBitCast(symbol, to: (@convention(c) (Int32, Int32) -> Int32).self)
-        let (largestFastBin, trimThreshold, mmapThreshold): (Int32, Int32, Int32) = (1, -1, -3)
-        // Without "fast bins", small blocks are merged when they are freed, while they are still in the processor's cache.
-        _ = mallopt(largestFastBin, 0)
+        let (trimThreshold, mmapThreshold): (Int32, Int32) = (-1, -3)
         _ = mallopt(mmapThreshold, 32 << 20)
         _ = mallopt(trimThreshold, 4 << 20)
     }

@@ -88,7 +88,8 @@ extension Submission {
     /// expire before `deadline`, so that the queue can propose the urgent extensions first.
     fileprivate func withLeaseExpiries(from raft: any RaftService, now: Uptime, mayKeepWhole: Bool) -> [Submission] {
         guard self.operationClass == .extend else { return [self] }
-        let expiries = raft.read { $0.remainingMilliseconds(ofLeasesExtendedBy: self.operations) }.map { remaining in
+        let times = raft.read { state in self.operations.map { state.remainingMilliseconds(ofLeaseExtendedBy: $0) } }
+        let expiries = times.map { remaining in
             // Use the deadline if the client does not hold the lease, or if the operation is a `resolve`. With `nil`, the queue
             // would propose this operation before all extensions.
             remaining.map { now + .milliseconds(Int64(clamping: $0)) } ?? self.deadline

@@ -88,9 +88,6 @@ package import Leases
         if slot == self.payloads.count { self.payloads.append(payload) } else { self.payloads[slot] = payload }
     }
 
-    /// Makes `enqueue` faster for these operations, by loading parts of the queue into the processor's cache.
-    @inlinable package func prefetch(for operations: [QueuedOperation]) { self.scheduler.prefetch(for: operations) }
-
     /// Removes the operations for the next log entry from the queue and passes them to `receive`. Then does the same
     /// with all queued reads.
     ///

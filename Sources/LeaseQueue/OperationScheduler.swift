@@ -56,10 +56,6 @@ import Leases
 
     // MARK: Adding and removing
 
-    @usableFromInline func prefetch(for operations: [QueuedOperation]) {
-        for operation in operations { self.newestExtensions.prefetch(at: Int(operation.leaseAndHolderHash & 0xffff)) }
-    }
-
     /// Returns the slot of a queued extension that has the same hash of lease and holder, or nil. The caller must still
     /// compare the lease and the holder, because different ones can have the same hash.
     @usableFromInline func newestExtension(like operation: QueuedOperation) -> Int32? {

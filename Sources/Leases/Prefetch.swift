@@ -4,12 +4,12 @@ import CPrefetch
 import Utilities
 
 /// Starts to load memory into the processor's cache, and returns without waiting for it.
-@usableFromInline func startLoading(_ address: UnsafeRawPointer?) { holdfast_prefetch(address) }
+private func startLoading(_ address: UnsafeRawPointer?) { holdfast_prefetch(address) }
 
 extension ContiguousArray {
     /// Starts to load an element into the processor's cache. Has no other effect, even if `index` is out of range.
-    @inlinable @inline(__always)
-    package func prefetch(at index: Int) {
+    @inline(__always)
+    func prefetch(at index: Int) {
         self.withUnsafeBufferPointer { startLoading($0.baseAddress?.advanced(by: index)) }
     }
 }

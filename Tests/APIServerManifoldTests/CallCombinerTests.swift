@@ -48,14 +48,14 @@ import Testing
         )
     }
 
-    @Test("a group has one time-out, and only claims, only heartbeats or only other extensions")
+    @Test("a group has one time-out, and only claims or only extensions, but no heartbeats")
     func keys() async throws {
         let calls = [
             self.call(0, seconds: 1), self.call(1), self.call(2, isClaim: false), self.call(3, isClaim: false),
             self.call(4, isClaim: false, in: LeaseNamespace.session),
             self.call(5, isClaim: false, in: LeaseNamespace.session),
         ]
-        #expect(try await self.combine(calls) == [[0], [1], [2, 3], [4, 5]])
+        #expect(try await self.combine(calls) == [[0], [1], [2, 3], [4], [5]])
     }
 
     @Test("critical claims and calls with several operations start separately, and after earlier calls")

@@ -26,8 +26,8 @@ import Testing
             scene.operation(.extend($0, holder: $1, milliseconds: 5_000))
         }
         for extensions in [plain, try plain.map(self.packed)] {
-            let operations = ([claim, claim] + extensions).dropFirst()
-            #expect(scene.state.remainingMilliseconds(ofLeasesExtendedBy: operations) == [nil, 5_000, nil, nil, 9_000])
+            let times = ([claim] + extensions).map { scene.state.remainingMilliseconds(ofLeaseExtendedBy: $0) }
+            #expect(times == [nil, 5_000, nil, nil, 9_000])
         }
     }
 

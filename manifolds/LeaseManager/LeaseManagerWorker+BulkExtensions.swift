@@ -50,7 +50,7 @@ extension LeaseManagerWorker {
     /// there counts as expired, because the replica may lack a recent claim. Returns zero if Raft is not running.
     private func shortestRemainingTime(of operations: [LeaseOperation]) -> Duration {
         let remaining = self.routing.raft.current?.read { state in
-            state.remainingMilliseconds(ofLeasesExtendedBy: operations[...]).lazy.map { $0 ?? 0 }.min()
+            operations.map { state.remainingMilliseconds(ofLeaseExtendedBy: $0) ?? 0 }.min()
         }
         return .milliseconds(Int64(clamping: remaining ?? 0))
     }

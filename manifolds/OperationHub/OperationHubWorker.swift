@@ -103,7 +103,6 @@ final class OperationHubWorker: Worker, OperationHub {
                 return nil
             }
             let before = state.queue.count
-            state.queue.prefetch(for: operations)
             for index in submissions.indices {
                 do throws(QueueRejection) {
                     try state.queue.enqueue(submissions[index], operations[index], now: now)

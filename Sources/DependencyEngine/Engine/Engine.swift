@@ -35,9 +35,8 @@ public actor Engine: Service {
     /// The clock of the engine. Its time begins when the engine is created.
     public nonisolated let clock: EngineClock
     let workerLog: EngineLog
-    // Swift does not check `machine` and `slots` for overlapping accesses at run time. The checks took 3 % of the engine's time.
-    @exclusivity(unchecked) var machine: EngineMachine
-    @exclusivity(unchecked) var slots: [Slot] = []
+    var machine: EngineMachine
+    var slots: [Slot] = []
     /// Workers that have ended, and outputs that are no longer used, until `releaseEnded()` is called.
     var ended: (workers: [WorkerHandle], values: [any AnyObject & Sendable]) = ([], [])
     private(set) var messageLog: MessageLog?
@@ -51,8 +50,6 @@ public actor Engine: Service {
     var waitsOnlyForSettled = true
     var lastWaiter: UInt64 = 0
     private var hasRun = false
-    /// Receives the values that `prefetch` reads. Otherwise the compiler would remove these reads.
-    var prefetchedSum = 0
     /// The priority of the task that called `run`.
     private(set) var callerPriority = TaskPriority.medium
     private var finishWaiter: CheckedContinuation<Void, Never>?
@@ -197,11 +194,7 @@ extension Engine {
         var messages: [EngineMessage] = []
         for _ in 0..<16 {
             self.mailbox.takeAll(into: &messages)
-            for start in stride(from: 0, to: messages.count, by: Self.prefetchedMessages) {
-                let next = messages[start...].prefix(Self.prefetchedMessages)
-                if next.count == Self.prefetchedMessages { self.prefetch(for: next) }
-                for message in next { self.handle(message) }
-            }
+            for message in messages { self.handle(message) }
             self.setTimer()
             messages.removeAll(keepingCapacity: true)
             self.releaseEnded()

@@ -55,7 +55,6 @@ struct DeduplicationTable: Sendable {
     private var intervals = Deque<[Int]>()
     private(set) var firstInterval: UInt64 = 0
     private var positions = HashIndex(parts: 256)
-    private let addressOnly = AddressOnly()
 
     static func interval(_ time: UInt64) -> UInt64 { time >> Self.intervalBits }
 
@@ -107,14 +106,6 @@ struct DeduplicationTable: Sendable {
 
     func find(_ id: OperationID, hash: UInt64) -> Entry? { self.position(of: id, hash: hash).map { self[$0] } }
 
-    /// Starts to load the part of the hash table for the group of this id into the processor's cache.
-    func prefetch(groupOf id: OperationID) {
-        // The eight ids of a group have consecutive hashes, whose slots can be in two cache lines.
-        let hash = KeyedHash.process(id.firstInGroup)
-        self.positions.prefetch(hash)
-        self.positions.prefetch(hash + 7)
-    }
-
     /// Stores the outcome of an operation that is not in the table yet.
     mutating func insert(_ entry: Entry) { self.insert(entry, hash: KeyedHash.process(entry.id)) }
 
@@ -149,9 +140,6 @@ struct DeduplicationTable: Sendable {
     private mutating func removeExpired(in block: Int) {
         let entries = self.blocks[block]
         self.blocks[block] = Block()
-        for offset in entries.indices where Self.isIndexed(offset, in: entries) {
-            self.prefetch(groupOf: entries[offset].id)
-        }
         for (offset, entry) in entries.enumerated() {
             var hash: UInt64 { KeyedHash.process(entry.id) }
             if Self.isIndexed(offset, in: entries) {

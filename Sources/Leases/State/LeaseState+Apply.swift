@@ -27,13 +27,10 @@ extension LeaseState {
         if answering { results.reserveCapacity(all.count) }
         var events = self.advance(to: batch.clock, limit: batch.expiryLimit)
         var lookups: [LeaseLookup] = []
-        var prefetched: OperationID?
         for start in stride(from: 0, to: all.count, by: Self.lookupBatchSize) {
             let items = all[start..<min(start + Self.lookupBatchSize, all.count)]
             lookups.removeAll(keepingCapacity: true)
             for item in items {
-                if item.id.firstInGroup != prefetched { self.results.prefetch(groupOf: item.id) }
-                prefetched = item.id.firstInGroup
                 let name = item.name.bytes(in: bytes)
                 lookups.append(
                     LeaseLookup(name, group: item.group, hash: keyedHash.hash(name, in: groups[item.group].hashPrefix))

@@ -48,13 +48,6 @@ package struct LeaseState: Sendable {
     }
 }
 
-/// A stored property of this type makes the compiler pass a large struct by its address.
-///
-/// Otherwise, a mutating method often copies the whole struct before it calls a nonmutating one. Only the speed depends on this.
-struct AddressOnly: Sendable {
-    private let existential: (any Sendable)? = nil
-}
-
 // MARK: Reading
 
 extension LeaseState {
@@ -111,12 +104,6 @@ extension LeaseState {
             let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
             return self.table.slot(of: name, in: group, hash: hash).flatMap { self.remaining($0, heldBy: holder) }
         }
-    }
-
-    /// Returns the result of `remainingMilliseconds(ofLeaseExtendedBy:)` for each operation. This is faster than separate calls.
-    package func remainingMilliseconds(ofLeasesExtendedBy operations: ArraySlice<LeaseOperation>) -> [UInt64?] {
-        guard operations.count > 1 else { return operations.map { self.remainingMilliseconds(ofLeaseExtendedBy: $0) } }
-        return self.table.mapLeases(extendedBy: operations) { _, slot, holder in self.remaining(slot, heldBy: holder) }
     }
 
     private func remaining(_ slot: Int, heldBy holder: UnsafeRawBufferPointer) -> UInt64? {

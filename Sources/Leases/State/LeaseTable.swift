@@ -95,7 +95,6 @@ struct LeaseTable: Sendable {
     private var slotsByKey = HashIndex(parts: 256)
     private var expiries = ExpiryQueue()
     private var firstFree = Self.noSlot
-    private let addressOnly = AddressOnly()
 
     // MARK: Reading
 
@@ -154,51 +153,6 @@ struct LeaseTable: Sendable {
                 sameGroups = (lookup.group, lease.group)
             } else {
                 lookups[index].slot = nil
-            }
-        }
-    }
-
-    /// Looks up the leases of several extensions together, which is faster than one at a time.
-    ///
-    /// - Parameter transform: receives the index of an operation, the slot of its lease, and the holder that the operation names.
-    /// - Returns: one element for each operation. It is the result of `transform`, or nil if the operation does not extend a held lease.
-    @inline(__always)
-    func mapLeases<Value>(
-        extendedBy operations: ArraySlice<LeaseOperation>,
-        _ transform: (_ index: Int, _ slot: Int, _ holder: UnsafeRawBufferPointer) -> Value?
-    ) -> [Value?] {
-        // Most operations have the same namespace and model as the previous one, so look these up only once.
-        var group: (key: LeaseKey, prefix: KeyedHash.Prefix, number: Int?)?
-        let lookups = operations.indices.map { index in
-            operations[index].withExtension { name, key, _ -> (hash: UInt64, group: Int)? in
-                if group?.key.hasSameGroup(as: key) != true {
-                    group = (key, KeyedHash.process.prefix(key), self.groups.number(of: key))
-                }
-                guard let prefix = group?.prefix, let number = group?.number else { return nil }
-                return (KeyedHash.process.hash(name, in: prefix), number)
-            }
-        }
-        self.prefetch(lookups.lazy.map { $0?.hash ?? 0 })
-        return operations.indices.map { index in
-            guard let lookup = lookups[index - operations.startIndex] else { return nil }
-            return operations[index].withExtension { name, _, holder in
-                let slot = self.slotsByKey.find(lookup.hash) {
-                    Int(self.leases[$0].group) == lookup.group && self.hasName(self.leases[$0], name)
-                }
-                return slot.flatMap { transform(index, $0, holder) }
-            }
-        }
-    }
-
-    /// Starts to load the leases with these `KeyedHash` values into the processor's cache. `findSlots` explains the three loops.
-    private func prefetch(_ hashes: some Collection<UInt64>) {
-        for hash in hashes { self.slotsByKey.prefetch(hash) }
-        for hash in hashes {
-            if let slot = self.slotsByKey.find(hash, where: { _ in true }) { self.leases.prefetch(at: slot) }
-        }
-        for hash in hashes {
-            if let slot = self.slotsByKey.find(hash, where: { _ in true }) {
-                self.names.prefetch(at: self.leases[slot].names)
             }
         }
     }
@@ -346,7 +300,6 @@ struct LeaseTable: Sendable {
         let group = self.groups.keys[Int(lease.group)]
         let (position, hash) = self.names.withTexts(at: lease.names) { name, _ in
             let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
-            self.slotsByKey.prefetch(hash)
             return (
                 self.sorted.positionNearLastChange(of: slot) ?? self.position(of: name, in: group, number: lease.group),
                 hash
@@ -359,7 +312,6 @@ struct LeaseTable: Sendable {
         self.firstFree = UInt64(slot)
         self.count -= 1
         self.countByNamespace.add(group, -1)
-        // Change the hash table last, so that the prefetch above has time to finish.
         self.slotsByKey.remove(slot, hash: hash)
         guard self.count == 0 else { return }
         // No lease is left, so release the memory. `leases` becomes smaller only here.
