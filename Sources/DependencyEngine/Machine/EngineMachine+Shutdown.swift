@@ -82,10 +82,6 @@ extension EngineMachine {
         self.stopAllIfDrained()
     }
 
-    mutating func finishedDraining(_ id: ManifoldID) {
-        self.stopWaitingForDrain(of: id)
-    }
-
     mutating func stopWaitingForDrain(of id: ManifoldID) {
         guard !self.shutdown.drainingManifolds.isEmpty else { return }
         if self.shutdown.drainingManifolds.remove(id) != nil { self.stopAllIfDrained() }

@@ -54,38 +54,31 @@ extension EngineMachine {
         self.nodes[id].isReady ? self.nodes[id].generation : 0
     }
 
+    mutating func endBackoff(_ id: ManifoldID) {
+        self.setState(id, .down(nil))
+        self.startIfPossible(id)
+    }
+
     mutating func startReturned(_ id: ManifoldID) {
-        switch self.nodes[id].state {
-        case .running(.starting):
-            self.nodes[id].startCount += 1
-            let readiness = self.nodes[id].readiness
-            guard readiness != .started else { return self.becomeReady(id) }
-            self.setState(id, .running(.started(waitingFor: nil)))
-            if let deadline = readiness.deadline { self.setStateTimer(id, after: deadline) }
-            self.report(.started, id)
-        case .stopping(.starting, var stop):
-            // The start function was cancelled, but it has returned a worker. The engine still runs this worker, so
-            // that it can clean up. The worker has the same time to stop as any other.
-            self.nodes[id].startCount += 1
-            stop.progress = .requested
-            self.setState(id, .stopping(.started(waitingFor: nil), stop))
-            self.limitStop(id)
-        default: break
-        }
+        self.nodes[id].startCount += 1
+        let readiness = self.nodes[id].readiness
+        guard readiness != .started else { return self.becomeReady(id) }
+        self.setState(id, .running(.started(waitingFor: nil)))
+        if let deadline = readiness.deadline { self.setStateTimer(id, after: deadline) }
+        self.report(.started, id)
     }
 
-    mutating func workerSignalledReady(_ id: ManifoldID) {
-        guard case .running(.started) = self.nodes[id].state else { return }
-        self.becomeReady(id)
+    /// Runs the worker that a cancelled start function has returned, so that it can clean up. The worker has the same time
+    /// to stop as any other.
+    mutating func cancelledStartReturned(_ id: ManifoldID, _ stop: MachineNode.Stop) {
+        var stop = stop
+        stop.progress = .requested
+        self.nodes[id].startCount += 1
+        self.setState(id, .stopping(.started(waitingFor: nil), stop))
+        self.limitStop(id)
     }
 
-    /// Stores what a worker waits for before it becomes ready. Reports show this text.
-    mutating func workerWaits(_ id: ManifoldID, for what: String) {
-        guard case .running(.started) = self.nodes[id].state else { return }
-        self.nodes[id].state = .running(.started(waitingFor: what))
-    }
-
-    private mutating func becomeReady(_ id: ManifoldID) {
+    mutating func becomeReady(_ id: ManifoldID) {
         self.setState(id, .running(.ready(since: self.now)))
         if self.nodes[id].manifold?.releasesInputs == true { _ = self.releaseInputs(id) }
         self.actions.append(.publish(id))

@@ -101,24 +101,32 @@ extension EngineMachine {
 extension EngineMachine {
     /// Reacts to the end of a worker, or to an error of a start function. The manifold may restart. The manifolds that
     /// use its output must stop, and may restart too.
-    mutating func instanceEnded(_ id: ManifoldID, _ failure: MachineFailure?) {
+    mutating func endedByItself(_ id: ManifoldID, _ failure: MachineFailure?) {
         self.actions.append(.ended(id))
-        if case .stopping(_, let stop) = self.nodes[id].state {
-            // Errors after a requested stop are not counted as failures.
-            if let error = failure?.message {
-                self.report(.stopped, id, reason: self.text(of: stop.reason), error: error)
-            } else {
-                self.report(.stopped, id, details: .stop(stop.reason))
-            }
-            if failure?.kind == .uninstall { self.nodes[id].isBeingRemoved = true }
-            return self.stoppedInstanceEnded(id)
-        }
         let readySince = self.nodes[id].readySince
         let unusedProviders = self.releaseInstance(id)
         self.handleExit(id, failure, readySince: readySince)
         self.stopUsers(of: id)
         self.startDelayedDependents(id)
         self.continueAfterEnd(of: id, unusedProviders)
+    }
+
+    /// Reacts to the end of a worker or start function that the engine has stopped. An error does not count as a failure.
+    mutating func endedAfterStop(_ id: ManifoldID, _ stop: MachineNode.Stop, _ failure: MachineFailure?) {
+        self.actions.append(.ended(id))
+        if let error = failure?.message {
+            self.report(.stopped, id, reason: self.text(of: stop.reason), error: error)
+        } else {
+            self.report(.stopped, id, details: .stop(stop.reason))
+        }
+        if failure?.kind == .uninstall { self.nodes[id].isBeingRemoved = true }
+        self.stoppedInstanceEnded(id)
+    }
+
+    mutating func abandonedInstanceEnded(_ id: ManifoldID) {
+        guard self.nodes[id].abandonedCount > 0 else { return }
+        self.nodes[id].abandonedCount -= 1
+        self.removedIDs.append(id)
     }
 
     private mutating func stoppedInstanceEnded(_ id: ManifoldID) {
@@ -192,7 +200,7 @@ extension EngineMachine {
     /// Restarts a manifold because its worker has asked for it, for example because its configuration has changed.
     /// During a shutdown, the request is ignored, because the worker could not start again.
     mutating func workerRequestsBounce(_ id: ManifoldID, _ reason: String) {
-        guard self.state == .running, self.nodes[id].isRunning else { return }
+        guard self.state == .running else { return }
         let delay = self.delayAfterBounce(id)
         self.nodes[id].endReason = reason
         self.report(.bounced, id, reason: reason, retryIn: delay)

@@ -2,7 +2,7 @@ import Utilities
 
 /// Decides which workers the engine must start, stop or restart, and when. This is a value without side effects: it
 /// receives messages and the current time, and returns the actions that the engine must carry out. It has no clock,
-/// task, lock or logger, and never calls the functions of a manifold.
+/// task, lock or logger, and never calls the functions of a manifold. `EngineMachine+Transitions.swift` lists all transitions.
 ///
 /// The time to process a message from a worker depends only on the manifolds that the message affects and on their
 /// inputs and dependents, not on the size of the whole graph.
@@ -63,49 +63,6 @@ package struct EngineMachine: Sendable {
     /// is delayed. False before the engine runs.
     var isSettled: Bool { self.state != .idle && self.movingCount == 0 }
 
-    /// Processes one message. Returns the actions for the engine, in the order in which it must carry them out.
-    package mutating func handle(_ message: EngineMessage, now: Duration) -> [MachineAction] {
-        self.now = max(self.now, now)
-        self.releaseUnusedNames()
-        switch message {
-        case .run: self.run()
-        case .timer: self.fireTimers()
-        case .drain: self.drainOnly()
-        case .shutdown(.graceful): self.shutDown(.graceful, because: "a shutdown was requested")
-        case .shutdown(.cancelled): self.shutDown(.cancelled, because: "the task that runs it was cancelled")
-        case .request(.bounce, let id): self.bounce(id)
-        case .request(.park, let id): self.park(id)
-        case .request(.resume, let id): self.resume(id)
-        case .request(.uninstall, let id): self.uninstall(id)
-        case .fail(let id, let failure): self.failRunning(id, failure, .failed)
-        case .worker(let id, let generation, let message): self.handle(message, from: id, generation)
-        }
-        self.finishIfDone()
-        if self.movingCount == 0 { self.history.noteSettled(now: self.now) }
-        return self.takeActions()
-    }
-
-    private mutating func handle(_ message: WorkerMessage, from id: ManifoldID, _ generation: Int) {
-        let isCurrent = self.isCurrent(id, generation)
-        switch message {
-        case .ended, .failed:
-            let failure: MachineFailure? = if case .failed(let failure) = message { failure } else { nil }
-            if isCurrent {
-                self.instanceEnded(id, failure)
-            } else if self.nodes[id].abandonedCount > 0 {
-                self.nodes[id].abandonedCount -= 1
-                self.removedIDs.append(id)
-            }
-        case _ where !isCurrent: break
-        case .started: self.startReturned(id)
-        case .ready: self.workerSignalledReady(id)
-        case .finishedDraining: self.finishedDraining(id)
-        case .requestsBounce(let reason): self.workerRequestsBounce(id, reason)
-        case .waits(let what): self.workerWaits(id, for: what)
-        case .warns(let problem): self.report(.warning, id, reason: problem)
-        }
-    }
-
     /// Whether the start function or worker of this generation runs. False if it was abandoned.
     func isCurrent(_ id: ManifoldID, _ generation: Int) -> Bool {
         self.nodes[id].generation == generation && self.nodes[id].hasInstance
@@ -126,7 +83,7 @@ package struct EngineMachine: Sendable {
         self.spareActions = actions
     }
 
-    private mutating func run() {
+    mutating func run() {
         guard self.state == .idle else { return }
         self.state = .running
         self.history.noteRun(now: self.now)
@@ -192,7 +149,7 @@ extension EngineMachine {
         return next
     }
 
-    private mutating func fireTimers() {
+    mutating func fireTimers() {
         while let deadline = self.nextDeadline(), deadline <= self.now {
             if self.missingNamesCheckAt == deadline {
                 self.warnAboutMissingNames()
@@ -207,7 +164,8 @@ extension EngineMachine {
             if self.nodes[id].settleTimer == timer.id {
                 self.settleWindowEnded(id)
             } else {
-                self.stateTimerFired(id)
+                self.nodes[id].stateTimer = nil
+                self.transition(id, on: .timeout)
             }
         }
     }
@@ -217,8 +175,8 @@ extension EngineMachine {
         return self.nodes[id].stateTimer == timer.id || self.nodes[id].settleTimer == timer.id
     }
 
-    /// Sets the timer for the current state of a manifold. `stateTimerFired` is called if the manifold is still in this
-    /// state after `time`.
+    /// Sets the timer for the current state of a manifold. The manifold gets the trigger `timeout` if it is still in
+    /// this state after `time`.
     mutating func setStateTimer(_ id: ManifoldID, after time: Duration) {
         self.nodes[id].stateTimer = self.timers.insert(at: self.now + time, for: id)
         // Cancelled timers usually stay in the queue until their time has come. If the queue has become large, remove
@@ -229,23 +187,14 @@ extension EngineMachine {
         }
     }
 
-    private mutating func stateTimerFired(_ id: ManifoldID) {
-        self.nodes[id].stateTimer = nil
-        switch self.nodes[id].state {
-        case .down:
-            self.setState(id, .down(nil))
-            self.startIfPossible(id)
-        case .running(.starting):
-            let limit = self.startDeadline(id)
-            let failure = MachineFailure(kind: .failed, message: "its start did not end within \(limit)")
-            self.failRunning(id, failure, .startTooSlow)
-        case .running(.started(let waitingFor)):
-            let message = self.notReadyText(id, waitingFor: waitingFor)
-            self.failRunning(id, MachineFailure(kind: .failed, message: message), .readyTooSlow)
-        case .running(.ready): break
-        case .stopping(_, let stop):
-            if stop.progress == .cancelled { self.abandon(id) } else { self.cancelSlowStop(id) }
-        }
+    mutating func failSlowStart(_ id: ManifoldID) {
+        let message = "its start did not end within \(self.startDeadline(id))"
+        self.failRunning(id, MachineFailure(kind: .failed, message: message), .startTooSlow)
+    }
+
+    mutating func failNotReady(_ id: ManifoldID, waitingFor: String?) {
+        let message = self.notReadyText(id, waitingFor: waitingFor)
+        self.failRunning(id, MachineFailure(kind: .failed, message: message), .readyTooSlow)
     }
 
     private func notReadyText(_ id: ManifoldID, waitingFor: String?) -> String {

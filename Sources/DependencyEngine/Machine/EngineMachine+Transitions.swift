@@ -1,0 +1,82 @@
+// The transitions of the engine and of its manifolds. The other files of `EngineMachine` contain the steps that they call.
+//
+//     the engine:    idle ──> running ──> draining ──> stopping ──> stopped
+//
+//     a manifold:    down ──> running (starting ──> started ──> ready) ──> stopping ──> down
+//                                └───────────── ends or fails by itself ──────────────────^
+
+extension EngineMachine {
+    /// Something that happens to one manifold.
+    enum Trigger {
+        /// A message from the current start function or worker.
+        case worker(WorkerMessage)
+        /// The time limit of the current state has passed.
+        case timeout
+        case request(OperatorRequest)
+        /// A caller of `Engine.fail` has reported this error.
+        case fail(MachineFailure)
+    }
+
+    /// Processes one message. Returns the actions for the engine, in the order in which it must carry them out.
+    package mutating func handle(_ message: EngineMessage, now: Duration) -> [MachineAction] {
+        self.now = max(self.now, now)
+        self.releaseUnusedNames()
+        switch message {
+        case .run: self.run()
+        case .timer: self.fireTimers()
+        case .drain: self.drainOnly()
+        case .shutdown(.graceful): self.shutDown(.graceful, because: "a shutdown was requested")
+        case .shutdown(.cancelled): self.shutDown(.cancelled, because: "the task that runs it was cancelled")
+        case .request(let request, let id): self.transition(id, on: .request(request))
+        case .fail(let id, let failure): self.transition(id, on: .fail(failure))
+        case .worker(let id, let generation, let message) where self.isCurrent(id, generation):
+            self.transition(id, on: .worker(message))
+        case .worker(let id, _, .ended), .worker(let id, _, .failed): self.abandonedInstanceEnded(id)
+        case .worker: break
+        }
+        self.finishIfDone()
+        if self.movingCount == 0 { self.history.noteSettled(now: self.now) }
+        return self.takeActions()
+    }
+
+    /// The table of a manifold's transitions, grouped by the resulting state.
+    ///
+    /// A transition spreads to other manifolds in two ways. `startIfPossible` moves a manifold from `down` to `running` when
+    /// its inputs are ready. `requestStop` moves it from `running` to `stopping` when an input stops or changes.
+    mutating func transition(_ id: ManifoldID, on trigger: Trigger) {
+        switch (self.nodes[id].state, trigger) {
+        // To `running`, or to its next phase
+        case (.down, .timeout): self.endBackoff(id)
+        case (.running(.starting), .worker(.started)): self.startReturned(id)
+        case (.running(.started), .worker(.waits(let what))):
+            self.nodes[id].state = .running(.started(waitingFor: what))
+        case (.running(.started), .worker(.ready)): self.becomeReady(id)
+
+        // To `stopping`, or to its next step
+        case (.running(.starting), .timeout): self.failSlowStart(id)
+        case (.running(.started(let what)), .timeout): self.failNotReady(id, waitingFor: what)
+        case (.running, .fail(let failure)): self.failRunning(id, failure, .failed)
+        case (.running, .worker(.requestsBounce(let reason))): self.workerRequestsBounce(id, reason)
+        case (.stopping(.starting, let stop), .worker(.started)): self.cancelledStartReturned(id, stop)
+        case (.stopping(_, let stop), .timeout) where stop.progress != .cancelled: self.cancelSlowStop(id)
+
+        // To `down`
+        case (.running, .worker(.ended)): self.endedByItself(id, nil)
+        case (.running, .worker(.failed(let failure))): self.endedByItself(id, failure)
+        case (.stopping(_, let stop), .worker(.ended)): self.endedAfterStop(id, stop, nil)
+        case (.stopping(_, let stop), .worker(.failed(let failure))): self.endedAfterStop(id, stop, failure)
+        case (.stopping, .timeout): self.abandon(id)
+
+        // Requests change whether the manifold may start. All except `resume` also move it from `running` to `stopping`.
+        case (_, .request(.bounce)): self.bounce(id)
+        case (_, .request(.park)): self.park(id)
+        case (_, .request(.resume)): self.resume(id)
+        case (_, .request(.uninstall)): self.uninstall(id)
+
+        // The state stays the same.
+        case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
+        case (_, .worker(.warns(let problem))): self.report(.warning, id, reason: problem)
+        case (_, .worker), (_, .fail), (.running(.ready), .timeout): break
+        }
+    }
+}
