@@ -34,7 +34,6 @@ let lifecycleTestKit = Target.Dependency.product(
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let metrics = Target.Dependency.product(name: "CoreMetrics", package: "swift-metrics")
 let metricsTestKit = Target.Dependency.product(name: "MetricsTestKit", package: "swift-metrics")
-let nioConcurrency = agentProduct("NIOConcurrencyHelpers", "swift-nio")
 let nioCore = agentProduct("NIOCore", "swift-nio")
 let nioEmbedded = agentProduct("NIOEmbedded", "swift-nio")
 let nioHTTP1 = agentProduct("NIOHTTP1", "swift-nio")
@@ -50,7 +49,7 @@ let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift
 // MARK: Kinds of targets
 
 func library(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target {
-    .target(name: name, dependencies: dependencies, swiftSettings: settings)
+    .target(name: name, dependencies: name == "Utilities" ? [] : ["Utilities"] + dependencies, swiftSettings: settings)
 }
 
 /// One worker: its manifold and its worker, in a folder of its own.
@@ -72,7 +71,7 @@ func executable(
 ) -> Target {
     .executableTarget(
         name: name,
-        dependencies: dependencies,
+        dependencies: ["Utilities"] + dependencies,
         path: path,
         exclude: exclude,
         swiftSettings: settings,
@@ -81,7 +80,7 @@ func executable(
 }
 
 func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-    .testTarget(name: name, dependencies: ["TestSupport"] + dependencies, swiftSettings: settings)
+    .testTarget(name: name, dependencies: ["TestSupport", "Utilities"] + dependencies, swiftSettings: settings)
 }
 
 // MARK: The package
@@ -137,70 +136,69 @@ let package = Package(
         // The engine
         library(
             "DependencyEngine",
-            ["Utilities", deque, heap, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
+            [deque, heap, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
         ),
-        library("DependencyEngineTools", ["DependencyEngine", "Utilities", heap]),
+        library("DependencyEngineTools", ["DependencyEngine", heap]),
         library("DependencyEngineTesting", ["DependencyEngine", logging]),
         library("EnginePlugins", ["DependencyEngine", logging]),
 
         // Pure: no I/O, no clock, no task, no lock, no logger
         library("Utilities"),
         library("Checksum", ["CChecksum"]),
-        library("Leases", ["CPrefetch", "Utilities", deque, heap]),
-        library("Holding", ["Utilities"]),
-        library("LeaseQueue", ["Leases", "Utilities", deque]),
-        library("Consensus", ["Utilities", deque, raft]),
-        library("Simulator", ["Consensus", "Holding", "LeaseQueue", "Leases", "Utilities", deque, heap]),
+        library("Leases", ["CPrefetch", deque, heap]),
+        library("Holding"),
+        library("LeaseQueue", ["Leases", deque]),
+        library("Consensus", [deque, raft]),
+        library("Simulator", ["Consensus", "Holding", "LeaseQueue", "Leases", deque, heap]),
         library("CommandLineSupport", [argumentParser]),
-        library("LoadReport", ["Utilities", histogram]),
+        library("LoadReport", [histogram]),
 
         // Libraries with effects
-        library("Prometheus", ["Utilities", metrics]),
+        library("Prometheus", [metrics]),
         library("LogStore", ["CFileIdentity", "Checksum", "Consensus", sqlite]),
-        library("ClusterIdentity", ["Utilities", nioSSL, openSSL]),
+        library("ClusterIdentity", [nioSSL, openSSL]),
         library(
             "RPC",
-            ["Utilities", deque, heap, logging, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
+            [deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
         ),
         library(
             "PeerLink",
-            ["Checksum", "ClusterIdentity", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioPosix, nioSSL]
+            ["Checksum", "ClusterIdentity", "RPC", logging, nioCore, nioPosix, nioSSL]
         ),
         library("Systemd", [logging, systemd]),
         library(
             "HoldfastClient",
-            ["Holding", "RPC", "Utilities", logging, metrics, nioConcurrency, nioCore, nioPosix, nioSSL]
+            ["Holding", "RPC", logging, metrics, nioCore, nioPosix, nioSSL]
         ),
-        library("HoldfastLeadership", ["DependencyEngine", "HoldfastClient", nioConcurrency]),
+        library("HoldfastLeadership", ["DependencyEngine", "HoldfastClient"]),
         library(
             "HoldfastResources",
             [
-                "ClusterIdentity", "DependencyEngine", "LeaseQueue", "Leases", "PeerLink", "Utilities", heap,
-                nioConcurrency, nioCore,
+                "ClusterIdentity", "DependencyEngine", "LeaseQueue", "Leases", "PeerLink", heap, nioCore,
             ]
         ),
 
         // Workers
         manifold("DataDirectory", ["LogStore"]),
         manifold("Identity", ["ClusterIdentity"]),
-        manifold("OperationHub", ["LeaseQueue", "Leases", nioConcurrency]),
+        manifold("OperationHub", ["LeaseQueue", "Leases"]),
         manifold("PeerLinks", ["ClusterIdentity", "PeerLink"]),
         manifold(
             "Raft",
-            ["ClusterIdentity", "Consensus", "Leases", "LogStore", "PeerLink", nioConcurrency, nioCore, nioPosix]
+            ["ClusterIdentity", "Consensus", "Leases", "LogStore", "PeerLink", nioCore, nioPosix]
         ),
         manifold("LeaderFlag"),
         manifold("GlobalClockUpdater", ["Leases"]),
-        manifold("LeaseManager", ["Leases", deque, heap, nioConcurrency]),
-        manifold("LeaseTransport", ["Leases", "PeerLink", nioConcurrency, nioCore]),
-        manifold("Metrics", ["LeaseQueue", "Leases", "Prometheus", nioConcurrency]),
+        manifold("LeaseManager", ["Leases", deque, heap]),
+        manifold("LeaseTransport", ["Leases", "PeerLink", nioCore]),
+        manifold("Metrics", ["LeaseQueue", "Leases", "Prometheus"]),
         manifold("HealthMonitor", ["ClusterIdentity", "Leases"]),
-        manifold("Overview", ["ClusterIdentity", "Leases", "PeerLink", "RPC", nioConcurrency]),
+        manifold("Overview", ["ClusterIdentity", "Leases", "PeerLink", "RPC"]),
         manifold("ServiceNotifier", ["Systemd", nioCore]),
         manifold(
             "APIServer",
             [
-                "ClusterIdentity", "Dashboard", "Leases", "PeerLink", "RPC", deque, nioConcurrency, nioCore, nioHTTP1,
+                "ClusterIdentity", "Dashboard", "Leases", "PeerLink", "RPC", deque, nioCore, nioHTTP1,
                 nioPosix,
                 nioSSL,
             ]
@@ -227,8 +225,8 @@ let package = Package(
                 "Leases", "LogStore",
                 "LeaseTransportManifold", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
                 "PeerLinksManifold",
-                "Prometheus", "RaftManifold", "RPC", "ServiceNotifierManifold", "Systemd", "Utilities", lifecycle,
-                logging, metrics, nioConcurrency, nioCore, nioPosix, unixSignals,
+                "Prometheus", "RaftManifold", "RPC", "ServiceNotifierManifold", "Systemd", lifecycle,
+                logging, metrics, nioCore, nioPosix, unixSignals,
             ]
         ),
 
@@ -238,7 +236,7 @@ let package = Package(
             [
                 "ClusterIdentity", "CProcess", "DependencyEngine", "DependencyEngineTools", "EnginePlugins",
                 "HoldfastAgent",
-                "Utilities", argumentParser, lifecycle, logging,
+                argumentParser, lifecycle, logging,
             ],
             // Plugins share the agent's engine, and know the build they fit by its id.
             linking: [
@@ -253,14 +251,13 @@ let package = Package(
         executable(
             "holdfast",
             [
-                "CommandLineSupport", "CProcess", "HoldfastClient", "RPC", "Systemd", "Utilities", argumentParser,
-                nioConcurrency, nioCore, nioPosix,
+                "CommandLineSupport", "CProcess", "HoldfastClient", "RPC", "Systemd", argumentParser, nioCore, nioPosix,
             ]
         ),
         executable(
             "leaseclaimer",
             [
-                "CommandLineSupport", "HoldfastClient", "LoadReport", "RPC", "Utilities", argumentParser, deque, heap,
+                "CommandLineSupport", "HoldfastClient", "LoadReport", "RPC", argumentParser, deque, heap,
                 histogram, nioCore, nioPosix, nioSSL,
             ]
         ),
@@ -272,12 +269,11 @@ let package = Package(
             [
                 // Programs that the benchmarks start.
                 "holdfastd", "holdfast", "leaseclaimer",
-                "Utilities",
                 "HoldfastResources", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastAgent",
                 "HoldfastClient",
                 "LeaseQueue", "Leases", "LoadReport", "LogStore", "MetricsClient", "PeerLink", "Prometheus", "RPC",
                 "RaftManifold",
-                argumentParser, histogram, lifecycle, logging, nioConcurrency, nioCore, nioPosix, nioSSL,
+                argumentParser, histogram, lifecycle, logging, nioCore, nioPosix, nioSSL,
             ],
             path: "Benchmarks",
             exclude: ["Peers"]
@@ -288,7 +284,7 @@ let package = Package(
         .target(
             name: "PeerTesting",
             dependencies: [
-                "ClusterIdentity", "HoldfastResources", "PeerLink", "RPC", logging, nioConcurrency, nioCore, nioHTTP1,
+                "ClusterIdentity", "HoldfastResources", "PeerLink", "RPC", logging, nioCore, nioHTTP1,
                 nioPosix,
             ],
             path: "Tests/PeerTesting",
@@ -304,7 +300,7 @@ let package = Package(
             name: "Fuzzing",
             dependencies: [
                 "APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastResources", "Leases",
-                "LeaseTransportManifold", "PeerLink", "RPC", logging, nioConcurrency, nioCore, nioEmbedded, nioHTTP1,
+                "LeaseTransportManifold", "PeerLink", "RPC", logging, nioCore, nioEmbedded, nioHTTP1,
                 nioPosix,
             ],
             path: "Tests/Fuzzing/Targets",
@@ -317,13 +313,13 @@ let package = Package(
         tests(
             "DependencyEngineTests",
             [
-                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EngineProcess", "Utilities",
-                lifecycle, logging, metrics, metricsTestKit,
+                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EngineProcess", lifecycle,
+                logging, metrics, metricsTestKit,
             ]
         ),
         tests(
             "EnginePluginsTests",
-            ["EnginePlugins", "DependencyEngine", "DependencyEngineTools", "Utilities", logging]
+            ["EnginePlugins", "DependencyEngine", "DependencyEngineTools", logging]
         ),
         tests(
             "DocumentationTests",
@@ -332,32 +328,32 @@ let package = Package(
                 logging, metrics, metricsTestKit, unixSignals,
             ]
         ),
-        tests("UtilitiesTests", ["Utilities"]),
+        tests("UtilitiesTests", []),
         tests("ChecksumTests", ["Checksum"]),
-        tests("LeasesTests", ["Leases", "Utilities"]),
-        tests("LeaseQueueTests", ["LeaseQueue", "Leases", "Utilities"]),
-        tests("ConsensusTests", ["Consensus", "Simulator", "Utilities", raft]),
+        tests("LeasesTests", ["Leases"]),
+        tests("LeaseQueueTests", ["LeaseQueue", "Leases"]),
+        tests("ConsensusTests", ["Consensus", "Simulator", raft]),
         tests("SimulationTests", ["Simulator", "Consensus", "Leases"]),
-        tests("PrometheusTests", ["MetricsClient", "Utilities", "Prometheus", metrics]),
-        tests("LogStoreTests", ["LogStore", "Consensus", "Utilities"]),
-        tests("ClusterIdentityTests", ["Utilities", "ClusterIdentity", nioSSL]),
+        tests("PrometheusTests", ["MetricsClient", "Prometheus", metrics]),
+        tests("LogStoreTests", ["LogStore", "Consensus"]),
+        tests("ClusterIdentityTests", ["ClusterIdentity", nioSSL]),
         tests(
             "RPCTests",
             [
-                "RPC", "Utilities", logging, nioConcurrency, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL,
+                "RPC", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL,
                 nioWebSocket,
             ]
         ),
         tests(
             "PeerLinkTests",
-            ["PeerLink", "ClusterIdentity", "PeerTesting", nioConcurrency, nioCore, nioEmbedded, nioPosix]
+            ["PeerLink", "ClusterIdentity", "PeerTesting", nioCore, nioEmbedded, nioPosix]
         ),
         tests("LoadReportTests", ["LoadReport"]),
         tests(
             "LeaseClaimerTests",
             [
-                "CommandLineSupport", "HoldfastClient", "leaseclaimer", "LoadReport", "RPC", "Utilities",
-                argumentParser, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL,
+                "CommandLineSupport", "HoldfastClient", "leaseclaimer", "LoadReport", "RPC", argumentParser, nioCore,
+                nioHTTP1, nioPosix, nioSSL,
             ]
         ),
         // A program that IntegrationTests starts.
@@ -367,7 +363,7 @@ let package = Package(
         tests(
             "HoldfastClientTests",
             [
-                "HoldfastClient", "Holding", "RPC", logging, metrics, metricsTestKit, nioConcurrency, nioCore, nioHTTP1,
+                "HoldfastClient", "Holding", "RPC", logging, metrics, metricsTestKit, nioCore, nioHTTP1,
                 nioPosix, nioSSL,
             ]
         ),
@@ -379,14 +375,14 @@ let package = Package(
                 "LeaderFlagManifold", "LeaseManagerManifold", "LeaseQueue", "Leases", "LeaseTransportManifold",
                 "MetricsClient", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
                 "PeerLinksManifold",
-                "PeerTesting", "Prometheus", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioPosix,
+                "PeerTesting", "Prometheus", "RPC", logging, nioCore, nioPosix,
             ]
         ),
         tests(
             "RaftManifoldTests",
             [
                 "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastResources", "LeaseQueue", "Leases",
-                "LogStore", "PeerLink", "PeerTesting", "RaftManifold", "Utilities", logging, nioConcurrency, nioCore,
+                "LogStore", "PeerLink", "PeerTesting", "RaftManifold", logging, nioCore,
                 nioPosix,
             ]
         ),
@@ -394,7 +390,7 @@ let package = Package(
             "APIServerManifoldTests",
             [
                 "APIServerManifold", "ClusterIdentity", "DependencyEngine", "HoldfastResources", "LeaseQueue",
-                "Leases", "PeerLink", "RPC", "Utilities", logging, nioConcurrency, nioCore, nioHTTP1, nioPosix, nioSSL,
+                "Leases", "PeerLink", "RPC", logging, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
         tests(
@@ -403,7 +399,7 @@ let package = Package(
                 "AgentServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine", "EnginePlugins",
                 "HoldfastAgent",
                 "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "MetricsClient", "Prometheus", "RPC",
-                "Utilities", logging,
+                logging,
                 metrics, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),

@@ -1,7 +1,7 @@
 import HoldfastClient
 import LoadReport
 import MetricsClient
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Measures how long after the end of their sessions 20,000 leases have their next holders. 20 clients hold the leases in sessions and are
 /// killed at once. Two other clients are candidates for each lease.
@@ -16,7 +16,7 @@ struct CandidateBenchmark {
             let leases = (0..<Self.holders).map { number in
                 (0..<Self.leasesPerHolder).map { Lease("many-\(number)-\($0)") }
             }
-            let sessions = NIOLockedValueBox<[LeaseSession]>([])
+            let sessions = Locked<[LeaseSession]>([])
             let holders = try leases.map { _ in try cluster.client(of: [1, 2, 3]) }
             return try await withThrowingTaskGroup { group in
                 for (client, leases) in zip(holders, leases) {
@@ -24,7 +24,7 @@ struct CandidateBenchmark {
                         // This throws an error when the client is closed.
                         try? await client.withSession(holder: "holder", for: Self.duration) { session in
                             try await session.claimAll(leases)
-                            sessions.withLockedValue { $0.append(session) }
+                            sessions.withLock { $0.append(session) }
                             try await Task.sleep(for: .seconds(3_600), clock: .continuous)
                         }
                     }
@@ -38,7 +38,7 @@ struct CandidateBenchmark {
                 try await Self.wait(cluster, for: "holdfast_candidates") { $0 == 2 * count }
 
                 for client in holders { await client.close() }
-                let end = sessions.withLockedValue { $0.flatMap(\.held).map(\.safeUntil).max() } ?? .now
+                let end = sessions.withLock { $0.flatMap(\.held).map(\.safeUntil).max() } ?? .now
                 try await Self.wait(cluster, for: "holdfast_candidates") { $0 <= count }
                 let time = ContinuousClock.now - end
                 let held = try await cluster.metrics(of: 1).sum(of: "holdfast_leases", ["namespace": "lease"]) ?? 0

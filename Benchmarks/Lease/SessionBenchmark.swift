@@ -1,7 +1,7 @@
 import HoldfastClient
 import LoadReport
 import MetricsClient
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Measures three controllers while 2,000 clients hold 600,000 leases in sessions, and then stops half of the clients
 /// without ending their sessions.
@@ -18,12 +18,12 @@ struct SessionBenchmark {
 
     /// What the clients of one run share.
     private final class Run: Sendable {
-        let ready = NIOLockedValueBox(0)
-        let lost = NIOLockedValueBox(0)
-        let phase = NIOLockedValueBox(Phase.holding)
+        let ready = Locked(0)
+        let lost = Locked(0)
+        let phase = Locked(Phase.holding)
 
         func wait(while condition: (Phase) -> Bool) async throws {
-            while condition(self.phase.withLockedValue { $0 }) {
+            while condition(self.phase.withLock { $0 }) {
                 try await Task.sleep(for: .milliseconds(100), clock: .continuous)
             }
         }
@@ -37,14 +37,14 @@ struct SessionBenchmark {
                     group.addTask { try await Self.hold(number, cluster, run) }
                     try await Task.sleep(for: .milliseconds(10), clock: .continuous)
                 }
-                while run.ready.withLockedValue({ $0 }) < Self.clients {
+                while run.ready.withLock({ $0 }) < Self.clients {
                     try await Task.sleep(for: .milliseconds(100), clock: .continuous)
                 }
                 var figures = try await Self.costs(of: cluster)
                 figures.append(try await Self.timeToExpire(cluster, run))
-                run.phase.withLockedValue { $0 = .ended }
+                run.phase.withLock { $0 = .ended }
                 try await group.waitForAll()
-                figures.append(Figure("session.lost", unit: "", [Double(run.lost.withLockedValue { $0 })]))
+                figures.append(Figure("session.lost", unit: "", [Double(run.lost.withLock { $0 })]))
                 return figures
             }
         }
@@ -57,16 +57,16 @@ struct SessionBenchmark {
         do {
             try await client.withSession(holder: "bench-\(number)", for: Self.duration) { session in
                 try await session.claimAll((0..<Self.leasesPerClient).map { Lease("many-\(number)-\($0)") })
-                run.ready.withLockedValue { $0 += 1 }
+                run.ready.withLock { $0 += 1 }
                 try await run.wait { $0 == .holding || !isStopped && $0 == .halfStopped }
                 if isStopped {
                     await client.close()
                 } else if session.held.contains(where: { !$0.isSafe }) {
-                    run.lost.withLockedValue { $0 += 1 }
+                    run.lost.withLock { $0 += 1 }
                 }
             }
         } catch {
-            if !isStopped { run.lost.withLockedValue { $0 += 1 } }
+            if !isStopped { run.lost.withLock { $0 += 1 } }
         }
         await client.close()
     }
@@ -92,7 +92,7 @@ struct SessionBenchmark {
 
     /// Stops half of the clients. Returns how long after the limit of their sessions all their leases were free.
     private static func timeToExpire(_ cluster: LocalCluster, _ run: Run) async throws -> Figure {
-        run.phase.withLockedValue { $0 = .halfStopped }
+        run.phase.withLock { $0 = .halfStopped }
         let stopped = ContinuousClock.now
         let remaining = Double(Self.clients / 2 * (Self.leasesPerClient + 1))
         while try await cluster.metrics(of: 1).sum(of: "holdfast_leases") ?? 0 > remaining {

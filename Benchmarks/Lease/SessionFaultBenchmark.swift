@@ -1,7 +1,7 @@
 import Glibc
 import HoldfastClient
 import LoadReport
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Counts the sessions that clients lose while single controllers are killed, frozen or disconnected. 100 clients hold
 /// 100,000 leases. Requires root.
@@ -13,8 +13,8 @@ struct SessionFaultBenchmark {
 
     func measure() async throws -> [Figure] {
         try await LocalCluster.with(self.children, ClusterSettings(hasNetworks: true)) { cluster in
-            let ready = NIOLockedValueBox(0)
-            let lost = NIOLockedValueBox(0)
+            let ready = Locked(0)
+            let lost = Locked(0)
             return try await withThrowingTaskGroup { group in
                 for number in 0..<Self.clients {
                     group.addTask {
@@ -23,19 +23,19 @@ struct SessionFaultBenchmark {
                             try await client.withSession(holder: "bench-\(number)") { session in
                                 let leases = (0..<Self.leasesPerClient).map { Lease("many-\(number)-\($0)") }
                                 try await session.claimAll(leases)
-                                ready.withLockedValue { $0 += 1 }
+                                ready.withLock { $0 += 1 }
                                 while !Task.isCancelled {
                                     if !session.held.allSatisfy(\.isSafe) { throw BenchmarkError("a lease was lost") }
                                     try await Task.sleep(for: .seconds(1), clock: .continuous)
                                 }
                             }
                         } catch {
-                            if !Task.isCancelled { lost.withLockedValue { $0 += 1 } }
+                            if !Task.isCancelled { lost.withLock { $0 += 1 } }
                         }
                         await client.close()
                     }
                 }
-                while ready.withLockedValue({ $0 }) < Self.clients {
+                while ready.withLock({ $0 }) < Self.clients {
                     try await Task.sleep(for: .milliseconds(100), clock: .continuous)
                 }
                 var figures: [Figure] = []
@@ -43,7 +43,7 @@ struct SessionFaultBenchmark {
                     ("killed", Self.kill), ("frozen", Self.freeze), ("disconnected", Self.disconnect),
                 ] {
                     for round in 0..<Self.rounds { try await fault(cluster, 1 + round % 3) }
-                    let count = lost.withLockedValue { lost in
+                    let count = lost.withLock { lost in
                         defer { lost = 0 }
                         return lost
                     }

@@ -1,7 +1,6 @@
 import HoldfastResources
 import LeaseQueue
 import Leases
-import NIOConcurrencyHelpers
 import Utilities
 
 /// Replaces the agent's operation hub, from which the Raft worker takes its operations. During the load, a full batch
@@ -16,7 +15,7 @@ final class BusyOperations: OperationHub {
         var consumer: (any OperationConsumer)?
     }
 
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
     /// Returns the replica's global time. The `notAfter` of each new operation is one second later.
     private let now: @Sendable () -> GlobalTime
 
@@ -24,12 +23,12 @@ final class BusyOperations: OperationHub {
 
     /// The number of proposed entries, and the numbers of applied and failed operations.
     var counts: (entries: Int, applied: Int, failed: Int) {
-        self.state.withLockedValue { ($0.entries, $0.applied, $0.failed) }
+        self.state.withLock { ($0.entries, $0.applied, $0.failed) }
     }
 
     /// Sets the number of operations in each batch, and starts the load. A size of 0 stops the load.
     func load(_ size: Int) {
-        let consumer = self.state.withLockedValue { state in
+        let consumer = self.state.withLock { state in
             state.size = size
             return state.consumer
         }
@@ -38,9 +37,9 @@ final class BusyOperations: OperationHub {
 
     func submit(_ submissions: [Submission]) {}
 
-    func attach(_ consumer: any OperationConsumer) { self.state.withLockedValue { $0.consumer = consumer } }
+    func attach(_ consumer: any OperationConsumer) { self.state.withLock { $0.consumer = consumer } }
 
-    func detach(_ consumer: any OperationConsumer) { self.state.withLockedValue { $0.consumer = nil } }
+    func detach(_ consumer: any OperationConsumer) { self.state.withLock { $0.consumer = nil } }
 
     func rejectAll(_ rejection: Rejection) {}
 
@@ -50,7 +49,7 @@ final class BusyOperations: OperationHub {
     func needsLeaseExpiries(for more: [Submission]) -> Bool { true }
 
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch {
-        let (first, size) = self.state.withLockedValue { state in
+        let (first, size) = self.state.withLock { state in
             defer {
                 state.next += state.size
                 state.entries += state.size > 0 ? 1 : 0
@@ -61,7 +60,7 @@ final class BusyOperations: OperationHub {
         let submissions = (first..<first + size).map { number in
             Submission(operation: .load(number: number, now: time), deadline: now + .seconds(10)) {
                 [state] outcome in
-                state.withLockedValue { state in
+                state.withLock { state in
                     if case .applied(.granted?, _) = outcome { state.applied += 1 } else { state.failed += 1 }
                 }
             }

@@ -1,9 +1,9 @@
 import ClusterIdentity
 import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import PeerLink
+import Utilities
 
 /// Connects several controllers in this process through sockets. The sockets do not use TLS, so that the benchmark
 /// measures only Raft.
@@ -16,7 +16,7 @@ struct LoopbackPeers: Sendable {
     private let eventLoops: [MultiThreadedEventLoopGroup]
 
     init(_ identities: [ControllerIdentity]) async throws {
-        let ports = NIOLockedValueBox<[[UInt64]: Int]>([:])
+        let ports = Locked<[[UInt64]: Int]>([:])
         let eventLoops = identities.map { _ in MultiThreadedEventLoopGroup(numberOfThreads: 1) }
         self.eventLoops = eventLoops
         self.links = zip(identities, eventLoops).map { identity, group in
@@ -25,7 +25,7 @@ struct LoopbackPeers: Sendable {
                 eventLoop: group.next(),
                 logger: Logger(label: "links") { _ in SwiftLogNoOpLogHandler() }
             ) { server, eventLoop, configure in
-                let port = ports.withLockedValue { $0[[identity.id, server.id]] } ?? 1
+                let port = ports.withLock { $0[[identity.id, server.id]] } ?? 1
                 return ClientBootstrap(group: eventLoop).channelOption(.tcpOption(.tcp_nodelay), value: 1)
                     .channelInitializer(configure).connect(host: "127.0.0.1", port: port)
             }
@@ -37,7 +37,7 @@ struct LoopbackPeers: Sendable {
                     .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
                     .childChannelInitializer { links.accept($0, from: peer) }
                     .bind(host: "127.0.0.1", port: 0).get()
-                ports.withLockedValue { $0[[peer, links.local]] = listener.localAddress?.port }
+                ports.withLock { $0[[peer, links.local]] = listener.localAddress?.port }
                 listeners.append(listener)
             }
         }

@@ -3,9 +3,9 @@ import DependencyEngine
 import HoldfastResources
 import Leases
 import Logging
-import NIOConcurrencyHelpers
 import PeerLink
 import RaftManifold
+import Utilities
 
 /// Measures the throughput of Raft alone, with one and with three controllers in this process. Each batch has 1, 100 or
 /// 1,000 operations, and the next batch is always ready. Writes to the log are durable.
@@ -82,8 +82,8 @@ struct RaftCluster: Sendable {
         let directory = try BenchmarkDirectory()
         let data = DataDirectory(path: directory.path)
         try RaftLogFile.create(in: data, cluster: identity.cluster, snapshot: LeaseState().encodedSnapshot())
-        let service = NIOLockedValueBox<(any RaftService)?>(nil)
-        let operations = BusyOperations { service.withLockedValue { $0 }?.globalTime ?? .zero }
+        let service = Locked<(any RaftService)?>(nil)
+        let operations = BusyOperations { service.withLock { $0 }?.globalTime ?? .zero }
         let worker = try await RaftWorker.open(
             directory: data,
             identity: identity,
@@ -91,7 +91,7 @@ struct RaftCluster: Sendable {
             peerLinks: links,
             options: options
         )
-        service.withLockedValue { $0 = worker.service }
+        service.withLock { $0 = worker.service }
         let (signal, _, stop) = StopSignal.standalone()
         let context = WorkerContext.standalone(
             manifold: "raft",

@@ -1,5 +1,5 @@
 package import FoundationEssentials
-import Synchronization
+import Utilities
 
 /// Provides the current certificates of a controller, and changes them while it runs. Thread-safe.
 ///
@@ -10,12 +10,12 @@ import Synchronization
 package final class CertificateStore: Sendable {
     private let cluster: ClusterDescription
     private let files: IdentityFiles?
-    private let certificates: Mutex<Certificates>
+    private let certificates: Locked<Certificates>
     /// Held while the files are used. Reading `current` does not wait for this lock.
-    private let fileLock = Mutex(())
+    private let fileLock = Locked(())
 
     init(_ current: Certificates, cluster: ClusterDescription, files: IdentityFiles?) {
-        self.certificates = Mutex(current)
+        self.certificates = Locked(current)
         self.cluster = cluster
         self.files = files
     }

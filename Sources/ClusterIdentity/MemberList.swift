@@ -1,4 +1,4 @@
-import Synchronization
+import Utilities
 
 /// The controllers of a cluster, as far as one controller knows them.
 package struct Members: Sendable, Hashable {
@@ -27,11 +27,11 @@ package struct Members: Sendable, Hashable {
 
 /// The current members, which the Raft worker updates. Thread-safe.
 package final class MemberList: Sendable {
-    private let members: Mutex<Members>
+    private let members: Locked<Members>
     private let files: IdentityFiles?
 
     init(_ cluster: ClusterDescription, files: IdentityFiles?) {
-        self.members = Mutex(Members(controllers: cluster.controllers, lastID: cluster.lastID))
+        self.members = Locked(Members(controllers: cluster.controllers, lastID: cluster.lastID))
         self.files = files
     }
 

@@ -1,5 +1,5 @@
 import FoundationEssentials
-import Synchronization
+import Utilities
 
 /// The latest starts of a controller, each with a random id. A copy of a disk lacks the starts that came after it was made.
 package struct Starts: Sendable, Hashable, Codable {
@@ -53,7 +53,7 @@ package final class StartHistory: Sendable {
     }
 
     private let path: String
-    private let state: Mutex<State>
+    private let state: Locked<State>
 
     /// Reads the history from a file, which may be missing, and saves a new start.
     ///
@@ -68,7 +68,7 @@ package final class StartHistory: Sendable {
         }
         if let refusal = stored.refusal { throw IdentityError(.refused, refusal) }
         self.path = path
-        self.state = Mutex(State(stored: stored))
+        self.state = Locked(State(stored: stored))
         self.change { $0.stored.own.append(.random(in: .min ... .max)) }
         if (try? self.save()) == nil { self.change { $0.stored = stored } }
     }

@@ -1,6 +1,7 @@
 public import DependencyEngine
 import FoundationEssentials
 import Logging
+import Utilities
 
 /// The settings of all plugins, from the configuration file of the program that loads them.
 ///

@@ -1,7 +1,7 @@
 package import DependencyEngine
 package import EnginePlugins
 package import Logging
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Loads the agent's plugins before the engine runs, and stores the result for each of them. Thread-safe.
 package struct AgentPlugins: Sendable {
@@ -23,11 +23,11 @@ package struct AgentPlugins: Sendable {
         package var refused: [Refused] = []
     }
 
-    private let state = NIOLockedValueBox(Report())
+    private let state = Locked(Report())
 
     package init() {}
 
-    package var report: Report { self.state.withLockedValue { $0 } }
+    package var report: Report { self.state.withLock { $0 } }
 
     /// Loads all plugins of the configured directory and installs their manifolds.
     ///
@@ -61,7 +61,7 @@ package struct AgentPlugins: Sendable {
         report.loaded = outcome.plugins.filter { !rejected.contains($0.name) }.map {
             Report.Loaded(name: $0.name, manifolds: $0.graph.names)
         }
-        self.state.withLockedValue { [report] in $0 = report }
+        self.state.withLock { [report] in $0 = report }
         let names = (report.loaded.map(\.name) + report.refused.map(\.name)).map { $0.dropLast(".so".count) }
         for name in settings.current.plugins.keys.sorted() where !names.contains(name[...]) {
             logger.warning("the configuration contains settings for a plugin that does not exist: \(name)")

@@ -2,10 +2,10 @@ import FoundationEssentials
 import Glibc
 import HoldfastResources
 import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import RPC
+import Utilities
 
 /// Serves the Unix socket `engine.socket` in the data directory. Operators can use it to query and control the engine
 /// while the API server is down.
@@ -54,17 +54,17 @@ struct EngineSocket: Sendable {
             }
         defer { unlink(self.path) }
         chmod(self.path, 0o600)
-        let openConnections = NIOLockedValueBox(0)
+        let openConnections = Locked(0)
         try await listener.executeThenClose { connections in
             try await withThrowingDiscardingTaskGroup { tasks in
                 for try await connection in connections {
-                    guard openConnections.withLockedValue({ $0 }) < Self.maximumConnections else {
+                    guard openConnections.withLock({ $0 }) < Self.maximumConnections else {
                         try? await connection.channel.close()
                         continue
                     }
-                    openConnections.withLockedValue { $0 += 1 }
+                    openConnections.withLock { $0 += 1 }
                     tasks.addTask {
-                        defer { openConnections.withLockedValue { $0 -= 1 } }
+                        defer { openConnections.withLock { $0 -= 1 } }
                         // Ignore errors. They affect only this connection. Usually the client has disconnected.
                         try? await self.serve(connection)
                     }

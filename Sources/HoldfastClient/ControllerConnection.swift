@@ -1,4 +1,3 @@
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import NIOSSL
@@ -17,9 +16,9 @@ public final class ControllerConnection: Sendable {
     private let foundLastID: @Sendable (Int64, ControllerConnection) -> Void
     private let pings: Task<Void, Never>
     /// The waits and watches in progress.
-    private let polls = NIOLockedValueBox<Set<Task<JSONValue, any Error>>>([])
-    private let nextCancellation = NIOLockedValueBox(ContinuousClock.now)
-    private let hasTimedOut = NIOLockedValueBox(false)
+    private let polls = Locked<Set<Task<JSONValue, any Error>>>([])
+    private let nextCancellation = Locked(ContinuousClock.now)
+    private let hasTimedOut = Locked(false)
 
     private init(address: String, serverVersion: String?, rpc: RPCClient, connector: ControllerConnector) {
         self.address = address
@@ -42,7 +41,7 @@ public final class ControllerConnection: Sendable {
         guard let endpoint = try? HostAndPort(address) else {
             throw LeaseClientError(.configuration, "\"\(address)\" is not host:port")
         }
-        let settings = connector.settings.withLockedValue { $0 }
+        let settings = connector.settings.withLock { $0 }
         let rpc: RPCClient
         do {
             rpc = try await RPCClient.connect(
@@ -128,7 +127,7 @@ public final class ControllerConnection: Sendable {
             if facade == "Lease", let id = response["last-id"]?.int { self.foundLastID(id, self) }
             return response
         } catch {
-            if (error as? RPCCallError)?.code == .timedOut { self.hasTimedOut.withLockedValue { $0 = true } }
+            if (error as? RPCCallError)?.code == .timedOut { self.hasTimedOut.withLock { $0 = true } }
             throw Self.clientError(error, at: "\(self.address): ")
         }
     }
@@ -162,8 +161,8 @@ public final class ControllerConnection: Sendable {
     /// with a temporary error.
     func poll(_ method: String, _ params: JSONObject, wait: Duration) async throws -> JSONValue {
         let poll = Task { try await self.callLeases(method, params, wait: wait) }
-        self.polls.withLockedValue { _ = $0.insert(poll) }
-        defer { self.polls.withLockedValue { _ = $0.remove(poll) } }
+        self.polls.withLock { _ = $0.insert(poll) }
+        defer { self.polls.withLock { _ = $0.remove(poll) } }
         do {
             return try await withTaskCancellationHandler {
                 try await poll.value
@@ -178,14 +177,14 @@ public final class ControllerConnection: Sendable {
     /// Cancels the waits and watches, but at most once a minute. The controller stores cancelled ones until their time limit, so
     /// frequent changes of the controller would otherwise use up the limit of the connection.
     fileprivate func cancelPolls() {
-        let isAllowed = self.nextCancellation.withLockedValue { $0 <= .now }
+        let isAllowed = self.nextCancellation.withLock { $0 <= .now }
         guard isAllowed else { return }
-        self.nextCancellation.withLockedValue { $0 = .now + .seconds(60) }
-        for poll in self.polls.withLockedValue({ $0 }) { poll.cancel() }
+        self.nextCancellation.withLock { $0 = .now + .seconds(60) }
+        for poll in self.polls.withLock({ $0 }) { poll.cancel() }
     }
 
     /// Whether the connection is open and has answered all calls. A broken connection can stay open for minutes.
-    fileprivate var isUsable: Bool { self.isOpen && !self.hasTimedOut.withLockedValue { $0 } }
+    fileprivate var isUsable: Bool { self.isOpen && !self.hasTimedOut.withLock { $0 } }
 
     private static func clientError(_ error: any Error, at address: String = "") -> any Error {
         switch error {
@@ -235,7 +234,7 @@ struct ConnectionSettings: Sendable {
 
 /// Provides a connection to one of the controllers, and opens a new one after the connection was lost.
 actor ControllerConnector {
-    fileprivate nonisolated let settings: NIOLockedValueBox<ConnectionSettings>
+    fileprivate nonisolated let settings: Locked<ConnectionSettings>
     /// The estimate of the cluster's global time. It is updated by responses on all connections.
     nonisolated let globalTime = GlobalTimeEstimate()
     private let monitor: ClientMonitor
@@ -250,15 +249,15 @@ actor ControllerConnector {
     /// The addresses that the cluster has reported after a change of its members. They are used in addition to the configured ones.
     private var memberAddresses: [String] = []
     /// The largest id of a controller that the client has asked the cluster about.
-    private nonisolated let lastID = NIOLockedValueBox<Int64>(0)
+    private nonisolated let lastID = Locked<Int64>(0)
 
     init(_ settings: ConnectionSettings, monitor: ClientMonitor) {
-        self.settings = NIOLockedValueBox(settings)
+        self.settings = Locked(settings)
         self.monitor = monitor
         self.addresses = settings.configuration.controllers.shuffled()
     }
 
-    nonisolated var configuration: ClientConfiguration { self.settings.withLockedValue { $0.configuration } }
+    nonisolated var configuration: ClientConfiguration { self.settings.withLock { $0.configuration } }
 
     private var current: ControllerConnection? { self.connections[self.addresses[0]] }
 
@@ -304,7 +303,7 @@ actor ControllerConnector {
 
     func update(_ settings: ConnectionSettings) {
         let (old, new) = (self.configuration, settings.configuration)
-        self.settings.withLockedValue { $0 = settings }
+        self.settings.withLock { $0 = settings }
         self.search.take()?.cancel()
         // Keep the connections if possible, because the controllers may not accept a new token yet. The other connections close
         // when their last call has ended.
@@ -321,10 +320,10 @@ actor ControllerConnector {
 
     /// Asks a controller for the addresses of all members, if one was added since the last time.
     fileprivate nonisolated func found(lastID: Int64, on connection: ControllerConnection) {
-        guard self.lastID.withLockedValue({ exchange(&$0, with: max($0, lastID)) }) < lastID else { return }
+        guard self.lastID.withLock({ exchange(&$0, with: max($0, lastID)) }) < lastID else { return }
         Task {
             guard let status = try? await connection.call(facade: "Cluster", version: 1, method: "Status") else {
-                return self.lastID.withLockedValue { $0 = 0 }
+                return self.lastID.withLock { $0 = 0 }
             }
             await self.use(
                 members: status["controllers"]?.array?.compactMap { $0["address"]?.string } ?? [],
@@ -334,7 +333,7 @@ actor ControllerConnector {
     }
 
     private func use(members: [String], lastID: Int64) {
-        guard self.lastID.withLockedValue({ $0 }) <= lastID else { return }
+        guard self.lastID.withLock({ $0 }) <= lastID else { return }
         self.memberAddresses = members
         self.updateAddresses(keepingConnections: true)
     }

@@ -1,4 +1,4 @@
-import NIOConcurrencyHelpers
+import Utilities
 
 /// A lease that this process holds and extends. Thread-safe.
 public final class HeldLease: Sendable {
@@ -30,7 +30,7 @@ public final class HeldLease: Sendable {
     public let token: UInt64
     /// If the lease cannot be extended, `untilLost()` returns this long before `safeUntil`.
     public let grace: Duration
-    private let state: NIOLockedValueBox<State>
+    private let state: Locked<State>
     private let monitor: ClientMonitor
     private let revoke: @Sendable (HeldLease) async -> Bool
 
@@ -47,13 +47,13 @@ public final class HeldLease: Sendable {
         self.instance = claim.instance ?? ""
         self.token = token
         self.grace = grace
-        self.state = NIOLockedValueBox(State(status: status))
+        self.state = Locked(State(status: status))
         self.monitor = monitor
         self.revoke = revoke
         monitor.acquired(self)
     }
 
-    package var status: Status { self.state.withLockedValue { $0.status } }
+    package var status: Status { self.state.withLock { $0.status } }
 
     /// The process can rely on the lease until this time, unless the lease is lost earlier (see `isSafe`). Extensions
     /// make this time later.
@@ -135,12 +135,12 @@ public final class HeldLease: Sendable {
     /// Returns a stream with one element now, and another one whenever `status` has changed.
     package func changes() -> AsyncStream<Void> {
         AsyncStream(bufferingPolicy: .bufferingNewest(1)) { observer in
-            let id = self.state.withLockedValue { state in
+            let id = self.state.withLock { state in
                 state.lastObserver += 1
                 state.observers[state.lastObserver] = observer
                 return state.lastObserver
             }
-            observer.onTermination = { [state] _ in _ = state.withLockedValue { $0.observers.removeValue(forKey: id) } }
+            observer.onTermination = { [state] _ in _ = state.withLock { $0.observers.removeValue(forKey: id) } }
             observer.yield()
         }
     }
@@ -165,7 +165,7 @@ public final class HeldLease: Sendable {
     }
 
     private func change(_ body: (inout Status) -> Void) {
-        let observers = self.state.withLockedValue { state in
+        let observers = self.state.withLock { state in
             body(&state.status)
             return state.observers.values
         }

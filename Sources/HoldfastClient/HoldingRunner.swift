@@ -1,5 +1,5 @@
 package import Holding
-import NIOConcurrencyHelpers
+import Utilities
 
 /// The operations with which one lease is held. `ControllerOperations` sends them to a controller. The agent performs them
 /// without a connection, for its plugins.
@@ -207,7 +207,7 @@ extension LeaseResult {
 /// operation was not applied, or if their task is cancelled.
 struct ControllerOperations: HoldingOperations {
     let client: LeaseClient
-    private let latest = NIOLockedValueBox<ControllerConnection?>(nil)
+    private let latest = Locked<ControllerConnection?>(nil)
 
     func claim(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult {
         try await self.send("Claim", request, timeout)
@@ -223,7 +223,7 @@ struct ControllerOperations: HoldingOperations {
 
     private func send(_ method: String, _ request: some LeaseRequest, _ timeout: Duration) async throws -> LeaseResult {
         let connection = try await self.client.connector.connection()
-        self.latest.withLockedValue { $0 = connection }
+        self.latest.withLock { $0 = connection }
         return try await self.client.attempt(method, request, on: connection, timeout: timeout)
     }
 
@@ -237,7 +237,7 @@ struct ControllerOperations: HoldingOperations {
     }
 
     func useAnotherController() async {
-        if let connection = self.latest.withLockedValue({ $0.take() }) {
+        if let connection = self.latest.withLock({ $0.take() }) {
             await self.client.connector.stopUsing(connection)
         }
     }

@@ -1,5 +1,5 @@
-import NIOConcurrencyHelpers
 import RPC
+import Utilities
 
 // Methods that accept an array of requests return one result for each request, in the same order. If a controller stops
 // responding or cannot reach the leader, the client repeats the operations through another controller, within the
@@ -223,7 +223,7 @@ private struct PendingOperation {
         // Other rejections stay unchanged, so that the caller can continue with a new id.
         let isOnlyForThisAttempt =
             result.wasRejectedTemporarily || ["deadline-exceeded", "abandoned"].contains(result.reason)
-        self.request.operation.mayBeInLog.withLockedValue { mayBeInLog in
+        self.request.operation.mayBeInLog.withLock { mayBeInLog in
             if mayBeInLog, isOnlyForThisAttempt { result.outcome = .unknown }
             if result.outcome != .never, result.outcome != .refused { mayBeInLog = true }
         }
@@ -349,7 +349,7 @@ extension LeaseClient {
             }
             throw error
         } catch let error as CancellationError {
-            for index in open { operations[index].request.operation.mayBeInLog.withLockedValue { $0 = true } }
+            for index in open { operations[index].request.operation.mayBeInLog.withLock { $0 = true } }
             throw error
         }
     }

@@ -1,6 +1,5 @@
 public import CoreMetrics
 public import Logging
-import NIOConcurrencyHelpers
 package import RPC
 import Utilities
 
@@ -132,14 +131,14 @@ public final class LeaseClient: Sendable {
 /// Without this limit, retries would multiply the load when most calls fail because of overload. Up to 20 unused
 /// retries are saved, which is usually enough for the failed calls during a change of leader.
 final class RetryBudget: Sendable {
-    private let state = NIOLockedValueBox<(tokens: Double, updated: ContinuousClock.Instant?)>((20, nil))
+    private let state = Locked<(tokens: Double, updated: ContinuousClock.Instant?)>((20, nil))
 
     /// Adds a tenth of a retry. Call this once for each call that changes leases.
-    func addCall() { self.state.withLockedValue { $0.tokens = min($0.tokens + 0.1, 20) } }
+    func addCall() { self.state.withLock { $0.tokens = min($0.tokens + 0.1, 20) } }
 
     /// Uses up one retry. Returns false if none is left.
     func spend(now: ContinuousClock.Instant = .now) -> Bool {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             if let updated = state.updated { state.tokens = min(state.tokens + (now - updated) / .seconds(1), 20) }
             state.updated = now
             guard state.tokens >= 1 else { return false }

@@ -1,5 +1,4 @@
 import Holding
-import NIOConcurrencyHelpers
 import Utilities
 
 /// A session in which a client can hold many leases. The client extends only the session, and all leases in it last as
@@ -29,7 +28,7 @@ public final class LeaseSession: Sendable {
     /// The lease in the namespace `session` that represents this session.
     let own: HeldLease
     private let duration: Duration
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     fileprivate init(_ client: LeaseClient, _ own: HeldLease, duration: Duration) {
         self.client = client
@@ -38,7 +37,7 @@ public final class LeaseSession: Sendable {
     }
 
     /// The leases that this session holds.
-    public var held: [HeldLease] { self.state.withLockedValue { $0.leases.held } }
+    public var held: [HeldLease] { self.state.withLock { $0.leases.held } }
 
     // MARK: Claiming
 
@@ -116,7 +115,7 @@ public final class LeaseSession: Sendable {
                 try await Task.sleep(for: min(pause, remaining), clock: .continuous)
             }
         } catch {
-            self.state.withLockedValue { $0.leases.abandonClaim(request, isUnknown: isUnknown, now: .now) }
+            self.state.withLock { $0.leases.abandonClaim(request, isUnknown: isUnknown, now: .now) }
             await self.sendRevocations()
             throw error
         }
@@ -125,7 +124,7 @@ public final class LeaseSession: Sendable {
     /// Reserves a lease for a claim. If the session still has to revoke the lease, waits for that.
     private func beginClaim(of lease: Lease, until deadline: ContinuousClock.Instant?) async throws {
         while true {
-            let (hasBegun, isRevoking) = self.state.withLockedValue {
+            let (hasBegun, isRevoking) = self.state.withLock {
                 ($0.leases.beginClaim(of: lease), $0.leases.isRevoking(lease))
             }
             if hasBegun { return }
@@ -153,7 +152,7 @@ public final class LeaseSession: Sendable {
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`. The leases that this call has claimed are then revoked.
     public func claim(_ leases: [Lease], timeout: Duration = LeaseClient.defaultTimeout) async throws -> [HeldLease] {
-        let (known, open) = self.state.withLockedValue { state in
+        let (known, open) = self.state.withLock { state in
             (leases.compactMap { state.leases[$0] }, leases.filter { state.leases.beginClaim(of: $0) })
         }
         var granted: [HeldLease] = []
@@ -172,7 +171,7 @@ public final class LeaseSession: Sendable {
         async throws
     {
         var open = leases
-        defer { self.state.withLockedValue { state in for lease in open { state.leases.denied(lease) } } }
+        defer { self.state.withLock { state in for lease in open { state.leases.denied(lease) } } }
         var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
         while !open.isEmpty {
             try Task.checkCancellation()
@@ -191,7 +190,7 @@ public final class LeaseSession: Sendable {
                     open.append(request.lease)
                     pause = max(pause, result.retryAfter ?? .zero)
                 } else {
-                    self.state.withLockedValue { state in
+                    self.state.withLock { state in
                         if result.outcome == .applied || result.outcome == .unknown {
                             state.leases.abandonClaim(request, isUnknown: result.outcome == .unknown, now: .now)
                         } else {
@@ -220,7 +219,7 @@ public final class LeaseSession: Sendable {
         let held = HeldLease(request, token: token, status, grace: self.own.grace, monitor: self.client.monitor) {
             [weak self] in await self?.revoke([$0]) ?? true
         }
-        self.state.withLockedValue { $0.leases.granted(held) }
+        self.state.withLock { $0.leases.granted(held) }
         // The session may have been extended or lost since the claim was sent.
         self.update([held])
         return held
@@ -234,20 +233,20 @@ public final class LeaseSession: Sendable {
     @discardableResult
     public func revoke(_ held: [HeldLease]) async -> Bool {
         for lease in held { lease.end(because: "it was released", isLoss: false) }
-        self.state.withLockedValue { state in for lease in held { state.leases.release(lease, now: .now) } }
+        self.state.withLock { state in for lease in held { state.leases.release(lease, now: .now) } }
         await self.sendRevocations()
-        return self.state.withLockedValue { state in !held.contains { state.leases.isRevoking($0.lease) } }
+        return self.state.withLock { state in !held.contains { state.leases.isRevoking($0.lease) } }
     }
 
     /// Revokes the leases that are no longer used.
     private func sendRevocations() async {
         // This task is not cancelled with the current one, so that the leases become free.
         await Task {
-            let requests = self.state.withLockedValue { $0.leases.revocations }
+            let requests = self.state.withLock { $0.leases.revocations }
             for start in stride(from: 0, to: requests.count, by: Self.leasesPerCall) {
                 let some = Array(requests[start..<min(start + Self.leasesPerCall, requests.count)])
                 guard let results = try? await self.client.revoke(some, timeout: .seconds(2)) else { return }
-                self.state.withLockedValue { state in
+                self.state.withLock { state in
                     for (request, result) in zip(some, results) { state.leases.revoked(request, result, now: .now) }
                 }
             }
@@ -257,13 +256,13 @@ public final class LeaseSession: Sendable {
 
     /// Calls `sendRevocations` after a second, if there are leases to revoke.
     private func repeatRevocations() {
-        let isNeeded = self.state.withLockedValue {
+        let isNeeded = self.state.withLock {
             !$0.leases.revocations.isEmpty && !exchange(&$0.isRepeatingRevocations, with: true)
         }
         guard isNeeded, self.own.status.endReason == nil else { return }
         Task {
             try? await Task.sleep(for: .seconds(1), clock: .continuous)
-            self.state.withLockedValue { $0.isRepeatingRevocations = false }
+            self.state.withLock { $0.isRepeatingRevocations = false }
             await self.sendRevocations()
         }
     }
@@ -323,7 +322,7 @@ public final class LeaseSession: Sendable {
             open = open.dropFirst(Self.leasesPerCall)
             for (held, status) in zip(some, statuses) {
                 if !status.matches {
-                    self.state.withLockedValue { $0.leases.lost(held) }
+                    self.state.withLock { $0.leases.lost(held) }
                     held.end(because: status.holder.map { "\($0) holds it now" } ?? "it was revoked")
                 } else if status.sessionVersion > 0 {
                     held.extend(until: safeUntil, version: version)

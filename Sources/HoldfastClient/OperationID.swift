@@ -1,4 +1,4 @@
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Identifies an operation. All attempts use the same id, so that the operation is applied at most once.
 ///
@@ -22,11 +22,11 @@ public struct OperationID: Sendable, CustomStringConvertible {
     /// The limit is chosen only once, for the first attempt. Some time after this limit, controllers delete the result
     /// of the operation. If a retry had a later limit, it could arrive after that, and the operation would be applied a
     /// second time.
-    private let limit = NIOLockedValueBox(Limit.notChosen)
+    private let limit = Locked(Limit.notChosen)
     /// Whether an attempt with this id may be in the Raft log. All copies of the id share this value.
-    let mayBeInLog = NIOLockedValueBox(false)
+    let mayBeInLog = Locked(false)
 
-    private static let generator = NIOLockedValueBox(OperationIDGenerator())
+    private static let generator = Locked(OperationIDGenerator())
 
     /// Creates a new id.
     ///
@@ -34,7 +34,7 @@ public struct OperationID: Sendable, CustomStringConvertible {
     /// because another account could use one to block these operations before they are applied.
     public init() {
         let now = ContinuousClock.now
-        let (high, low) = Self.generator.withLockedValue { $0.next(now: now) }
+        let (high, low) = Self.generator.withLock { $0.next(now: now) }
         self.text = [high, low].map {
             let digits = String($0, radix: 16)
             return String(repeating: "0", count: 16 - digits.count) + digits
@@ -45,7 +45,7 @@ public struct OperationID: Sendable, CustomStringConvertible {
     /// Returns a new id for an operation that is never repeated. The controller chooses its time limit.
     static func forOneAttempt() -> OperationID {
         let id = OperationID()
-        id.limit.withLockedValue { $0 = .chosen(nil) }
+        id.limit.withLock { $0 = .chosen(nil) }
         return id
     }
 
@@ -60,21 +60,21 @@ public struct OperationID: Sendable, CustomStringConvertible {
         guard text.utf8.count == 32, text.allSatisfy({ $0.isASCII && $0.isHexDigit }) else { return nil }
         self.text = text.lowercased()
         self.created = nil
-        self.mayBeInLog.withLockedValue { $0 = true }
+        self.mayBeInLog.withLock { $0 = true }
     }
 
     /// The id as 32 hexadecimal digits.
     public var description: String { self.text }
 
-    var isLimitChosen: Bool { self.limit.withLockedValue { if case .notChosen = $0 { false } else { true } } }
+    var isLimitChosen: Bool { self.limit.withLock { if case .notChosen = $0 { false } else { true } } }
 
     /// The limit that was sent, in milliseconds of global time. `nil` if no limit was sent.
-    var sentLimit: Int64? { self.limit.withLockedValue { if case .chosen(let limit) = $0 { limit } else { nil } } }
+    var sentLimit: Int64? { self.limit.withLock { if case .chosen(let limit) = $0 { limit } else { nil } } }
 
     /// Returns the time limit (`notAfter`) to send, as global time in milliseconds. Returns `nil` if the controller
     /// must choose the limit. The first call determines the result, and all later calls return the same one.
     func limit(timeout: Duration, now: GlobalTimeEstimate) -> Int64? {
-        self.limit.withLockedValue { limit in
+        self.limit.withLock { limit in
             if case .chosen(let chosen) = limit { return chosen }
             // Choose a limit at most 90 s after the estimated global time. Controllers reject a limit that is more than
             // two minutes after the actual global time, and the estimate can be too high.
@@ -121,15 +121,15 @@ struct OperationIDGenerator {
 /// The estimate can be too high, because global time stops while the cluster has no leader. It can also be too low,
 /// because a controller can be behind the leader.
 final class GlobalTimeEstimate: Sendable {
-    private let last = NIOLockedValueBox<(milliseconds: Int64, at: ContinuousClock.Instant)?>(nil)
+    private let last = Locked<(milliseconds: Int64, at: ContinuousClock.Instant)?>(nil)
 
     func update(_ milliseconds: Int64, at now: ContinuousClock.Instant = .now) {
-        if milliseconds >= 0 { self.last.withLockedValue { $0 = (milliseconds, now) } }
+        if milliseconds >= 0 { self.last.withLock { $0 = (milliseconds, now) } }
     }
 
     /// The estimated time, or `nil` if no controller has sent the time yet.
     func estimate(at now: ContinuousClock.Instant = .now) -> Int64? {
-        self.last.withLockedValue { $0 }.map { last in
+        self.last.withLock { $0 }.map { last in
             let (sum, isTooLarge) = last.milliseconds.addingReportingOverflow((now - last.at).clampedMilliseconds)
             return isTooLarge ? .max : sum
         }
@@ -137,7 +137,7 @@ final class GlobalTimeEstimate: Sendable {
 
     /// Whether the last update from a controller is more than 30 s old. False if there was no update yet.
     func isOutdated(at now: ContinuousClock.Instant = .now) -> Bool {
-        self.last.withLockedValue { $0 }.map { now - $0.at > .seconds(30) } ?? false
+        self.last.withLock { $0 }.map { now - $0.at > .seconds(30) } ?? false
     }
 }
 

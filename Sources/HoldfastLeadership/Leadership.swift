@@ -1,6 +1,6 @@
 public import DependencyEngine
 public import HoldfastClient
-import NIOConcurrencyHelpers
+import Utilities
 
 extension Manifold {
     /// Declares a manifold that provides `resource` only while this program is the leader of an election.
@@ -38,11 +38,11 @@ extension Manifold {
 /// Waits for the lease, and is ready for one tenure.
 private struct LeadershipWorker: Worker {
     let election: Election
-    let held = NIOLockedValueBox<HeldLease?>(nil)
+    let held = Locked<HeldLease?>(nil)
 
     /// The engine reads this only when the worker is ready.
     var lease: HeldLease {
-        guard let held = self.held.withLockedValue({ $0 }) else { preconditionFailure("the worker is not ready") }
+        guard let held = self.held.withLock({ $0 }) else { preconditionFailure("the worker is not ready") }
         return held
     }
 
@@ -50,12 +50,12 @@ private struct LeadershipWorker: Worker {
         context.waits(for: "the lease \(self.election.lease)")
         try await context.untilStopped {
             let held = try await self.election.hold { context.waits(for: "the lease \(self.election.lease): \($0)") }
-            self.held.withLockedValue { $0 = held }
+            self.held.withLock { $0 = held }
             context.ready()
             context.bounce("the lease \(held.lease) was lost: \(try await held.untilLost())")
         }
         // The engine stops this worker after the workers that use the lease.
         await context.stop.wait()
-        await self.held.withLockedValue { $0 }?.release()
+        await self.held.withLock { $0 }?.release()
     }
 }

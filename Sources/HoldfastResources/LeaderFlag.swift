@@ -1,4 +1,4 @@
-import NIOConcurrencyHelpers
+import Utilities
 
 /// A resource that is available only while this controller is the leader. Workers that require it therefore run only on
 /// the leader.
@@ -13,16 +13,16 @@ package struct LeaderFlag: Sendable, Hashable {
     /// The worker `leader-flag` creates the flag with term 0. When this controller becomes the leader, the worker sets
     /// the term, and only then makes the flag available to other workers.
     package var term: UInt64 {
-        get { self.box.term.withLockedValue { $0 } }
-        nonmutating set { self.box.term.withLockedValue { $0 = newValue } }
+        get { self.box.term.withLock { $0 } }
+        nonmutating set { self.box.term.withLock { $0 = newValue } }
     }
 
     package static func == (left: LeaderFlag, right: LeaderFlag) -> Bool { left.term == right.term }
     package func hash(into hasher: inout Hasher) { hasher.combine(self.term) }
 
     private final class Box: Sendable {
-        let term: NIOLockedValueBox<UInt64>
+        let term: Locked<UInt64>
 
-        init(term: NIOLockedValueBox<UInt64>) { self.term = term }
+        init(term: Locked<UInt64>) { self.term = term }
     }
 }

@@ -1,14 +1,16 @@
 import CSQLite
 package import Consensus
 import Synchronization
+import Utilities
 
 /// A Raft log in a SQLite file.
 ///
 /// Each method returns when its change is on the disk, so it can block for a long time. Use the store on a separate
 /// thread. Calls from several threads are safe and wait for each other.
-package final class SQLiteLogStore: LogStore {
+package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     package let path: String
-    private let connection: Mutex<SQLiteConnection>
+    // The lock guards the connection, which is the only property that is not `Sendable`.
+    private let connection: Locked<SQLiteConnection>
     private let isInUse = Atomic(false)
     /// The index after the last entry, or 0 if the latest write was not a successful append.
     private let nextIndex = Atomic<LogIndex>(0)
@@ -35,7 +37,7 @@ package final class SQLiteLogStore: LogStore {
             "PRAGMA wal_autocheckpoint = \(checkpointBytes / pageSize); PRAGMA journal_size_limit = 67108864"
         )
         self.path = path
-        self.connection = Mutex(connection)
+        self.connection = Locked(connection)
     }
 
     /// Creates the log of one controller of a new cluster; see `DurableState.bootstrap`. Without a configuration, the log is

@@ -1,6 +1,5 @@
 import ClusterIdentity
 import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import Utilities
 
@@ -37,7 +36,7 @@ final class Link: Sendable {
     private let dial: PeerLinks.Dial
     private let receivers: PeerReceivers
     private let logger: Logger
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     init(
         to controller: ClusterController,
@@ -61,19 +60,19 @@ final class Link: Sendable {
     var hasLargerID: Bool { self.hello.sender > self.controller.id }
 
     /// The connection in use, or `nil` if the two controllers are not connected.
-    var channel: (any Channel)? { self.state.withLockedValue { $0.channel } }
+    var channel: (any Channel)? { self.state.withLock { $0.channel } }
 
     /// Why the two controllers are not connected, or `nil` if they are.
-    var failure: String? { self.state.withLockedValue { $0.channel == nil ? $0.loggedFailure : nil } }
+    var failure: String? { self.state.withLock { $0.channel == nil ? $0.loggedFailure : nil } }
 
     /// How often the two controllers have reconnected.
-    var reconnects: UInt64 { self.state.withLockedValue { max($0.connections, 1) - 1 } }
+    var reconnects: UInt64 { self.state.withLock { max($0.connections, 1) - 1 } }
 
     // MARK: Connecting
 
     /// Tries to connect now. Does nothing if the link is connected, connecting or closed.
     func connect() {
-        let mayConnect = self.state.withLockedValue { state in
+        let mayConnect = self.state.withLock { state in
             guard !state.isClosed, !state.isConnecting, state.channel == nil else { return false }
             state.retry?.cancel()
             state.retry = nil
@@ -98,7 +97,7 @@ final class Link: Sendable {
     /// Sends all messages on `channel` from now on, and closes the older connection if there is one. If the link is
     /// closed, closes `channel` instead. Call this on the channel's event loop.
     func opened(_ channel: any Channel, version: UInt16) {
-        let (isClosed, older, dropped) = self.state.withLockedValue { state in
+        let (isClosed, older, dropped) = self.state.withLock { state in
             guard !state.isClosed else { return (true, nil as (any Channel)?, [] as [OutgoingMessage]) }
             let older = state.channel
             let dropped = older == nil ? [] : state.outbox.disconnect()
@@ -123,7 +122,7 @@ final class Link: Sendable {
     /// Handles the end of a connection, or a failed attempt to connect. `channel` can be `nil` after a failed attempt.
     func ended(_ channel: (any Channel)?, _ reason: String) {
         if let refusal = Refusal.find(in: reason, of: self.hello.sender) { self.starts?.refuse(refusal) }
-        let (dropped, level) = self.state.withLockedValue { state -> ([OutgoingMessage], Logger.Level?) in
+        let (dropped, level) = self.state.withLock { state -> ([OutgoingMessage], Logger.Level?) in
             // Ignore this if the link already uses another connection, or if the same failure has been handled before.
             guard state.channel.map({ $0 === channel }) ?? state.isConnecting else { return ([], nil) }
             let isRelevant = state.channel != nil || self.hasLargerID
@@ -145,7 +144,7 @@ final class Link: Sendable {
     /// - Parameter isRemoved: whether to tell the other controller that it is no longer a member.
     @discardableResult
     func close(isRemoved: Bool = false) -> EventLoopFuture<Void> {
-        let channel = self.state.withLockedValue { state in
+        let channel = self.state.withLock { state in
             state.isClosed = true
             state.retry?.cancel()
             return state.channel
@@ -163,7 +162,7 @@ final class Link: Sendable {
 
     /// Queues a message, or returns false if it was dropped.
     func send(_ message: OutgoingMessage, on stream: PeerStream) -> Bool {
-        let (isQueued, idle) = self.state.withLockedValue { state -> (Bool, (any Channel)?) in
+        let (isQueued, idle) = self.state.withLock { state -> (Bool, (any Channel)?) in
             guard state.outbox.append(message, on: stream, isConnected: state.channel != nil) else {
                 return (false, nil)
             }
@@ -185,7 +184,7 @@ final class Link: Sendable {
     /// Writes the next queued messages. Call this on the channel's event loop. Only one write is in progress at a time,
     /// so a new Raft message has to wait for at most one write.
     private func write(to channel: any Channel) {
-        let write = self.state.withLockedValue { state -> Outbox.Write? in
+        let write = self.state.withLock { state -> Outbox.Write? in
             guard state.channel === channel else { return nil }
             let write = state.outbox.next()
             state.isWriting = write != nil
@@ -197,7 +196,7 @@ final class Link: Sendable {
         written.futureResult.whenComplete { result in
             let isSent = if case .success = result { true } else { false }
             for completion in write.completions { completion(isSent) }
-            let hasMore = self.state.withLockedValue { state in
+            let hasMore = self.state.withLock { state in
                 guard state.channel === channel else { return false }
                 state.isWriting = !state.outbox.isEmpty
                 return state.isWriting

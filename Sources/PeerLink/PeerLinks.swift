@@ -1,6 +1,5 @@
 package import ClusterIdentity
 package import Logging
-import NIOConcurrencyHelpers
 package import NIOCore
 import NIOPosix
 import NIOSSL
@@ -42,7 +41,7 @@ package final class PeerLinks: Sendable {
     /// Raft runs on it too.
     package let eventLoop: any EventLoop
     /// The links by id. `nil` after `close`.
-    private let openLinks: NIOLockedValueBox<[UInt64: Link]?>
+    private let openLinks: Locked<[UInt64: Link]?>
     private let members: MemberList
     private let makeLink: @Sendable (ClusterController) -> Link
     private let receivers = PeerReceivers()
@@ -79,11 +78,11 @@ package final class PeerLinks: Sendable {
             )
         }
         let peers = identity.controllers.filter { $0.id != identity.id }
-        let links = NIOLockedValueBox<[UInt64: Link]?>(
+        let links = Locked<[UInt64: Link]?>(
             Dictionary(uniqueKeysWithValues: peers.map { ($0.id, makeLink($0)) })
         )
         let topics = Topics(local: identity.id) { message, target in
-            (links.withLockedValue { $0 } ?? [:]).reduce(false) { isSent, peer in
+            (links.withLock { $0 } ?? [:]).reduce(false) { isSent, peer in
                 guard target == nil || target == peer.key else { return isSent }
                 return peer.value.send(OutgoingMessage(message), on: .topics) || isSent
             }
@@ -95,12 +94,12 @@ package final class PeerLinks: Sendable {
         self.topics = topics
     }
 
-    var links: [UInt64: Link] { self.openLinks.withLockedValue { $0 } ?? [:] }
+    var links: [UInt64: Link] { self.openLinks.withLock { $0 } ?? [:] }
 
     /// Connects to the controllers that were added to the identity's members, and disconnects those that were removed.
     package func membersChanged() {
         let members = self.members.current
-        let (old, new) = self.openLinks.withLockedValue { links in
+        let (old, new) = self.openLinks.withLock { links in
             let old = links ?? [:]
             links = links?.filter { !members.excludes($0.key) }
             for peer in members.controllers where peer.id != self.local && old[peer.id]?.controller != peer {
@@ -119,7 +118,7 @@ package final class PeerLinks: Sendable {
     /// Uses a connection that the controller `peer` has opened. The caller must have checked that controller's
     /// certificate. Call this on the channel's event loop.
     package func accept(_ channel: any Channel, from peer: UInt64) -> EventLoopFuture<Void> {
-        let link = self.openLinks.withLockedValue { links in
+        let link = self.openLinks.withLock { links in
             // This controller may not have received the entry that adds the other one, which can be the leader by now. The address
             // is not needed yet, because the controller with the larger id opens the connection.
             if links?[peer] == nil, peer > self.local, !self.members.current.excludes(peer) {
@@ -166,22 +165,22 @@ package final class PeerLinks: Sendable {
 
     /// Closes all connections and prevents new ones. Returns when all are closed.
     package func close() async {
-        let links = self.openLinks.withLockedValue { $0.take() } ?? [:]
+        let links = self.openLinks.withLock { $0.take() } ?? [:]
         for closed in links.values.map({ $0.close() }) { try? await closed.get() }
     }
 }
 
 /// The receivers of all streams. Thread-safe.
 final class PeerReceivers: Sendable {
-    private let receivers = NIOLockedValueBox(
+    private let receivers = Locked(
         [PeerLinks.Receiver?](repeating: nil, count: PeerStream.allCases.count)
     )
 
     /// The receiver of the stream with this number.
-    subscript(stream: Int) -> PeerLinks.Receiver? { self.receivers.withLockedValue { $0[stream] } }
+    subscript(stream: Int) -> PeerLinks.Receiver? { self.receivers.withLock { $0[stream] } }
 
     func set(_ receiver: PeerLinks.Receiver?, for stream: PeerStream) {
-        self.receivers.withLockedValue { $0[Int(stream.rawValue)] = receiver }
+        self.receivers.withLock { $0[Int(stream.rawValue)] = receiver }
     }
 }
 

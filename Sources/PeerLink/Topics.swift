@@ -1,4 +1,4 @@
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Publish/subscribe messaging between controllers. Thread-safe.
 ///
@@ -18,7 +18,7 @@ package final class Topics: Sendable {
 
     private let local: UInt64
     private let send: @Sendable (_ message: [UInt8], _ target: UInt64?) -> Bool
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     /// Creates the publish/subscribe messaging of this controller, whose id is `local`.
     ///
@@ -43,7 +43,7 @@ package final class Topics: Sendable {
     /// Calls `receiver` for the messages on `topic`. For messages that this controller publishes, `receiver` runs on
     /// the thread that publishes them. For messages of other controllers, it runs on the event loop of the connection.
     package func subscribe(to topic: String, _ receiver: @escaping PeerLinks.Receiver) -> Subscription {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.lastNumber += 1
             state.subscribers[topic, default: [:]][state.lastNumber] = receiver
             return Subscription(topic: topic, number: state.lastNumber)
@@ -51,7 +51,7 @@ package final class Topics: Sendable {
     }
 
     package func unsubscribe(_ subscription: Subscription) {
-        self.state.withLockedValue { _ = $0.subscribers[subscription.topic]?.removeValue(forKey: subscription.number) }
+        self.state.withLock { _ = $0.subscribers[subscription.topic]?.removeValue(forKey: subscription.number) }
     }
 
     /// Delivers messages that another controller published.
@@ -66,7 +66,7 @@ package final class Topics: Sendable {
     }
 
     private func deliver(_ messages: [[UInt8]], on topic: String, from publisher: UInt64) throws {
-        let receivers = self.state.withLockedValue { $0.subscribers[topic] } ?? [:]
+        let receivers = self.state.withLock { $0.subscribers[topic] } ?? [:]
         for receiver in receivers.values { try receiver(messages, publisher) }
     }
 }

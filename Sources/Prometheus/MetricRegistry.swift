@@ -14,7 +14,7 @@ package final class MetricRegistry: Sendable {
         var lastID: UInt64 = 0
     }
 
-    private let state = Mutex(State())
+    private let state = Locked(State())
     private let reported: ReportedMetrics
     private let seriesLimit: Int
 
@@ -79,7 +79,7 @@ private final class ReportedMetrics: MetricsFactory {
     private let prefix: String
     private let helps: [String: String]
     private let seriesLimit: Int
-    private let state = Mutex(State())
+    private let state = Locked(State())
 
     init(prefix: String, helps: [String: String], seriesLimit: Int) {
         self.prefix = prefix
@@ -190,7 +190,7 @@ private final class ReportedCounter: ReportedMetric, CounterHandler {
 }
 
 private final class ReportedGauge: ReportedMetric, MeterHandler, RecorderHandler {
-    private let current = Mutex<Double>(0)
+    private let current = Locked<Double>(0)
 
     var value: MetricSample.Value { .real(self.current.withLock { $0 }) }
 
@@ -203,9 +203,9 @@ private final class ReportedGauge: ReportedMetric, MeterHandler, RecorderHandler
 }
 
 private final class ReportedHistogram: ReportedMetric, RecorderHandler, TimerHandler {
-    private let distribution: Mutex<Distribution>
+    private let distribution: Locked<Distribution>
 
-    init(bounds: [Double]) { self.distribution = Mutex(Distribution(bounds: bounds)) }
+    init(bounds: [Double]) { self.distribution = Locked(Distribution(bounds: bounds)) }
 
     var value: MetricSample.Value { .distribution(self.distribution.withLock { $0 }) }
 

@@ -1,6 +1,6 @@
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
+import Utilities
 
 /// Passes values from any thread to one event loop.
 ///
@@ -16,14 +16,14 @@ final class EventLoopQueue<Value: Sendable>: Sendable {
         var deliver: (@Sendable ([Value]) -> Void)?
     }
 
-    private let state: NIOLockedValueBox<State>
+    private let state: Locked<State>
     private let eventLoop: any EventLoop
 
     /// Creates a queue that passes its values to `deliver`, in order and on `eventLoop`. The queue retains `deliver`
     /// until `close()` is called.
     init(eventLoop: any EventLoop, deliver: @escaping @Sendable ([Value]) -> Void) {
         self.eventLoop = eventLoop
-        self.state = NIOLockedValueBox(State(deliver: deliver))
+        self.state = Locked(State(deliver: deliver))
     }
 
     /// Adds a value. If the queue is closed, drops the value and returns false.
@@ -34,7 +34,7 @@ final class EventLoopQueue<Value: Sendable>: Sendable {
     @discardableResult
     func append(_ value: Value, expectingMore: Bool = false) -> Bool {
         let sender = expectingMore && !self.eventLoop.inEventLoop ? MultiThreadedEventLoopGroup.currentEventLoop : nil
-        let (isOpen, mustSchedule) = self.state.withLockedValue { state in
+        let (isOpen, mustSchedule) = self.state.withLock { state in
             guard state.deliver != nil else { return (false, false) }
             state.values.append(value)
             guard sender != nil else { return (true, !exchange(&state.isScheduled, with: true)) }
@@ -50,7 +50,7 @@ final class EventLoopQueue<Value: Sendable>: Sendable {
 
     private func scheduleDelivery() {
         self.eventLoop.execute {
-            let (values, deliver) = self.state.withLockedValue { state in
+            let (values, deliver) = self.state.withLock { state in
                 (state.isScheduled, state.isDeferred) = (false, false)
                 return (exchange(&state.values, with: []), state.deliver)
             }
@@ -60,7 +60,7 @@ final class EventLoopQueue<Value: Sendable>: Sendable {
 
     /// Closes the queue, and returns the values that have not been delivered yet.
     func close() -> [Value] {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.deliver = nil
             defer { state.values = [] }
             return state.values

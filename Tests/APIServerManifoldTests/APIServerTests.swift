@@ -1,7 +1,6 @@
 import ClusterIdentity
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import NIOSSL
@@ -232,14 +231,14 @@ import Utilities
     func outlives() async throws {
         let server = try await RunningServer(TestServices())
         server.worker.output.acceptPeers { channel, _ in channel.pipeline.addHandler(Echo()) }
-        let received = NIOLockedValueBox("")
+        let received = Locked("")
         let (texts, continuation) = AsyncStream.makeStream(of: String.self)
         let channel = try await server.upgrade(PeerLinks.path, server.agent.identities[1].peerTLS) { channel in
             channel.eventLoop.makeCompletedFuture {
                 try channel.pipeline.syncOperations.addHandler(
                     Collector { text in
                         continuation.yield(
-                            received.withLockedValue { all in
+                            received.withLock { all in
                                 all += text
                                 return all
                             }

@@ -1,9 +1,9 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import NIOEmbedded
 import RPC
 import Testing
+import Utilities
 
 @testable import APIServerManifold
 
@@ -11,7 +11,7 @@ import Testing
     private typealias Call = (operations: [LeaseOperation], timeout: Duration)
 
     /// The name of the lease and the outcome in the response to each call, by the call's position.
-    private let responses = NIOLockedValueBox<[Int: [JSONValue?]]>([:])
+    private let responses = Locked<[Int: [JSONValue?]]>([:])
 
     private func call(_ number: UInt64, isClaim: Bool = true, in namespace: String = "lease", seconds: Int = 5) -> Call
     {
@@ -26,19 +26,19 @@ import Testing
 
     /// Adds each list of calls in one task of the event loop, and returns the operation ids of each group or call that was started.
     private func combine(_ reads: [Call]...) async throws -> [[UInt64]] {
-        let (loop, started) = (NIOAsyncTestingEventLoop(), NIOLockedValueBox<[[LeaseOperation]]>([]))
-        let combiner = CallCombiner(eventLoop: loop) { group in started.withLockedValue { $0.append(group.operations) }
+        let (loop, started) = (NIOAsyncTestingEventLoop(), Locked<[[LeaseOperation]]>([]))
+        let combiner = CallCombiner(eventLoop: loop) { group in started.withLock { $0.append(group.operations) }
         }
         for calls in reads {
             try await loop.executeInContext {
                 for call in calls
                 where !combiner.add(call.operations, timeout: call.timeout, isBrief: false, RPCReply { _ in }) {
-                    started.withLockedValue { $0.append(call.operations) }
+                    started.withLock { $0.append(call.operations) }
                 }
             }
             await loop.run()
         }
-        return started.withLockedValue { $0.map { $0.map(\.id.low) } }
+        return started.withLock { $0.map { $0.map(\.id.low) } }
     }
 
     @Test("up to 15 calls that arrive together form a group")
@@ -74,7 +74,7 @@ import Testing
             replies: [0, 1].map { position in
                 RPCReply { response in
                     let result = (try? response.get().value)?["results"]?.array?.first
-                    self.responses.withLockedValue { $0[position] = [result?["lease"], result?["outcome"]] }
+                    self.responses.withLock { $0[position] = [result?["lease"], result?["outcome"]] }
                 }
             }
         )
@@ -91,7 +91,7 @@ import Testing
         }
         let statistics = try self.performPair(with: leases).statistics
         #expect(leases.timeouts == Array(repeating: .seconds(3), count: isTogether ? 1 : 2))
-        #expect(self.responses.withLockedValue { $0 } == [0: ["0", "never"], 1: ["1", "applied"]])
+        #expect(self.responses.withLock { $0 } == [0: ["0", "never"], 1: ["1", "applied"]])
         #expect(statistics.calls.map(\.count) == [2] && statistics.callsInFlight == 0)
     }
 
@@ -101,9 +101,9 @@ import Testing
         let meter = try self.performPair(with: leases)
         let call = try #require(leases.openCalls.first)
         call.progress?(call.operations, [nil, .applied(nil, index: 1)])
-        #expect(self.responses.withLockedValue { $0 } == [1: ["1", "applied"]])
+        #expect(self.responses.withLock { $0 } == [1: ["1", "applied"]])
         call.completion(call.operations, [.applied(.notHeld, index: 2), .applied(nil, index: 1)])
-        #expect(self.responses.withLockedValue { $0[0] } == ["0", "never"])
+        #expect(self.responses.withLock { $0[0] } == ["0", "never"])
         #expect(meter.statistics.calls.map(\.count) == [2])
     }
 }

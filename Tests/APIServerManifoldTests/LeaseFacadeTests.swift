@@ -1,7 +1,6 @@
 import ClusterIdentity
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import NIOCore
 import RPC
 import Testing

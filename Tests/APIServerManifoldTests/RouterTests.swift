@@ -1,6 +1,5 @@
 import ClusterIdentity
 import HoldfastResources
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOHTTP1
 import NIOSSL
@@ -13,7 +12,7 @@ import Utilities
 
 @Suite struct RouterTests {
     private let agent: TestServices
-    private let peerAcceptor = NIOLockedValueBox<PeerAcceptor?>(nil)
+    private let peerAcceptor = Locked<PeerAcceptor?>(nil)
 
     init() throws { self.agent = try TestServices() }
 
@@ -81,7 +80,7 @@ import Utilities
 
     @Test("peers without a certificate of another controller of this cluster are rejected")
     func peers() throws {
-        self.peerAcceptor.withLockedValue { $0 = { channel, _ in channel.eventLoop.makeSucceededVoidFuture() } }
+        self.peerAcceptor.withLock { $0 = { channel, _ in channel.eventLoop.makeSucceededVoidFuture() } }
         #expect(self.answer(PeerLinks.path)?.status == 403)
         let foreign = try ClusterBootstrap(controllers: self.agent.identity.controllers)
         #expect(self.agent.identity.members.merge(Members(controllers: self.agent.identity.controllers, lastID: 9)))

@@ -1,5 +1,6 @@
 import DependencyEngineTesting
 import Testing
+import Utilities
 
 @testable import DependencyEngine
 

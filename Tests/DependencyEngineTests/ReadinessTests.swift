@@ -1,6 +1,7 @@
 import DependencyEngineTesting
 import ServiceLifecycle
 import Testing
+import Utilities
 
 @testable import DependencyEngine
 

@@ -1,8 +1,8 @@
 import Holding
 import MetricsTestKit
-import NIOConcurrencyHelpers
 import RPC
 import Testing
+import Utilities
 
 @testable import HoldfastClient
 
@@ -72,18 +72,18 @@ struct HoldingTests {
     func lost() async throws {
         let leases = FakeLeases()
         try await self.with(leases) { client, _ in
-            let seen = NIOLockedValueBox(false)
+            let seen = Locked(false)
             await #expect {
                 try await client.hold(Self.claim, terms: Self.quick, waiting: nil).run { held in
                     leases.put("db", "b")
                     try? await Task.sleep(for: .seconds(3_600), clock: .continuous)
-                    seen.withLockedValue { $0 = !held.isSafe }
+                    seen.withLock { $0 = !held.isSafe }
                 }
             } throws: {
                 let error = $0 as? LeaseClientError
                 return error?.code == .leaseLost && error?.message.contains("it was revoked") == true
             }
-            #expect(seen.withLockedValue { $0 })
+            #expect(seen.withLock { $0 })
             // The client does not revoke the lease of another holder.
             #expect(leases.holder(of: "db") == "b")
         }
@@ -92,22 +92,22 @@ struct HoldingTests {
     @Test("the body is cancelled before the safe time ends if the lease cannot be extended")
     func notRenewed() async throws {
         let leases = FakeLeases()
-        let isRunning = NIOLockedValueBox(false)
-        try await self.with(leases, refusing: { $0.method == "Extend" && isRunning.withLockedValue { $0 } }) {
+        let isRunning = Locked(false)
+        try await self.with(leases, refusing: { $0.method == "Extend" && isRunning.withLock { $0 } }) {
             client,
             _ in
-            let left = NIOLockedValueBox<Duration?>(nil)
+            let left = Locked<Duration?>(nil)
             await #expect {
                 try await client.hold(Self.claim, terms: Self.hurried, waiting: nil).run { held in
-                    isRunning.withLockedValue { $0 = true }
+                    isRunning.withLock { $0 = true }
                     try? await Task.sleep(for: .seconds(3_600), clock: .continuous)
                     let rest = held.safeUntil - .now
-                    left.withLockedValue { $0 = rest }
+                    left.withLock { $0 = rest }
                 }
             } throws: {
                 ($0 as? LeaseClientError)?.code == .leaseLost
             }
-            let rest = try #require(left.withLockedValue { $0 })
+            let rest = try #require(left.withLock { $0 })
             #expect(rest > .zero && rest <= .seconds(57))
         }
     }
@@ -115,9 +115,9 @@ struct HoldingTests {
     @Test("guarantee 2: a lease that an operator revokes without force can be used until its safe time ends")
     func revoking() async throws {
         let leases = FakeLeases()
-        let isRunning = NIOLockedValueBox(false)
+        let isRunning = Locked(false)
         let controller = try await FakeController.start { request, _ in
-            guard request.method == "Extend", isRunning.withLockedValue({ $0 }) else {
+            guard request.method == "Extend", isRunning.withLock({ $0 }) else {
                 return .success(leases.answer(request))
             }
             return .success([
@@ -128,7 +128,7 @@ struct HoldingTests {
         }
         let client = try LeaseClient(.test([controller.address]))
         try await client.hold(Self.claim, terms: Self.quick, waiting: nil).run { held in
-            isRunning.withLockedValue { $0 = true }
+            isRunning.withLock { $0 = true }
             for await _ in held.changes() where held.isRevoked { break }
             #expect(held.isSafe)
         }
@@ -168,12 +168,12 @@ struct HoldingTests {
     )
     func failover(result: JSONValue?) async throws {
         let leases = FakeLeases()
-        let failed = NIOLockedValueBox<Int?>(nil)
+        let failed = Locked<Int?>(nil)
         var controllers: [FakeController] = []
         for index in 0..<3 {
             controllers.append(
                 try await FakeController.start { request, _ in
-                    guard failed.withLockedValue({ $0 }) == index else { return .success(leases.answer(request)) }
+                    guard failed.withLock({ $0 }) == index else { return .success(leases.answer(request)) }
                     return result.map { .success(["results": [$0]]) }
                 }
             )
@@ -181,7 +181,7 @@ struct HoldingTests {
         let client = try LeaseClient(.test(controllers.map(\.address)))
         let held = try await client.hold(Self.claim, terms: Self.quick, waiting: nil)
         let address = try await client.connection().address
-        failed.withLockedValue { $0 = controllers.firstIndex { $0.address == address } }
+        failed.withLock { $0 = controllers.firstIndex { $0.address == address } }
         await Self.nextExtension(of: held)
         #expect(held.isSafe)
         await client.close()

@@ -1,7 +1,7 @@
-import NIOConcurrencyHelpers
 import NIOPosix
 import RPC
 import Testing
+import Utilities
 
 @testable import HoldfastClient
 
@@ -81,14 +81,14 @@ struct LeaseClientTests {
 
     @Test("guarantee 3: all attempts of an operation have the same time limit, at every controller")
     func notAfter() async throws {
-        let attempts = NIOLockedValueBox(0)
+        let attempts = Locked(0)
         let answer: @Sendable (RPCRequest, () -> Void) -> Result<JSONValue, RPCFailure>? = {
             request,
             close in
             if request.method == "Resolve" {
                 return .success(["results": [["outcome": "unknown", "reason": "forgotten"]]])
             }
-            let attempt = attempts.withLockedValue { attempts in
+            let attempt = attempts.withLock { attempts in
                 attempts += 1
                 return attempts
             }
@@ -201,10 +201,10 @@ struct LeaseClientTests {
     @Test("a claim is applied once if the connection is lost before the answer")
     func lostAnswer() async throws {
         let leases = FakeLeases()
-        let isFirst = NIOLockedValueBox(true)
+        let isFirst = Locked(true)
         let answer: @Sendable (RPCRequest, () -> Void) -> Result<JSONValue, RPCFailure>? = { request, close in
             let value = leases.answer(request)
-            let mustClose = isFirst.withLockedValue { isFirst in
+            let mustClose = isFirst.withLock { isFirst in
                 defer { isFirst = false }
                 return isFirst
             }
@@ -227,9 +227,9 @@ struct LeaseClientTests {
     @Test("an operation is repeated until the cluster has a leader that applies it")
     func election() async throws {
         let leases = FakeLeases()
-        let attempts = NIOLockedValueBox(0)
+        let attempts = Locked(0)
         let controller = try await FakeController.start { request, _ in
-            let attempt = attempts.withLockedValue { attempts in
+            let attempt = attempts.withLock { attempts in
                 attempts += 1
                 return attempts
             }
@@ -297,10 +297,10 @@ struct LeaseClientTests {
         [("refused", "overloaded"), ("never", "try-again")]
     )
     func rejectedRepeat(first: String, rejection: (outcome: String, reason: String)) async throws {
-        let answer = NIOLockedValueBox<JSONValue>(["outcome": .string(first)])
+        let answer = Locked<JSONValue>(["outcome": .string(first)])
         let controller = try await FakeController.start { request, _ in
             .success([
-                "results": [request.method == "Resolve" ? ["outcome": "unknown"] : answer.withLockedValue { $0 }]
+                "results": [request.method == "Resolve" ? ["outcome": "unknown"] : answer.withLock { $0 }]
             ])
         }
         let client = try self.client([controller.address])
@@ -311,10 +311,10 @@ struct LeaseClientTests {
         }
         let id = OperationID()
         #expect(try await claim(id) == first)
-        answer.withLockedValue { $0 = ["outcome": .string(rejection.outcome), "reason": .string(rejection.reason)] }
+        answer.withLock { $0 = ["outcome": .string(rejection.outcome), "reason": .string(rejection.reason)] }
         #expect(try await claim(id) == (first == "refused" ? rejection.outcome : "unknown"))
         #expect(try await claim(try #require(OperationID(id.text))) == "unknown")
-        answer.withLockedValue { $0 = ["outcome": "refused", "reason": "full"] }
+        answer.withLock { $0 = ["outcome": "refused", "reason": "full"] }
         #expect(try await claim(id) == "refused")
         await client.close()
         await controller.stop()
@@ -332,7 +332,7 @@ struct LeaseClientTests {
         for await _ in requests {}
         call.cancel()
         _ = await call.result
-        #expect(id.mayBeInLog.withLockedValue { $0 })
+        #expect(id.mayBeInLog.withLock { $0 })
         await client.close()
         await controller.stop()
     }

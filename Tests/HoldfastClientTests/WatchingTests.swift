@@ -1,6 +1,6 @@
-import NIOConcurrencyHelpers
 import RPC
 import Testing
+import Utilities
 
 @testable import HoldfastClient
 
@@ -17,11 +17,11 @@ struct WatchingTests {
 
     @Test("a watch continues after the last change in spite of failures, and reports gaps")
     func watch() async throws {
-        let asked = NIOLockedValueBox<[String?]>([])
-        let waits = NIOLockedValueBox<[Int64?]>([])
+        let asked = Locked<[String?]>([])
+        let waits = Locked<[Int64?]>([])
         let controller = try await FakeController.start { request, _ in
-            waits.withLockedValue { $0.append(request.params["timeout-ms"]?.int) }
-            let count = asked.withLockedValue { asked in
+            waits.withLock { $0.append(request.params["timeout-ms"]?.int) }
+            let count = asked.withLock { asked in
                 asked.append(request.params["after"]?.string)
                 return asked.count
             }
@@ -41,8 +41,8 @@ struct WatchingTests {
                 if answer.hasGap { throw Enough() }
             }
         }
-        #expect(asked.withLockedValue { $0 } == [nil, "1.0", "1.0", "2.2"])
-        #expect(waits.withLockedValue { $0 } == [1, 5_000, 5_000, 5_000])
+        #expect(asked.withLock { $0 } == [nil, "1.0", "1.0", "2.2"])
+        #expect(waits.withLock { $0 } == [1, 5_000, 5_000, 5_000])
         #expect(seen.map { $0.changes.map(\.lease.name) } == [["a", "b"], []])
         #expect(seen.map(\.hasGap) == [false, true])
         #expect(seen.first?.changes.first?.token == 1)
@@ -52,9 +52,9 @@ struct WatchingTests {
 
     @Test("guarantee 3: the client finds out what happened to an operation with an unknown outcome")
     func resolves() async throws {
-        let methods = NIOLockedValueBox<[String]>([])
+        let methods = Locked<[String]>([])
         let controller = try await FakeController.start(globalTime: 1_000) { request, _ in
-            methods.withLockedValue { $0.append(request.method) }
+            methods.withLock { $0.append(request.method) }
             guard request.method == "Resolve" else {
                 return .success(["results": [["lease": "db", "outcome": "unknown", "reason": "expired"]]])
             }
@@ -68,19 +68,19 @@ struct WatchingTests {
         let result = try await client.claim("db", holder: "a", for: .seconds(30), timeout: .long)
         #expect(result.outcome == .never)
         #expect(result.reason == "not-applied")
-        #expect(methods.withLockedValue { $0 } == ["Claim", "Resolve"])
+        #expect(methods.withLock { $0 } == ["Claim", "Resolve"])
         await client.close()
         await controller.stop()
     }
 
     @Test("guarantee 3: the client asks again if its query for the outcome is rejected")
     func resolvesAfterRejection() async throws {
-        let queries = NIOLockedValueBox(0)
+        let queries = Locked(0)
         let controller = try await FakeController.start(globalTime: 1_000) { request, _ in
             guard request.method == "Resolve" else {
                 return .success(["results": [["lease": "db", "outcome": "unknown", "reason": "expired"]]])
             }
-            let query = queries.withLockedValue { queries in
+            let query = queries.withLock { queries in
                 queries += 1
                 return queries
             }
@@ -91,7 +91,7 @@ struct WatchingTests {
         let client = try LeaseClient(.test([controller.address]))
         let result = try await client.claim("db", holder: "a", for: .seconds(30), timeout: .long)
         #expect(result.outcome == .applied)
-        #expect(queries.withLockedValue { $0 } == 2)
+        #expect(queries.withLock { $0 } == 2)
         await client.close()
         await controller.stop()
     }

@@ -1,14 +1,14 @@
 import DependencyEngine
 import HoldfastClient
 import HoldfastLeadership
-import NIOConcurrencyHelpers
 import TestSupport
 import Testing
+import Utilities
 
 @Suite(.serialized, .timeLimit(.minutes(5))) struct ElectionTests {
     /// A program that takes part in an election, and stores the events.
     private struct Program {
-        let events = NIOLockedValueBox<[Election.Event]>([])
+        let events = Locked<[Election.Event]>([])
         let task: Task<Void, any Error>
 
         init(_ election: Election) {
@@ -16,19 +16,19 @@ import Testing
                 try await election.run { _ in
                     await StopSignal.standalone().signal.wait()
                 } onEvent: { event in
-                    events.withLockedValue { $0.append(event) }
+                    events.withLock { $0.append(event) }
                 }
             }
         }
 
         var tokens: [UInt64] {
-            self.events.withLockedValue { $0 }.compactMap {
+            self.events.withLock { $0 }.compactMap {
                 if case .startedLeading(let token) = $0 { token } else { nil }
             }
         }
 
         var leader: LeaseStatus? {
-            self.events.withLockedValue { $0 }.compactMap { if case .leader(let status) = $0 { status } else { nil } }
+            self.events.withLock { $0 }.compactMap { if case .leader(let status) = $0 { status } else { nil } }
                 .last
         }
     }
@@ -50,7 +50,7 @@ import Testing
                 try await eventually { first.tokens.count == 2 }
                 #expect(first.tokens[0] < second.tokens[0] && second.tokens[0] < first.tokens[1])
             }
-            #expect(first.events.withLockedValue { $0.contains(.stoppedLeading(reason: "it was revoked")) })
+            #expect(first.events.withLock { $0.contains(.stoppedLeading(reason: "it was revoked")) })
             first.task.cancel()
             _ = await first.task.result
             try await eventually { try await client.check("db", timeout: .seconds(60)).holder == nil }
@@ -76,17 +76,17 @@ import Testing
                 let other = try LeaseClient(client.configuration)
                 return try await other.connection().address == address ? other : nil
             }
-            let holders = NIOLockedValueBox<[String?]>([])
+            let holders = Locked<[String?]>([])
             let following = Task {
-                try await follower.follow("other") { status in holders.withLockedValue { $0.append(status.holder) } }
+                try await follower.follow("other") { status in holders.withLock { $0.append(status.holder) } }
             }
             defer { following.cancel() }
-            try await eventually { holders.withLockedValue { $0 } == [nil] }
+            try await eventually { holders.withLock { $0 } == [nil] }
             #expect(try cluster.holdfast("engine", "park", "raft", "--controller", address).status == 0)
             let before = held.safeUntil
             try await eventually { held.safeUntil > before }
             _ = try await client.hold("other", as: Contender(holder: "b"))
-            try await eventually { holders.withLockedValue { $0.last == "b" } }
+            try await eventually { holders.withLock { $0.last == "b" } }
             await follower.close()
         }
     }
@@ -96,15 +96,15 @@ import Testing
         try await TestCluster.withClient(size: 1) { client, _ in
             let other = try await client.hold("db", as: Contender(holder: "other"))
             let (engine, leadership) = (Engine(), Resource<HeldLease>("leadership"))
-            let steps = NIOLockedValueBox<[String]>([])
+            let steps = Locked<[String]>([])
             try await engine.install([
                 .leadership(leadership) { Election("db", client: client, as: Contender(for: .seconds(3_600))) },
                 Manifold("job", needs: leadership) { lease in
                     ClosureWorker { context in
-                        steps.withLockedValue { $0.append("start") }
+                        steps.withLock { $0.append("start") }
                         await context.stop.wait()
                         let isHeld = try await client.check("db", token: lease.token).matches
-                        steps.withLockedValue { $0.append(isHeld ? "end with lease" : "end") }
+                        steps.withLock { $0.append(isHeld ? "end with lease" : "end") }
                     }
                 },
             ])
@@ -113,10 +113,10 @@ import Testing
             await other.release()
             try await engine.ready(["job"])
             _ = try await client.revoke("db", force: true)
-            try await eventually { steps.withLockedValue { $0.count } == 3 }
+            try await eventually { steps.withLock { $0.count } == 3 }
             engine.shutdown()
             try await running.value
-            #expect(steps.withLockedValue { $0 } == ["start", "end", "start", "end with lease"])
+            #expect(steps.withLock { $0 } == ["start", "end", "start", "end with lease"])
             try await eventually { try await client.check("db", timeout: .seconds(60)).holder == nil }
         }
     }

@@ -1,8 +1,8 @@
 import HoldfastClient
-import NIOConcurrencyHelpers
 import RPC
 import TestSupport
 import Testing
+import Utilities
 
 /// Tests sessions and candidates with a real cluster and the client library.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct SessionTests {
@@ -73,7 +73,7 @@ import Testing
     @Test("candidates get a lease in the order of their priority, without claiming it again")
     func candidates() async throws {
         try await TestCluster.withClient { client, _ in
-            let order = NIOLockedValueBox<[Int]>([])
+            let order = Locked<[Int]>([])
             let first = try await client.hold("db", as: Contender(holder: "same-name", for: .seconds(3_600)))
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for priority in [1, 3, 0, 2] {
@@ -82,7 +82,7 @@ import Testing
                         try await client.withSession(holder: "same-name", for: .seconds(3_600)) { session in
                             try await session.withLease("db", priority: priority) { held in
                                 #expect(held.token > first.token)
-                                order.withLockedValue { $0.append(priority) }
+                                order.withLock { $0.append(priority) }
                             }
                         }
                     }
@@ -93,7 +93,7 @@ import Testing
                 await first.release()
                 try await group.waitForAll()
             }
-            #expect(order.withLockedValue { $0 } == [3, 2, 1, 0])
+            #expect(order.withLock { $0 } == [3, 2, 1, 0])
         }
     }
 }

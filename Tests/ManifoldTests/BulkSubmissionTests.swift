@@ -1,7 +1,6 @@
 import HoldfastResources
 import LeaseQueue
 import Leases
-import NIOConcurrencyHelpers
 import Testing
 import Utilities
 
@@ -192,9 +191,9 @@ import Utilities
     @Test("the hub reports a large batch from 256 operations up to one full log entry, and notifies Raft of it once")
     func largeBatch() {
         final class Consumer: OperationConsumer {
-            let calls = NIOLockedValueBox(0)
+            let calls = Locked(0)
 
-            func operationsAvailable() { self.calls.withLockedValue { $0 += 1 } }
+            func operationsAvailable() { self.calls.withLock { $0 += 1 } }
         }
         let (hub, consumer) = (self.hub(), Consumer())
         _ = hub.nextBatch(limit: 300, byteLimit: 1 << 20, now: self.clock.now)
@@ -202,7 +201,7 @@ import Utilities
         for (count, isLarge, calls) in [(1, false, 1), (254, false, 1), (1, true, 2), (44, true, 2), (1, false, 2)] {
             hub.submit(self.submissions(self.extensions(count)))
             #expect(hub.hasLargeBatch == isLarge)
-            #expect(consumer.calls.withLockedValue { $0 } == calls)
+            #expect(consumer.calls.withLock { $0 } == calls)
         }
     }
 

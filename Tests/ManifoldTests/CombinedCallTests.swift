@@ -1,7 +1,7 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Testing
+import Utilities
 
 @testable import LeaseManagerManifold
 
@@ -74,13 +74,13 @@ import Testing
     @Test("the next check reports the outcomes of an unfinished call")
     func progress() async throws {
         let test = try await ManagerUnderTest(leader: 2)
-        let reported = NIOLockedValueBox<[OperationOutcome?]>([])
+        let reported = Locked<[OperationOutcome?]>([])
         var call = self.call(claim("a"), claim("b"))
-        call.progress = { _, outcomes in reported.withLockedValue { $0 = outcomes } }
+        call.progress = { _, outcomes in reported.withLock { $0 = outcomes } }
         try #require(test.manager.performTogether(call))
         test.transport.submitted[1].submission.reply(.applied(granted, index: 8))
         try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
-        #expect(reported.withLockedValue { $0 } == [nil, .applied(granted, index: 8)])
+        #expect(reported.withLock { $0 } == [nil, .applied(granted, index: 8)])
         try await test.stop()
     }
 }

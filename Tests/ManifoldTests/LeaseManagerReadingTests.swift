@@ -1,6 +1,5 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import TestSupport
 import Testing
 

@@ -1,8 +1,8 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import TestSupport
 import Testing
+import Utilities
 
 @testable import LeaseManagerManifold
 
@@ -382,10 +382,10 @@ import Testing
     func stopping() async throws {
         let test = try await ManagerUnderTest(leader: 1)
         let sent = test.performing(claim("db"), id: 1)
-        let waits = NIOLockedValueBox<[Result<Bool, LeaseServiceError>]>([])
+        let waits = Locked<[Result<Bool, LeaseServiceError>]>([])
         let wait = { @Sendable () -> Void in
             test.manager.whenFree(key("db"), or: .free, timeout: nil, cancellation: nil) { result in
-                waits.withLockedValue { $0.append(result) }
+                waits.withLock { $0.append(result) }
             }
         }
         wait()
@@ -402,7 +402,7 @@ import Testing
         }
         wait()
         #expect(
-            waits.withLockedValue { $0 }
+            waits.withLock { $0 }
                 == Array(repeating: .failure(LeaseServiceError(Rejection(.stopping))), count: 2)
         )
     }

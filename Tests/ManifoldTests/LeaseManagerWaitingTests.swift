@@ -1,6 +1,5 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import TestSupport
 import Testing
 import Utilities
@@ -18,13 +17,13 @@ import Utilities
 
     /// Records the number and the result of each wait, in the order in which the waits end.
     private final class Ends: Sendable {
-        private let box = NIOLockedValueBox<[(number: Int, isFree: Bool?)]>([])
+        private let box = Locked<[(number: Int, isFree: Bool?)]>([])
 
-        var numbers: [Int] { self.box.withLockedValue { $0.map(\.number) } }
-        var all: [Bool?] { self.box.withLockedValue { $0.map(\.isFree) } }
+        var numbers: [Int] { self.box.withLock { $0.map(\.number) } }
+        var all: [Bool?] { self.box.withLock { $0.map(\.isFree) } }
 
         func append(_ number: Int, _ result: Result<Bool, LeaseServiceError>) {
-            self.box.withLockedValue { $0.append((number, try? result.get())) }
+            self.box.withLock { $0.append((number, try? result.get())) }
         }
     }
 
@@ -247,7 +246,7 @@ import Utilities
     func randomSteps(_ seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         var queue = WaitQueue()
-        let results = NIOLockedValueBox<[Int: [Int]]>([:])
+        let results = Locked<[Int: [Int]]>([:])
         var now = Uptime.zero
         var count = 0
         for number in 0..<2_000 {
@@ -260,7 +259,7 @@ import Utilities
                 let deadline = Int.random(in: 0..<3, using: &random) == 0 ? now + timeout : nil
                 _ = queue.add(name, condition: .free, deadline: deadline, cancellation: nil) { result in
                     let isWoken = (try? result.get()) == true
-                    results.withLockedValue { $0[isWoken ? lease : -1, default: []].append(number) }
+                    results.withLock { $0[isWoken ? lease : -1, default: []].append(number) }
                 }
             case 3: queue.leaseIsFree(name, confirmedUpTo: queue.lastNumber).deliver()
             case 4:
@@ -272,7 +271,7 @@ import Utilities
             }
         }
         queue.removeAll().deliver()
-        let all = results.withLockedValue { $0 }
+        let all = results.withLock { $0 }
         #expect(all.values.reduce(0) { $0 + $1.count } == count, "seed \(seed)")
         #expect(Set(all.values.flatMap { $0 }).count == count, "seed \(seed)")
         for (lease, numbers) in all where lease >= 0 { #expect(numbers == numbers.sorted(), "seed \(seed)") }

@@ -1,7 +1,6 @@
 import DependencyEngine
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import TestSupport
 import Testing
 import Utilities
@@ -47,8 +46,8 @@ private final class ApplyingConsumer: OperationConsumer {
         let leader = FakeRaft(id: 1, leader: 1)
         let follower = FakeRaft(id: 2, leader: 1)
         // Each message is lost with a probability of 30 %.
-        let random = NIOLockedValueBox(SeededGenerator(seed: seed))
-        let route = TestRoute { random.withLockedValue { $0.nextUnit() < 0.3 } }
+        let random = Locked(SeededGenerator(seed: seed))
+        let route = TestRoute { random.withLock { $0.nextUnit() < 0.3 } }
         let operations = OperationHubWorker(clock: clock)
         operations.attach(ApplyingConsumer(operations: operations, raft: leader, clock: clock))
         let receiver = LeaseReceiver(routes: [route.leader], raft: leader, operations: operations, clock: clock)
@@ -75,15 +74,15 @@ private final class ApplyingConsumer: OperationConsumer {
             }
             return outcomes
         }
-        let isDone = NIOLockedValueBox(false)
+        let isDone = Locked(false)
         let passing = Task {
-            while !isDone.withLockedValue({ $0 }), !Task.isCancelled {
+            while !isDone.withLock({ $0 }), !Task.isCancelled {
                 if let next = clock.nextWake, next > clock.now { clock.advance(by: .milliseconds(10)) }
                 for _ in 0..<20 { await Task.yield() }
             }
         }
         let outcomes = await calls.value
-        isDone.withLockedValue { $0 = true }
+        isDone.withLock { $0 = true }
         await passing.value
 
         var lastToken: FencingToken?

@@ -1,9 +1,9 @@
 import HoldfastResources
 import LeaseQueue
 import Leases
-import NIOConcurrencyHelpers
 import TestSupport
 import Testing
+import Utilities
 
 @testable import OperationHubManifold
 
@@ -288,14 +288,14 @@ private final class Consumer: OperationConsumer {
         let consumer = Consumer()
         hub.attach(consumer)
         let total = 2_000
-        let replies = NIOLockedValueBox([Int](repeating: 0, count: total))
+        let replies = Locked([Int](repeating: 0, count: total))
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 for number in 0..<total {
                     let deadline = self.clock.now + .milliseconds(number % 7)
                     hub.submit([
                         Submission(operation: nil, deadline: deadline) { _ in
-                            replies.withLockedValue { $0[number] += 1 }
+                            replies.withLock { $0[number] += 1 }
                         }
                     ])
                     if number % 5 == 0 { self.clock.advance(by: .milliseconds(1)) }
@@ -317,6 +317,6 @@ private final class Consumer: OperationConsumer {
             }
         }
         try await worker.stop()
-        #expect(replies.withLockedValue { $0 } == [Int](repeating: 1, count: total))
+        #expect(replies.withLock { $0 } == [Int](repeating: 1, count: total))
     }
 }

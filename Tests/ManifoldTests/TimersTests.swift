@@ -1,7 +1,7 @@
 import HoldfastResources
-import NIOConcurrencyHelpers
 import TestSupport
 import Testing
+import Utilities
 
 @Suite(.timeLimit(.minutes(10))) struct TimersTests {
     let clock = VirtualClock()
@@ -9,15 +9,15 @@ import Testing
     @Test("timers fire at their time, in order")
     func order() async throws {
         let timers = Timers(clock: self.clock)
-        let fired = NIOLockedValueBox<[Int]>([])
+        let fired = Locked<[Int]>([])
         let running = Task { await timers.run() }
         for (number, seconds) in [3, 1, 2].enumerated() {
-            timers.schedule(at: self.clock.now + .seconds(seconds)) { fired.withLockedValue { $0.append(number) } }
+            timers.schedule(at: self.clock.now + .seconds(seconds)) { fired.withLock { $0.append(number) } }
         }
         self.clock.advance(by: .seconds(1))
-        try await eventually { fired.withLockedValue { $0 } == [1] }
+        try await eventually { fired.withLock { $0 } == [1] }
         self.clock.advance(by: .seconds(2))
-        try await eventually { fired.withLockedValue { $0 } == [1, 2, 0] }
+        try await eventually { fired.withLock { $0 } == [1, 2, 0] }
         #expect(timers.count == 0)
         running.cancel()
         await running.value

@@ -1,6 +1,6 @@
-import NIOConcurrencyHelpers
 import NIOCore
 import Testing
+import Utilities
 
 @testable import PeerLink
 
@@ -37,8 +37,8 @@ import Testing
     func largeMessage() throws {
         var outbox = Outbox()
         let data = (0..<100_000).map { UInt8(truncatingIfNeeded: $0 / 100) }
-        let sent = NIOLockedValueBox<Bool?>(nil)
-        let snapshot = OutgoingMessage(data, trailer: [1, 2, 3]) { result in sent.withLockedValue { $0 = result } }
+        let sent = Locked<Bool?>(nil)
+        let snapshot = OutgoingMessage(data, trailer: [1, 2, 3]) { result in sent.withLock { $0 = result } }
         #expect(outbox.append(snapshot, on: .snapshots, isConnected: true) == true)
         var received: [UInt8] = []
         while let write = outbox.next() {
@@ -54,7 +54,7 @@ import Testing
                 #expect(outbox.append(Self.message("hb"), on: .raft, isConnected: true) == true)
                 #expect(outbox.append(Self.message("lease"), on: .leaseRequests, isConnected: true) == true)
             }
-            #expect(sent.withLockedValue { $0 } == (received.count == data.count + 3 ? true : nil))
+            #expect(sent.withLock { $0 } == (received.count == data.count + 3 ? true : nil))
         }
         #expect(received == data + [1, 2, 3])
     }

@@ -1,18 +1,18 @@
-import NIOConcurrencyHelpers
 import Testing
+import Utilities
 
 @testable import PeerLink
 
 @Suite struct TopicsTests {
     /// Collects the messages that one subscriber receives, each with the id of its publisher.
     private final class Received: Sendable {
-        private let texts = NIOLockedValueBox<[String]>([])
+        private let texts = Locked<[String]>([])
 
-        var all: [String] { self.texts.withLockedValue { $0 } }
+        var all: [String] { self.texts.withLock { $0 } }
 
         func receive(_ messages: [[UInt8]], _ publisher: UInt64) {
             let texts = messages.map { "\(publisher): \(String(decoding: $0, as: UTF8.self))" }
-            self.texts.withLockedValue { $0 += texts }
+            self.texts.withLock { $0 += texts }
         }
     }
 

@@ -2,21 +2,21 @@ package import ClusterIdentity
 import FoundationEssentials
 package import HoldfastResources
 package import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 package import PeerLink
 import RPC
+import Utilities
 
 /// An API server that only accepts connections from other controllers. It listens on a real port with TLS.
 package final class TestAPIServer: APIServer {
     package let address: String
-    private let acceptor: NIOLockedValueBox<PeerAcceptor?>
+    private let acceptor: Locked<PeerAcceptor?>
     private let server: HTTPServer
 
     package init(_ identity: ControllerIdentity, port: Int = 0) async throws {
-        let acceptor = NIOLockedValueBox<PeerAcceptor?>(nil)
+        let acceptor = Locked<PeerAcceptor?>(nil)
         self.acceptor = acceptor
         self.server = try await HTTPServer.bind(
             host: "127.0.0.1",
@@ -26,7 +26,7 @@ package final class TestAPIServer: APIServer {
             logger: .silent
         ) { request in
             guard request.path == PeerLinks.path, let certificate = request.peerCertificate,
-                let peer = try? identity.peerID(of: certificate), let accept = acceptor.withLockedValue({ $0 })
+                let peer = try? identity.peerID(of: certificate), let accept = acceptor.withLock({ $0 })
             else { return .respond(HTTPResponse(.serviceUnavailable, "not now")) }
             return .detach(protocolName: PeerLinks.protocolName) { channel, _ in accept(channel, peer) }
         }
@@ -34,9 +34,9 @@ package final class TestAPIServer: APIServer {
     }
 
     package var statistics: APIStatistics { APIStatistics() }
-    package var isAccepting: Bool { self.acceptor.withLockedValue { $0 != nil } }
+    package var isAccepting: Bool { self.acceptor.withLock { $0 != nil } }
 
-    package func acceptPeers(_ acceptor: PeerAcceptor?) { self.acceptor.withLockedValue { $0 = acceptor } }
+    package func acceptPeers(_ acceptor: PeerAcceptor?) { self.acceptor.withLock { $0 = acceptor } }
 
     package func close() async { await self.server.close(grace: .zero) }
 }

@@ -1,7 +1,7 @@
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOEmbedded
 import Testing
+import Utilities
 
 @testable import RPC
 
@@ -30,15 +30,15 @@ struct DispatcherTests {
     )
     func dispatch(parameters: String, isDraining: Bool, expected: String) throws {
         let loop = EmbeddedEventLoop()
-        let responses = NIOLockedValueBox<[RPCSession.Response]>([])
+        let responses = Locked<[RPCSession.Response]>([])
         let queue = EventLoopQueue<RPCSession.Response>(eventLoop: loop) { new in
-            responses.withLockedValue { $0 += new }
+            responses.withLock { $0 += new }
         }
         let dispatcher = RPCDispatcher(connection: 1, handler: Handler(), responses: queue, limits: JSONLimits())
         let text = #"{"request-id":7,"type":"F","version":2,"request":"M","params":\#(parameters)}"#
         _ = dispatcher.handle(dispatcher.parse(ByteBuffer(string: text)), isDraining: isDraining)
         loop.run()
-        let response = try #require(responses.withLockedValue { $0.first })
+        let response = try #require(responses.withLock { $0.first })
         #expect(response.id == 7)
         switch response.result {
         case .success(let result): #expect(try result.value["by"]?.string == expected)

@@ -1,5 +1,4 @@
 import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -131,12 +130,12 @@ struct HTTPServerTests {
 
     @Test("the server stops reading from a connection with too many unanswered requests")
     func tooManyRequests() async throws {
-        let kept = NIOLockedValueBox<[RPCReply]>([])
+        let kept = Locked<[RPCReply]>([])
         let (arrived, continuation) = AsyncStream.makeStream(of: Int.self)
         let router = ServerFixture.serving { _ in
             ClosureHandler { _, reply in
                 continuation.yield(
-                    kept.withLockedValue { kept in
+                    kept.withLock { kept in
                         kept.append(reply)
                         return kept.count
                     }
@@ -152,11 +151,11 @@ struct HTTPServerTests {
             for expected in 1...8 { #expect(await iterator.next() == expected) }
             // The server handles each of the other 92 requests only after it has responded to an earlier one.
             for expected in 9...100 {
-                #expect(kept.withLockedValue { $0.count } == expected - 1)
-                kept.withLockedValue { $0[expected - 9] }.succeed()
+                #expect(kept.withLock { $0.count } == expected - 1)
+                kept.withLock { $0[expected - 9] }.succeed()
                 #expect(await iterator.next() == expected)
             }
-            for reply in kept.withLockedValue({ $0 }) { reply.succeed() }
+            for reply in kept.withLock({ $0 }) { reply.succeed() }
             for call in calls { _ = try await call.value }
         }
     }
@@ -164,13 +163,13 @@ struct HTTPServerTests {
     @Test("waits do not delay other requests, and only waits over their own limit are rejected")
     func waits() async throws {
         struct Handler: RPCHandler {
-            let waits = NIOLockedValueBox<[RPCReply]>([])
+            let waits = Locked<[RPCReply]>([])
 
             func kind(of request: RPCRequest) -> RPCCallKind { request.method == "Wait" ? .wait : .ordinary }
             func connectionClosed() {}
             func handle(_ request: RPCRequest, reply: RPCReply) {
                 if self.kind(of: request) == .wait {
-                    self.waits.withLockedValue { $0.append(reply) }
+                    self.waits.withLock { $0.append(reply) }
                 } else {
                     reply.succeed()
                 }
@@ -187,8 +186,8 @@ struct HTTPServerTests {
                     try await client.call(facade: "F", version: 1, method: "Wait")
                 }
                 _ = try await client.call(facade: "F", version: 1, method: "Extend")
-                #expect(handler.waits.withLockedValue { $0.count } == 5 * round)
-                for reply in handler.waits.withLockedValue({ $0 }) { reply.succeed() }
+                #expect(handler.waits.withLock { $0.count } == 5 * round)
+                for reply in handler.waits.withLock({ $0 }) { reply.succeed() }
                 // This response follows the responses to the waits.
                 _ = try await client.call(facade: "F", version: 1, method: "Extend")
             }
@@ -197,12 +196,12 @@ struct HTTPServerTests {
 
     @Test("the server stops reading from a client that does not read its responses, and closes the connection later")
     func slowReader() async throws {
-        let handled = NIOLockedValueBox(0)
+        let handled = Locked(0)
         let answer = JSONValue.string(String(repeating: "x", count: 100_000))
         let (closings, continuation) = AsyncStream.makeStream(of: Void.self)
         let router = ServerFixture.serving { _ in
             ClosureHandler(closed: { continuation.yield() }) { _, reply in
-                handled.withLockedValue { $0 += 1 }
+                handled.withLock { $0 += 1 }
                 reply.succeed(["a": answer])
             }
         }
@@ -222,7 +221,7 @@ struct HTTPServerTests {
             #expect(isClosed)
             // The responses to all 2,000 requests would be 200 MB. They do not fit into the buffers of the sockets, so
             // the server must have stopped handling requests.
-            #expect(handled.withLockedValue { $0 } < 500)
+            #expect(handled.withLock { $0 } < 500)
             try? await socket.channel.close().get()
         }
     }
@@ -355,10 +354,10 @@ struct HTTPServerTests {
 
     @Test("an upgraded connection transports raw bytes in both directions, and stays open when the server is closed")
     func detach() async throws {
-        let detached = NIOLockedValueBox<(any Channel)?>(nil)
+        let detached = Locked<(any Channel)?>(nil)
         let router: HTTPRouter = { _ in
             .detach(protocolName: "raft") { channel, _ in
-                detached.withLockedValue { $0 = channel }
+                detached.withLock { $0 = channel }
                 return channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandler(Echo())
                 }
@@ -383,12 +382,12 @@ struct HTTPServerTests {
             try await channel.writeAndFlush(ByteBuffer(string: "still here"))
             var iterator = bytes.makeAsyncIterator()
             #expect(await iterator.next() == "still here")
-            for end in [channel, try #require(detached.withLockedValue { $0 })] {
+            for end in [channel, try #require(detached.withLock { $0 })] {
                 let left = try await end.pipeline.containsHTTP()
                 #expect(!left)
             }
             try await channel.close()
-            try await detached.withLockedValue { $0 }?.closeFuture.get()
+            try await detached.withLock { $0 }?.closeFuture.get()
         }
     }
 

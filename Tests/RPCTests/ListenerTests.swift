@@ -1,6 +1,6 @@
-import NIOConcurrencyHelpers
 import NIOSSL
 import Testing
+import Utilities
 
 @testable import RPC
 
@@ -8,11 +8,11 @@ import Testing
 struct ListenerTests {
     @Test("each new connection gets the current TLS context")
     func contextOfTheMoment() async throws {
-        let current = NIOLockedValueBox(try ServerFixture.serverTLS())
-        try await ServerFixture.with(tls: { current.withLockedValue { $0 } }) { fixture in
+        let current = Locked(try ServerFixture.serverTLS())
+        try await ServerFixture.with(tls: { current.withLock { $0 } }) { fixture in
             let old = try await fixture.client(maximum: .tlsv12)
             let strict = try ServerFixture.serverTLS(minimum: .tlsv13)
-            current.withLockedValue { $0 = strict }
+            current.withLock { $0 = strict }
             await #expect(throws: RPCConnectError.self) { _ = try await fixture.client(maximum: .tlsv12) }
             let new = try await fixture.client()
             for client in [old, new] {
@@ -26,13 +26,13 @@ struct ListenerTests {
     @Test("a wait for the end of the listening socket returns when it is closed, and connections stay open")
     func closed() async throws {
         try await ServerFixture.with { fixture in
-            let hasEnded = NIOLockedValueBox(false)
+            let hasEnded = Locked(false)
             let end = Task {
                 await fixture.server.listenerClosed()
-                hasEnded.withLockedValue { $0 = true }
+                hasEnded.withLock { $0 = true }
             }
             let client = try await fixture.client()
-            #expect(!hasEnded.withLockedValue { $0 })
+            #expect(!hasEnded.withLock { $0 })
             await fixture.server.stopAccepting()
             await end.value
             // A second call of `listenerClosed` returns immediately, because the listening socket is already closed.

@@ -1,10 +1,10 @@
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOWebSocket
 import Testing
+import Utilities
 
 @testable import RPC
 
@@ -43,11 +43,11 @@ struct RPCConnectionTests {
 
     @Test("responses can be sent in any order and from any thread")
     func overtaking() async throws {
-        let first = NIOLockedValueBox<RPCReply?>(nil)
+        let first = Locked<RPCReply?>(nil)
         let router = ServerFixture.serving { _ in
             ClosureHandler { request, reply in
                 if request.method == "Slow" {
-                    first.withLockedValue { $0 = reply }
+                    first.withLock { $0 = reply }
                 } else {
                     reply.succeed(["fast": true])
                 }
@@ -57,10 +57,10 @@ struct RPCConnectionTests {
             let client = try await fixture.client()
             async let slow = client.call(facade: "F", version: 1, method: "Slow")
             // Call `Fast` until the server has received the call of `Slow`. Only then, respond to `Slow`.
-            while first.withLockedValue({ $0 }) == nil {
+            while first.withLock({ $0 }) == nil {
                 #expect(try await client.call(facade: "F", version: 1, method: "Fast") == ["fast": true])
             }
-            first.withLockedValue { $0 }?.succeed(["slow": true])
+            first.withLock { $0 }?.succeed(["slow": true])
             #expect(try await slow == ["slow": true])
         }
     }

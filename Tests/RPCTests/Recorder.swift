@@ -1,10 +1,10 @@
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Collects values from any thread.
 final class Recorder<Value: Sendable>: Sendable {
-    private let box = NIOLockedValueBox<[Value]>([])
+    private let box = Locked<[Value]>([])
 
-    var values: [Value] { self.box.withLockedValue { $0 } }
+    var values: [Value] { self.box.withLock { $0 } }
 
-    func append(_ value: Value) { self.box.withLockedValue { $0.append(value) } }
+    func append(_ value: Value) { self.box.withLock { $0.append(value) } }
 }

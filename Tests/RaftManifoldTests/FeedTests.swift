@@ -1,8 +1,8 @@
 import Foundation
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Testing
+import Utilities
 
 @testable import RaftManifold
 
@@ -111,22 +111,22 @@ import Testing
 
     @Test("events are handled directly only if the reader has handled all earlier ones")
     func direct() async {
-        let handled = NIOLockedValueBox<[UInt64]>([])
+        let handled = Locked<[UInt64]>([])
         let buffer = EventBuffer { entry in
-            handled.withLockedValue { $0.append(entry.index) }
+            handled.withLock { $0.append(entry.index) }
             return entry.index > 0
         }
         buffer.append(Self.entry(1))
         #expect(await buffer.next()?.index == 1)
-        #expect(handled.withLockedValue { $0.isEmpty })
+        #expect(handled.withLock { $0.isEmpty })
         let reader = Task { while let entry = await buffer.next(), entry.index > 0 {} }
         // The buffer calls the handler only once the reader waits, so append until that has happened.
-        while handled.withLockedValue({ $0.isEmpty }) {
+        while handled.withLock({ $0.isEmpty }) {
             buffer.append(Self.entry(2))
             await Task.yield()
         }
         buffer.append(Self.entry(0))
         await reader.value
-        #expect(handled.withLockedValue { $0 } == [2, 0])
+        #expect(handled.withLock { $0 } == [2, 0])
     }
 }

@@ -1,14 +1,14 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Testing
+import Utilities
 
 @testable import RaftManifold
 
 @Suite struct InFlightBatchTests {
     @Test("each operation receives its own result, and reads receive only the index")
     func results() {
-        let outcomes = NIOLockedValueBox<[String: OperationOutcome]>([:])
+        let outcomes = Locked<[String: OperationOutcome]>([:])
         func submission(_ name: String, isRead: Bool = false) -> Submission {
             let operation = LeaseOperation(
                 id: OperationID(high: 0, low: 0),
@@ -16,7 +16,7 @@ import Testing
                 command: .revoke(LeaseKey(namespace: "", model: "", name: ""), holder: nil, force: false)
             )
             return Submission(operation: isRead ? nil : operation, deadline: .zero) { outcome in
-                outcomes.withLockedValue { $0[name] = outcome }
+                outcomes.withLock { $0[name] = outcome }
             }
         }
         let batch = InFlightBatch(
@@ -26,7 +26,7 @@ import Testing
         )
         batch.reply([.revoked, .notHeld], index: 7)
         #expect(
-            outcomes.withLockedValue { $0 } == [
+            outcomes.withLock { $0 } == [
                 "a": .applied(.revoked, index: 7), "b": .applied(.notHeld, index: 7), "read": .applied(nil, index: 7),
             ]
         )
@@ -34,8 +34,8 @@ import Testing
 
     @Test("the operations of a bulk submission receive consecutive results")
     func bulk() {
-        let outcomes = NIOLockedValueBox<[OperationOutcome]>([])
-        let address = ReplyAddress(cancellation: nil) { outcome in outcomes.withLockedValue { $0.append(outcome) } }
+        let outcomes = Locked<[OperationOutcome]>([])
+        let address = ReplyAddress(cancellation: nil) { outcome in outcomes.withLock { $0.append(outcome) } }
         let operation = LeaseOperation(
             id: OperationID(high: 0, low: 0),
             notAfter: .zero,
@@ -48,7 +48,7 @@ import Testing
         )
         let results = (0..<32).map { OperationResult.revoking(remainingMilliseconds: $0) }
         InFlightBatch(tag: 1, proposedAt: .zero, submissions: bulk + bulk).reply(results, index: 7)
-        #expect(outcomes.withLockedValue { $0 } == results.map { .applied($0, index: 7) })
+        #expect(outcomes.withLock { $0 } == results.map { .applied($0, index: 7) })
     }
 
     @Test("if the leader's clock is started again in the same term, it continues")

@@ -1,7 +1,5 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
-import NIOPosix
 import Testing
 import Utilities
 
@@ -33,32 +31,6 @@ import Utilities
             return if case .granted(let grant) = result { grant.holder.text } else { nil }
         }
         #expect(texts == ["", holder.text])
-    }
-
-    @Test("two threads can read the replica at the same time", .timeLimit(.minutes(1)))
-    func concurrentReads() async throws {
-        let (replica, threads) = (LeaseReplica(), NIOThreadPool(numberOfThreads: 2))
-        threads.start()
-        let (arrived, readers) = (NIOLockedValueBox(0), ConditionLock(value: 0))
-        @Sendable func read() -> Bool {
-            replica.read { _ in
-                let count = arrived.withLockedValue {
-                    $0 += 1
-                    return $0
-                }
-                if count == 2 {
-                    readers.lock()
-                    readers.unlock(withValue: 2)
-                }
-                guard readers.lock(whenValue: 2, timeoutSeconds: 30) else { return false }
-                readers.unlock()
-                return true
-            }
-        }
-        async let first = threads.runIfActive(read)
-        async let second = threads.runIfActive(read)
-        #expect(try await [first, second] == [true, true])
-        try await threads.shutdownGracefully()
     }
 
     @Test("a snapshot from the leader replaces the leases and their counts, but keeps the statistics about extensions")

@@ -4,7 +4,6 @@ import DependencyEngine
 import HoldfastResources
 import Leases
 import LogStore
-import NIOConcurrencyHelpers
 import PeerLink
 import Testing
 import Utilities
@@ -208,11 +207,11 @@ final class FailingStore: LogStore {
     }
 
     private let store: SQLiteLogStore
-    private let fails = NIOLockedValueBox(false)
+    private let fails = Locked(false)
 
     init(_ store: SQLiteLogStore) { self.store = store }
 
-    func fail() { self.fails.withLockedValue { $0 = true } }
+    func fail() { self.fails.withLock { $0 = true } }
 
     func load() throws -> DurableState { try self.store.load() }
 
@@ -221,12 +220,12 @@ final class FailingStore: LogStore {
     func loadSnapshot() throws -> Snapshot? { try self.store.loadSnapshot() }
 
     func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws {
-        if self.fails.withLockedValue({ $0 }) { throw DiskOnFire() }
+        if self.fails.withLock({ $0 }) { throw DiskOnFire() }
         try self.store.saveTermAndVote(term, votedFor)
     }
 
     func write(_ writes: [LogWrite]) throws {
-        if self.fails.withLockedValue({ $0 }) { throw DiskOnFire() }
+        if self.fails.withLock({ $0 }) { throw DiskOnFire() }
         try self.store.write(writes)
     }
 

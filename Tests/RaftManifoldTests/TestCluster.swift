@@ -1,7 +1,6 @@
 import ClusterIdentity
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import PeerTesting
 
 @testable import RaftManifold

@@ -6,7 +6,6 @@ import HoldfastResources
 import Leases
 import LogStore
 import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import PeerLink
@@ -38,10 +37,10 @@ final class TestController: Sendable {
     let server: TestAPIServer
     let links: PeerLinks
     private let options: RaftOptions
-    private let running = NIOLockedValueBox<Running?>(nil)
+    private let running = Locked<Running?>(nil)
 
     var id: UInt64 { self.identity.id }
-    var raft: any RaftService { self.running.withLockedValue { $0?.raft } ?? StoppedRaftService() }
+    var raft: any RaftService { self.running.withLock { $0?.raft } ?? StoppedRaftService() }
 
     /// - Parameter position: the index of the controller in `controllers`.
     init(_ controllers: TestControllers, _ position: Int, options: RaftOptions) throws {
@@ -76,7 +75,7 @@ final class TestController: Sendable {
     @discardableResult
     func start() async throws -> Running {
         let running = await Self.run(try await self.open())
-        self.running.withLockedValue { $0 = running }
+        self.running.withLock { $0 = running }
         return running
     }
 
@@ -105,7 +104,7 @@ final class TestController: Sendable {
     }
 
     func stop() async throws {
-        let running = self.running.withLockedValue { running in
+        let running = self.running.withLock { running in
             defer { running = nil }
             return running
         }
@@ -114,7 +113,7 @@ final class TestController: Sendable {
     }
 
     func drain() async throws {
-        await self.running.withLockedValue { $0 }?.drain()
+        await self.running.withLock { $0 }?.drain()
     }
 
     func close() async throws {

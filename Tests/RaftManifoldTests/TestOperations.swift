@@ -1,7 +1,6 @@
 import HoldfastResources
 import LeaseQueue
 import Leases
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import Utilities
@@ -13,12 +12,12 @@ final class TestOperations: OperationHub {
         var consumer: (any OperationConsumer)?
     }
 
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
-    var hasConsumer: Bool { self.state.withLockedValue { $0.consumer != nil } }
+    var hasConsumer: Bool { self.state.withLock { $0.consumer != nil } }
 
     func submit(_ submissions: [Submission]) {
-        let consumer = self.state.withLockedValue { state in
+        let consumer = self.state.withLock { state in
             let wasEmpty = state.queue.isEmpty
             state.queue += submissions
             return wasEmpty ? state.consumer : nil
@@ -27,7 +26,7 @@ final class TestOperations: OperationHub {
     }
 
     func attach(_ consumer: any OperationConsumer) {
-        let isEmpty = self.state.withLockedValue { state in
+        let isEmpty = self.state.withLock { state in
             state.consumer = consumer
             return state.queue.isEmpty
         }
@@ -35,24 +34,24 @@ final class TestOperations: OperationHub {
     }
 
     func detach(_ consumer: any OperationConsumer) {
-        self.state.withLockedValue { if $0.consumer === consumer { $0.consumer = nil } }
+        self.state.withLock { if $0.consumer === consumer { $0.consumer = nil } }
     }
 
-    var hasLargeBatch: Bool { self.state.withLockedValue { $0.queue.count >= 2 } }
+    var hasLargeBatch: Bool { self.state.withLock { $0.queue.count >= 2 } }
     var load: OperationLoad { OperationLoad() }
     var statistics: OperationStatistics { OperationStatistics() }
 
     func needsLeaseExpiries(for more: [Submission]) -> Bool { true }
 
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             defer { state.queue.removeFirst(min(limit, state.queue.count)) }
             return SubmissionBatch(submissions: Array(state.queue.prefix(limit)))
         }
     }
 
     func rejectAll(_ rejection: Rejection) {
-        let all = self.state.withLockedValue { state in
+        let all = self.state.withLock { state in
             defer { state.queue = [] }
             return state.queue
         }

@@ -19,7 +19,7 @@ final class APIMeter: Sendable {
 
     fileprivate final class Method: Sendable {
         let name: RPCCallName
-        let counts = Mutex(Counts())
+        let counts = Locked(Counts())
 
         init(_ name: RPCCallName) { self.name = name }
     }

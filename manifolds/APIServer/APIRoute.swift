@@ -2,12 +2,12 @@ import ClusterIdentity
 import Dashboard
 import DependencyEngine
 import HoldfastResources
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOHTTP1
 import NIOSSL
 import PeerLink
 import RPC
+import Utilities
 
 /// What a client connection is for: the whole controller or one model. The client selects this with the path of its
 /// HTTP request.
@@ -37,7 +37,7 @@ enum APIRoute: Sendable, Hashable {
 struct APIRouter: Sendable {
     let services: APIServices
     let registry: FacadeRegistry
-    let peerAcceptor: NIOLockedValueBox<PeerAcceptor?>
+    let peerAcceptor: Locked<PeerAcceptor?>
     let limits: SessionLimits
     /// False if the metrics have a port of their own.
     var servesMetrics = true
@@ -104,7 +104,7 @@ struct APIRouter: Sendable {
             )
         }
         guard self.services.gate.isOpen else { return .respond(.shuttingDown) }
-        guard let acceptor = self.peerAcceptor.withLockedValue({ $0 }) else {
+        guard let acceptor = self.peerAcceptor.withLock({ $0 }) else {
             return .respond(
                 HTTPResponse(
                     .serviceUnavailable,

@@ -3,7 +3,6 @@ package import DependencyEngine
 package import HoldfastResources
 import Leases
 import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import PeerLink
 import RPC
@@ -26,7 +25,7 @@ package struct APIServerWorker: Worker {
     /// Binds the ports and accepts connections.
     init(_ options: APIServerOptions, services: APIServices, logger: Logger) async throws {
         if let file = options.accountsFile { try services.accounts.load(from: file) }
-        let peerAcceptor = NIOLockedValueBox<PeerAcceptor?>(nil)
+        let peerAcceptor = Locked<PeerAcceptor?>(nil)
         let router = APIRouter(
             services: services,
             registry: .all,
@@ -247,7 +246,7 @@ struct ListeningAPIServer: APIServer {
     let address: String
     /// The function that takes over connections of other controllers. `nil` while such connections are rejected.
     /// `APIRouter` reads the function from the same box.
-    let peerAcceptor: NIOLockedValueBox<PeerAcceptor?>
+    let peerAcceptor: Locked<PeerAcceptor?>
     let services: APIServices
 
     var statistics: APIStatistics {
@@ -256,5 +255,5 @@ struct ListeningAPIServer: APIServer {
         return statistics
     }
 
-    func acceptPeers(_ acceptor: PeerAcceptor?) { self.peerAcceptor.withLockedValue { $0 = acceptor } }
+    func acceptPeers(_ acceptor: PeerAcceptor?) { self.peerAcceptor.withLock { $0 = acceptor } }
 }

@@ -2,7 +2,6 @@ import ClusterIdentity
 import DependencyEngine
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import RPC
 import Utilities
 
@@ -29,7 +28,7 @@ final class APIServices: Sendable {
     let gate = ServiceGate()
     let meter = APIMeter(.all)
     /// The number of unfinished calls that have more than one part.
-    let callsInParts = NIOLockedValueBox(0)
+    let callsInParts = Locked(0)
 
     init(
         currentIdentity: CurrentIdentity,
@@ -98,11 +97,11 @@ extension APIServices {
         else {
             return self.perform(call)
         }
-        self.callsInParts.withLockedValue { $0 += 1 }
+        self.callsInParts.withLock { $0 += 1 }
         var counted = call
         counted.isPart = true
         counted.completion = { operations, outcomes in
-            self.callsInParts.withLockedValue { $0 -= 1 }
+            self.callsInParts.withLock { $0 -= 1 }
             call.completion(operations, outcomes)
         }
         self.performNextPart(of: counted)
@@ -110,7 +109,7 @@ extension APIServices {
 
     /// Returns a number of operations, which is at least 1. The unfinished calls share 8 KiB, but each one gets at least 1 KiB.
     private func sizeOfNextPart(of call: LeaseCall) -> Int {
-        var bytesLeft = (8 << 10) / min(max(self.callsInParts.withLockedValue { $0 }, 1), 8)
+        var bytesLeft = (8 << 10) / min(max(self.callsInParts.withLock { $0 }, 1), 8)
         let fitting = call.operations.prefix { operation in
             bytesLeft -= operation.approximateBytes
             return bytesLeft >= 0

@@ -2,18 +2,18 @@ import ClusterIdentity
 import DependencyEngine
 import Leases
 import Logging
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Stores the identity that new connections use. So the identity stays available when the
 /// worker that provides it is not running. Thread-safe.
 final class CurrentIdentity: Sendable {
     private let source: Live<ControllerIdentity>
-    private let newest: NIOLockedValueBox<ControllerIdentity>
+    private let newest: Locked<ControllerIdentity>
 
     /// Starts with `first`. `follow` then receives later identities from `source`.
     init(_ first: ControllerIdentity, from source: Live<ControllerIdentity>) {
         self.source = source
-        self.newest = NIOLockedValueBox(first)
+        self.newest = Locked(first)
     }
 
     /// Starts with the current identity of `source`. Throws `Verdict.missing` if `source` has no identity yet. The
@@ -23,10 +23,10 @@ final class CurrentIdentity: Sendable {
         self.init(first, from: source)
     }
 
-    var value: ControllerIdentity { self.newest.withLockedValue { $0 } }
+    var value: ControllerIdentity { self.newest.withLock { $0 } }
 
     /// `Members.lastID`, from which clients notice new controllers. Cheap to read.
-    var lastID: UInt64? { self.newest.withLockedValue { $0.members }.current.lastID }
+    var lastID: UInt64? { self.newest.withLock { $0.members }.current.lastID }
 
     /// Receives new identities until the task is cancelled, and passes their accounts to `accounts`.
     func follow(updating accounts: AccountDirectory, _ logger: Logger) async {
@@ -34,7 +34,7 @@ final class CurrentIdentity: Sendable {
             // Skip an identity that is already in use. The first element of `changes()` can be such an identity.
             guard let identity = try? stamped.value, identity.certificates !== self.value.certificates else { continue }
             accounts.update(AccountTable(), initial: identity.accounts)
-            self.newest.withLockedValue { $0 = identity }
+            self.newest.withLock { $0 = identity }
             logger.info("loaded a new identity, which new connections will use")
         }
     }

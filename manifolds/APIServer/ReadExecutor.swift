@@ -1,5 +1,4 @@
 import DequeModule
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import RPC
@@ -25,7 +24,7 @@ final class ReadExecutor: TaskExecutor {
     private let budget: ClientBudget?
     private let threads: NIOThreadPool
     /// The jobs that wait. `nil` while no job is running or about to run.
-    private let queue = NIOLockedValueBox<Deque<UnownedJob>?>(nil)
+    private let queue = Locked<Deque<UnownedJob>?>(nil)
 
     init(charging budget: ClientBudget?, on threads: NIOThreadPool = ReadExecutor.scanThreads) {
         self.budget = budget
@@ -34,7 +33,7 @@ final class ReadExecutor: TaskExecutor {
 
     func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)
-        let isIdle = self.queue.withLockedValue { queue in
+        let isIdle = self.queue.withLock { queue in
             let isIdle = queue == nil
             if isIdle { queue = [] }
             queue?.append(job)
@@ -44,7 +43,7 @@ final class ReadExecutor: TaskExecutor {
     }
 
     private func runNext() {
-        let job = self.queue.withLockedValue { queue in
+        let job = self.queue.withLock { queue in
             if queue?.isEmpty == true { queue = nil }
             return queue?.popFirst()
         }

@@ -1,10 +1,10 @@
-import NIOConcurrencyHelpers
 import Synchronization
+import Utilities
 
 /// Says whether the API server accepts new calls and connections. It does so until it begins to stop. Thread-safe.
 final class ServiceGate: Sendable {
     private let isClosed = Atomic(false)
-    private let waits = NIOLockedValueBox<[UInt64: @Sendable () -> Void]>([:])
+    private let waits = Locked<[UInt64: @Sendable () -> Void]>([:])
 
     var isOpen: Bool { !self.isClosed.load(ordering: .sequentiallyConsistent) }
 
@@ -13,15 +13,15 @@ final class ServiceGate: Sendable {
     ///
     /// - Parameter id: the id of the connection.
     func add(_ id: UInt64, endWaits: @escaping @Sendable () -> Void) {
-        self.waits.withLockedValue { $0[id] = endWaits }
+        self.waits.withLock { $0[id] = endWaits }
     }
 
-    func remove(_ id: UInt64) { self.waits.withLockedValue { $0[id] = nil } }
+    func remove(_ id: UInt64) { self.waits.withLock { $0[id] = nil } }
 
     /// Closes the gate. From now on, all new calls and connections are rejected. Also ends calls that wait, for example
     /// until a lease is free, so that clients repeat them on another controller.
     func close() {
         self.isClosed.store(true, ordering: .sequentiallyConsistent)
-        for endWaits in self.waits.withLockedValue({ exchange(&$0, with: [:]) }).values { endWaits() }
+        for endWaits in self.waits.withLock({ exchange(&$0, with: [:]) }).values { endWaits() }
     }
 }

@@ -3,7 +3,7 @@ package import DependencyEngine
 import FoundationEssentials
 import HoldfastResources
 import Logging
-import Synchronization
+import Utilities
 
 extension Manifold {
     /// Provides this controller's identity: its certificate, the list of all controllers in the cluster, and the
@@ -31,7 +31,7 @@ extension Manifold {
 }
 
 private final class LastIdentity: Sendable {
-    private let identity = Mutex<ControllerIdentity?>(nil)
+    private let identity = Locked<ControllerIdentity?>(nil)
 
     func load(from directory: DataDirectory) throws -> ControllerIdentity {
         try self.identity.withLock { last in

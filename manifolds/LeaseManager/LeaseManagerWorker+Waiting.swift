@@ -1,8 +1,8 @@
 import DependencyEngine
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Synchronization
+import Utilities
 
 extension LeaseManagerWorker {
     /// The maximum number of leases that are looked up at once. Raft cannot apply log entries during a lookup, so each
@@ -95,8 +95,8 @@ extension LeaseManagerWorker {
         try Task.checkCancellation()
         self.eventRequests.add(1, ordering: .sequentiallyConsistent)
         let deadline = self.now + min(max(timeout, .zero), Self.longestTimeout)
-        let watch = NIOLockedValueBox<(id: UInt64, timer: Timers.ID)?>(nil)
-        defer { if let watch = watch.withLockedValue({ $0 }) { self.timers.cancel(watch.timer) } }
+        let watch = Locked<(id: UInt64, timer: Timers.ID)?>(nil)
+        defer { if let watch = watch.withLock({ $0 }) { self.timers.cancel(watch.timer) } }
         do {
             let answer: WatchAnswer = try await withTaskCancellationHandler {
                 try await withCheckedThrowingContinuation { continuation in
@@ -104,13 +104,13 @@ extension LeaseManagerWorker {
                     let timer = self.timers.schedule(at: deadline) {
                         self.watchers.end(id, model: query.model, isTimeout: true)
                     }
-                    watch.withLockedValue { $0 = (id, timer) }
+                    watch.withLock { $0 = (id, timer) }
                     // If the task was cancelled before `watch` was set, `onCancel` found no id and did nothing. So end
                     // the watch here.
                     if Task.isCancelled { self.watchers.end(id, model: query.model, isTimeout: false) }
                 }
             } onCancel: {
-                guard let id = watch.withLockedValue({ $0?.id }) else { return }
+                guard let id = watch.withLock({ $0?.id }) else { return }
                 self.watchers.end(id, model: query.model, isTimeout: false)
             }
             // A controller without a leader receives no changes. The error makes the client use another controller.

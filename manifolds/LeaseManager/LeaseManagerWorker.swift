@@ -1,7 +1,6 @@
 package import DependencyEngine
 package import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Synchronization
 import Utilities
 
@@ -60,7 +59,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let watchers = LeaseWatchers()
     let reads = ReadIndexQueue()
     /// Extensions of sessions that were not sent yet; see `perform`.
-    private let sessionCalls = NIOLockedValueBox<[PendingCall]>([])
+    private let sessionCalls = Locked<[PendingCall]>([])
     private let sessionTimer: SoonestTimer
     /// Sends the calls that wait in `ExtensionWindow`.
     let windowTimer: SoonestTimer
@@ -70,7 +69,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let quietRequests = Atomic<UInt64>(0)
     private let backgroundOperations = Atomic(0)
     private let isPingingLeader = Atomic(false)
-    private let extensions = NIOLockedValueBox(ExtensionBatcher<PendingCall>())
+    private let extensions = Locked(ExtensionBatcher<PendingCall>())
 
     init(
         operations: any OperationHub,
@@ -189,7 +188,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
         }
         // Thousands of clients extend one session each. Without this delay, almost every extension would cause a message to
         // the leader and a log entry.
-        let count = self.sessionCalls.withLockedValue { calls in
+        let count = self.sessionCalls.withLock { calls in
             calls.append(pendingCall)
             return calls.count
         }
@@ -249,7 +248,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     }
 
     private func startSessionCalls() {
-        PendingCall.start(self.sessionCalls.withLockedValue { exchange(&$0, with: []) })
+        PendingCall.start(self.sessionCalls.withLock { exchange(&$0, with: []) })
     }
 
     /// Whether a call is small and only extends leases, and neither its time-out nor one of these leases ends within a second.
@@ -262,7 +261,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     private func delay(_ call: PendingCall, requests: Int = 1) {
         // Read the clock under the lock. With an earlier time, the call could join a period whose timer has already fired.
-        let (ready, timer) = self.extensions.withLockedValue { $0.add(call, countingAs: requests, now: self.now) }
+        let (ready, timer) = self.extensions.withLock { $0.add(call, countingAs: requests, now: self.now) }
         if let timer { self.timers.schedule(at: timer) { [weak self] in self?.startExtensions() } }
         // After the worker has stopped, no timer fires any more.
         if self.calls.isClosed { self.startExtensions() }
@@ -271,7 +270,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     private func startExtensions() {
         let now = self.now
-        PendingCall.start(self.extensions.withLockedValue { $0.takeWaiting(now: now) })
+        PendingCall.start(self.extensions.withLock { $0.takeWaiting(now: now) })
     }
 
     /// Passes submissions to this controller's queue, or to the lease transport.

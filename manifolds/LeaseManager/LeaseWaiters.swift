@@ -1,6 +1,5 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Utilities
 
 /// The clients that wait for leases. Adds a lock and a timer to `WaitQueue`. Thread-safe.
@@ -15,18 +14,18 @@ final class LeaseWaiters: Sendable {
 
     private let timers: Timers
     private let timer: SoonestTimer
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     init(timers: Timers) {
         self.timers = timers
         self.timer = SoonestTimer(timers)
     }
 
-    var keys: [LeaseKey] { self.state.withLockedValue { $0.queue.keys } }
-    var count: Int { self.state.withLockedValue { $0.queue.count } }
+    var keys: [LeaseKey] { self.state.withLock { $0.queue.keys } }
+    var count: Int { self.state.withLock { $0.queue.count } }
 
     func report(to statistics: inout LeaseStatistics) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             statistics.waiters = state.queue.count
             statistics.awaitedLeases = state.queue.leaseCount
             statistics.wakeUps = state.queue.wakeUps
@@ -35,7 +34,7 @@ final class LeaseWaiters: Sendable {
 
     /// Returns the leases in `keys` for which clients wait.
     func awaited(of keys: some Sequence<LeaseKey>) -> [LeaseKey] {
-        self.state.withLockedValue { state in state.queue.count == 0 ? [] : keys.filter(state.queue.contains) }
+        self.state.withLock { state in state.queue.count == 0 ? [] : keys.filter(state.queue.contains) }
     }
 
     /// Adds a client that waits for a lease, and returns its number. If that is not possible, passes an error to
@@ -49,7 +48,7 @@ final class LeaseWaiters: Sendable {
     ) -> UInt64? {
         let deadline = timeout.map { Self.deadline(after: $0, now: self.timers.clock.now) }
         var rejection = Rejection(.overloaded, retryAfterMilliseconds: 5_000)
-        let number = self.state.withLockedValue { state -> UInt64? in
+        let number = self.state.withLock { state -> UInt64? in
             guard !state.isClosed else {
                 rejection = Rejection(.stopping)
                 return nil
@@ -90,19 +89,19 @@ final class LeaseWaiters: Sendable {
 
     /// Records that the leader must be asked again whether a lease is free.
     func addUnconfirmed(_ key: LeaseKey) {
-        self.state.withLockedValue { state in if state.queue.contains(key) { state.unconfirmedKeys.insert(key) } }
+        self.state.withLock { state in if state.queue.contains(key) { state.unconfirmedKeys.insert(key) } }
     }
 
     /// Removes and returns the leases about which the leader must be asked again.
     func takeUnconfirmedKeys() -> Set<LeaseKey> {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             defer { state.unconfirmedKeys = [] }
             return state.unconfirmedKeys
         }
     }
 
     /// Identifies the newest waiter. Clients are numbered in the order in which they begin to wait.
-    var lastNumber: UInt64 { self.state.withLockedValue { $0.queue.lastNumber } }
+    var lastNumber: UInt64 { self.state.withLock { $0.queue.lastNumber } }
 
     func removeAbandoned() { self.change { $0.queue.removeAbandoned() } }
 
@@ -116,13 +115,13 @@ final class LeaseWaiters: Sendable {
 
     /// Changes the state with the lock held. After releasing the lock, sends the results to the clients.
     private func change(_ body: (inout State) -> [WaitQueue.Delivery]) {
-        let deliveries = self.state.withLockedValue { body(&$0) }
+        let deliveries = self.state.withLock { body(&$0) }
         self.armTimer()
         deliveries.deliver()
     }
 
     private func armTimer() {
-        self.timer.arm(self.state.withLockedValue { $0.isClosed ? nil : $0.queue.nextInstant }) { [weak self] in
+        self.timer.arm(self.state.withLock { $0.isClosed ? nil : $0.queue.nextInstant }) { [weak self] in
             self?.timerFired()
         }
     }

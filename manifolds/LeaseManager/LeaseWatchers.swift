@@ -1,7 +1,7 @@
 import DequeModule
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
+import Utilities
 
 /// The latest changes of lease holders that this controller has applied, in order.
 struct ChangeHistory: Sendable {
@@ -112,7 +112,7 @@ final class LeaseWatchers: Sendable {
         }
     }
 
-    private let state: NIOLockedValueBox<State>
+    private let state: Locked<State>
 
     /// Creates an empty history without watches.
     ///
@@ -122,10 +122,10 @@ final class LeaseWatchers: Sendable {
         self.state = .init(State(history: ChangeHistory(limit: historyLimit)))
     }
 
-    var count: Int { self.state.withLockedValue { $0.count } }
+    var count: Int { self.state.withLock { $0.count } }
 
     func report(to statistics: inout LeaseStatistics) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             statistics.watchers = state.count
             statistics.storedChanges = state.history.changes.count
         }
@@ -138,7 +138,7 @@ final class LeaseWatchers: Sendable {
     func add(_ query: WatchQuery, _ completion: @escaping Completion) -> UInt64? {
         var query = query
         query.limit = min(max(query.limit, 1), Self.answerLimit)
-        let (id, answer) = self.state.withLockedValue {
+        let (id, answer) = self.state.withLock {
             state -> (UInt64?, Result<WatchAnswer, LeaseServiceError>?) in
             guard !state.isClosed else { return (nil, .failure(LeaseServiceError(Rejection(.stopping)))) }
             if let answer = state.history.answer(query) { return (nil, .success(answer)) }
@@ -161,7 +161,7 @@ final class LeaseWatchers: Sendable {
     /// Ends a watch for which there were no changes. After a time-out, the client receives the position from which its
     /// next watch can continue. If this position is unknown or the client has disconnected, the result is an error.
     func end(_ id: UInt64, model: String, isTimeout: Bool) {
-        let (watch, end) = self.state.withLockedValue { state in
+        let (watch, end) = self.state.withLock { state in
             (state.remove(id, model: model), state.history.start.map { _ in state.history.end })
         }
         guard let watch else { return }
@@ -175,7 +175,7 @@ final class LeaseWatchers: Sendable {
 
     /// Adds the changes of one log entry to the history, and sends them to the clients that watch for them.
     func receive(_ entry: LeaseEvents) {
-        let answers = self.state.withLockedValue { state -> [(Completion, WatchAnswer)] in
+        let answers = self.state.withLock { state -> [(Completion, WatchAnswer)] in
             let isFirst = state.history.start == nil
             let (changes, gap) = state.history.append(entry)
             guard state.count > 0 else { return [] }
@@ -204,7 +204,7 @@ final class LeaseWatchers: Sendable {
 
     /// Sends an error to all clients that watch for changes, and rejects later ones.
     func close() {
-        let watches = self.state.withLockedValue { state in
+        let watches = self.state.withLock { state in
             state.isClosed = true
             state.count = 0
             defer { state.watches = [:] }

@@ -1,6 +1,5 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Utilities
 
 /// The calls to the lease manager that have no result yet, and the statistics of all calls. Thread-safe.
@@ -39,16 +38,16 @@ final class OpenCalls: Sendable {
         }
     }
 
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
-    var count: Int { self.state.withLockedValue { $0.calls.count } }
-    var isClosed: Bool { self.state.withLockedValue { $0.isClosed } }
+    var count: Int { self.state.withLock { $0.calls.count } }
+    var isClosed: Bool { self.state.withLock { $0.isClosed } }
     /// The index of the last log entry with a revoke that a finished call has sent, or 0.
-    var revokeIndex: UInt64 { self.state.withLockedValue { $0.revokeIndex } }
-    var all: [PendingCall] { self.state.withLockedValue { Array($0.calls.values) } }
+    var revokeIndex: UInt64 { self.state.withLock { $0.revokeIndex } }
+    var all: [PendingCall] { self.state.withLock { Array($0.calls.values) } }
 
     var statistics: LeaseStatistics {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             var statistics = state.statistics
             statistics.openCalls = state.calls.count
             statistics.waitingExtensions = state.extensions.waitingCount
@@ -57,11 +56,11 @@ final class OpenCalls: Sendable {
     }
 
     /// Changes the statistics. Use this for values that `remove` does not count.
-    func count(_ body: (inout LeaseStatistics) -> Void) { self.state.withLockedValue { body(&$0.statistics) } }
+    func count(_ body: (inout LeaseStatistics) -> Void) { self.state.withLock { body(&$0.statistics) } }
 
     /// Updates the limits for bulk claims and bulk extensions. Call this every `LeaseManagerWorker.checkInterval`.
     func tick(now: Uptime) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.claims.tick()
             state.extensions.tick(now: now)
         }
@@ -69,7 +68,7 @@ final class OpenCalls: Sendable {
 
     /// Adds a call to the window. Returns `nil` if the call has already finished, because it would then never be removed.
     func addExtensions(of call: PendingCall, leaseExpiry: Uptime, rejectAt: Uptime, now: Uptime) -> Window.Decision? {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             let id = ObjectIdentifier(call)
             guard state.calls[id] != nil else { return nil }
             return state.extensions.add(
@@ -83,18 +82,18 @@ final class OpenCalls: Sendable {
     }
 
     /// Whether so many bulk calls are in progress that an overload may be beginning.
-    var isBusy: Bool { self.state.withLockedValue { $0.claims.isBusy || $0.extensions.hasWaiting } }
+    var isBusy: Bool { self.state.withLock { $0.claims.isBusy || $0.extensions.hasWaiting } }
 
-    var hasSpaceForExtensions: Bool { self.state.withLockedValue { $0.extensions.hasSpace } }
-    var canSendWaitingExtensions: Bool { self.state.withLockedValue { $0.extensions.canSendWaiting } }
+    var hasSpaceForExtensions: Bool { self.state.withLock { $0.extensions.hasSpace } }
+    var canSendWaitingExtensions: Bool { self.state.withLock { $0.extensions.canSendWaiting } }
 
     /// Returns the calls whose ids `select` returns.
     func waitingCalls(_ select: (inout Window) -> [ObjectIdentifier]) -> [PendingCall] {
-        self.state.withLockedValue { state in select(&state.extensions).compactMap { state.calls[$0] } }
+        self.state.withLock { state in select(&state.extensions).compactMap { state.calls[$0] } }
     }
 
     func add(_ call: PendingCall, limit: Int) -> Admission {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             guard !state.isClosed else { return .closed }
             guard state.calls.count < limit, call.bulkClaims == 0 || state.admitsBulkClaims else { return .full }
             if call.isCounted { state.statistics.calls += 1 }
@@ -106,7 +105,7 @@ final class OpenCalls: Sendable {
 
     /// Removes a finished call and counts its outcomes.
     func remove(_ call: PendingCall, _ results: PendingOperations.Results) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             if state.calls.removeValue(forKey: ObjectIdentifier(call)) != nil, call.bulkClaims > 0 {
                 state.claims.ended(results.counted.lazy.filter { $0.kind == .claim }.map(\.outcome))
             }
@@ -126,7 +125,7 @@ final class OpenCalls: Sendable {
 
     /// Returns all open calls, and rejects later ones.
     func close() -> [PendingCall] {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.isClosed = true
             return Array(state.calls.values)
         }

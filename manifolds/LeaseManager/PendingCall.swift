@@ -1,7 +1,6 @@
 import DependencyEngine
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Utilities
 
 /// One call to the lease manager, from the first attempt until every operation has an outcome. Thread-safe.
@@ -35,7 +34,7 @@ final class PendingCall: Sendable {
     let bulkExtensions: Int
     private let progress: (@Sendable ([LeaseOperation], [OperationOutcome?]) -> Void)?
     private let completion: @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
-    private let state: NIOLockedValueBox<State>
+    private let state: Locked<State>
 
     /// Creates a call. Its operations are sent when `start` is called.
     ///
@@ -64,7 +63,7 @@ final class PendingCall: Sendable {
     var isCancelled: Bool { self.cancellation?.isCancelled ?? false }
 
     /// Empty after the call has finished.
-    var operations: [LeaseOperation] { self.state.withLockedValue { $0.pending.operations } }
+    var operations: [LeaseOperation] { self.state.withLock { $0.pending.operations } }
 
     /// Registers the call and sends its operations. Call this once.
     func start() { if self.register() { self.proceed() } }
@@ -101,7 +100,7 @@ final class PendingCall: Sendable {
     /// or are waiting for a leader, sends them to the new leader.
     func routingChanged() {
         let routing = self.manager.routing.state().state
-        if self.state.withLockedValue({ $0.pending.routingChanged(routing) }) { self.proceed() }
+        if self.state.withLock({ $0.pending.routingChanged(routing) }) { self.proceed() }
     }
 
     /// Ends the call if the client has disconnected, or if outcomes are still missing 100 ms after the deadline
@@ -110,14 +109,14 @@ final class PendingCall: Sendable {
         if self.isCancelled { return self.finish(.abandoned) }
         if now >= self.deadline + LeaseManagerWorker.grace { return self.finish(.tryAgain) }
         guard let progress = self.progress else { return }
-        let pending = self.state.withLockedValue { $0.pending }
+        let pending = self.state.withLock { $0.pending }
         progress(pending.operations, zip(pending.entries, pending.outcomes).map { $0.isSettled ? $1 : nil })
     }
 
     /// Ends the call immediately. Operations that have no outcome yet are reported as rejected, or as unknown if they
     /// may be in the Raft log.
     func finish(_ reason: Rejection.Reason) {
-        let effect = self.state.withLockedValue { state -> Effect? in
+        let effect = self.state.withLock { state -> Effect? in
             guard state.pending.phase != .finished else { return nil }
             state.pending.close(reason)
             return Self.finish(&state)
@@ -127,7 +126,7 @@ final class PendingCall: Sendable {
 
     fileprivate func receive(_ outcomes: [IndexedOutcome], round: UInt32) {
         var isRoundOver = false
-        let finish = self.state.withLockedValue { state -> Effect? in
+        let finish = self.state.withLock { state -> Effect? in
             let route = state.pending.lastRoute
             isRoundOver = state.pending.receive(outcomes, round: round) {
                 self.manager.mayRetry($0, after: $1, by: route, deadline: self.deadline, now: self.manager.now)
@@ -156,7 +155,7 @@ final class PendingCall: Sendable {
             let now = self.manager.now
             let (routing, raft) = self.manager.routing.state()
             var isDecidedHere = false
-            let effect = self.state.withLockedValue { state -> Effect? in
+            let effect = self.state.withLock { state -> Effect? in
                 // In any other phase, another thread has already chosen the next step.
                 guard state.pending.phase == .deciding else { return nil }
                 switch state.pending.next(now: now, routing: routing) {
@@ -196,11 +195,11 @@ final class PendingCall: Sendable {
             if route != .here { self.checkForMissedChange() }
         case .wait(let instant, let orChange, let round):
             let timer = self.manager.timers.schedule(at: instant) {
-                if self.state.withLockedValue({ $0.pending.waitElapsed(inRound: round) }) { self.proceed() }
+                if self.state.withLock({ $0.pending.waitElapsed(inRound: round) }) { self.proceed() }
             }
             // If the wait has already ended, the new timer is not needed, so cancel it. Otherwise, cancel the timer of
             // the previous wait.
-            let unneeded = self.state.withLockedValue { state -> Timers.ID? in
+            let unneeded = self.state.withLock { state -> Timers.ID? in
                 guard state.pending.isWaiting(inRound: round) else { return timer }
                 defer { state.timer = timer }
                 return state.timer
@@ -218,7 +217,7 @@ final class PendingCall: Sendable {
     /// Handles a change of the leader or the lease transport that this call has missed. A call can miss a change
     /// because it ignores `routingChanged` while it chooses its next step.
     private func checkForMissedChange() {
-        let generation = self.state.withLockedValue { $0.pending.generation }
+        let generation = self.state.withLock { $0.pending.generation }
         if self.manager.routing.generation != generation { self.routingChanged() }
     }
 }

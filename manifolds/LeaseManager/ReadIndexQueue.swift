@@ -1,5 +1,4 @@
 import HoldfastResources
-import NIOConcurrencyHelpers
 import Utilities
 
 /// Linearizable reads that cannot be answered yet. Thread-safe.
@@ -38,11 +37,11 @@ final class ReadIndexQueue: Sendable {
         var isClosed = false
     }
 
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     /// Queues a read. If that is not possible, passes an error to its completion and returns false.
     func add(_ read: Read) -> Bool {
-        let rejection = self.state.withLockedValue { state -> Rejection? in
+        let rejection = self.state.withLock { state -> Rejection? in
             if state.isClosed { return Rejection(.stopping) }
             if state.queued.count >= Self.limit { return Rejection(.overloaded, retryAfterMilliseconds: 1_000) }
             state.queued.append(read)
@@ -58,7 +57,7 @@ final class ReadIndexQueue: Sendable {
     ///
     /// Returns `nil` if another request is in flight or no read is queued.
     func beginRequest() -> (deadline: Uptime, count: Int)? {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             guard state.requested == nil, let deadline = state.queued.map(\.deadline).max() else { return nil }
             defer { state.queued = [] }
             state.requested = state.queued
@@ -68,7 +67,7 @@ final class ReadIndexQueue: Sendable {
 
     /// Ends the request in flight and returns the reads that it served.
     func endRequest() -> [Read] {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             defer { state.requested = nil }
             return state.requested ?? []
         }
@@ -77,7 +76,7 @@ final class ReadIndexQueue: Sendable {
     /// Stores reads that must wait until the local replica has applied the log entry at their index. After `close`,
     /// they get an error instead.
     func keep(_ reads: IndexedReads) {
-        let isKept = self.state.withLockedValue { state in
+        let isKept = self.state.withLock { state in
             if !state.isClosed { state.unapplied.append(reads) }
             return !state.isClosed
         }
@@ -85,7 +84,7 @@ final class ReadIndexQueue: Sendable {
     }
 
     func takeUnapplied() -> [IndexedReads] {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             defer { state.unapplied = [] }
             return state.unapplied
         }
@@ -93,7 +92,7 @@ final class ReadIndexQueue: Sendable {
 
     /// Fails the reads that have no read index yet and whose deadline has passed.
     func expire(now: Uptime) {
-        let expired = self.state.withLockedValue { state in
+        let expired = self.state.withLock { state in
             defer {
                 state.queued.removeAll { $0.deadline <= now }
                 state.requested?.removeAll { $0.deadline <= now }
@@ -105,7 +104,7 @@ final class ReadIndexQueue: Sendable {
 
     /// Ends all reads with an error, and rejects later ones.
     func close() {
-        let reads = self.state.withLockedValue { state in
+        let reads = self.state.withLock { state in
             defer { state = State(isClosed: true) }
             return state.queued + (state.requested ?? []) + state.unapplied.flatMap(\.reads)
         }

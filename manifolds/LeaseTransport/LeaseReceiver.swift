@@ -1,7 +1,6 @@
 package import DependencyEngine
 package import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import PeerLink
 import Utilities
 
@@ -42,7 +41,7 @@ final class LeaseReceiver: Worker {
     private let clock: any UptimeClock
     private let pendingLimit: Int
     /// The number of operations without an outcome, for each request and for all requests together.
-    private let pending = NIOLockedValueBox<(requests: [RequestID: Int], operations: Int)>(([:], 0))
+    private let pending = Locked<(requests: [RequestID: Int], operations: Int)>(([:], 0))
 
     init(
         routes: [LeaseRoute],
@@ -74,7 +73,7 @@ final class LeaseReceiver: Worker {
             // A request without items asks whether this controller is still working on the earlier request with the
             // same id. If it is, do not respond now, because the outcomes are sent later. If it is not, respond without
             // outcomes.
-            if self.pending.withLockedValue({ $0.requests[id] == nil }) { self.respond([], to: id, route) }
+            if self.pending.withLock({ $0.requests[id] == nil }) { self.respond([], to: id, route) }
             return
         }
         let status = self.raft.status
@@ -82,7 +81,7 @@ final class LeaseReceiver: Worker {
             return self.reject(request, Rejection(.notLeader, leader: status.leader), to: id, route)
         }
         let count = request.count
-        let isOverLimit = self.pending.withLockedValue { pending in
+        let isOverLimit = self.pending.withLock { pending in
             pending.requests[id] = count
             pending.operations += count
             return pending.operations > self.pendingLimit
@@ -92,7 +91,7 @@ final class LeaseReceiver: Worker {
             // could ask about the request between the two steps. It would then receive a response without outcomes
             // first, and treat the outcomes as unknown.
             self.respond(outcomes, to: id, route)
-            self.pending.withLockedValue { pending in
+            self.pending.withLock { pending in
                 pending.operations -= outcomes.count
                 let missing = (pending.requests[id] ?? 0) - outcomes.count
                 pending.requests[id] = missing > 0 ? missing : nil

@@ -1,7 +1,6 @@
 package import DependencyEngine
 package import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import PeerLink
 import Utilities
 
@@ -35,9 +34,9 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
     private let reconnects: @Sendable () -> UInt64
     private let timers: Timers
     private let nextCheck: SoonestTimer
-    private let pending: NIOLockedValueBox<PendingRequests>
+    private let pending: Locked<PendingRequests>
     /// A copy of `pending.load`. The lease manager can read it while another thread holds the lock of `pending`.
-    private let reportedLoad = NIOLockedValueBox(ReportedLoad())
+    private let reportedLoad = Locked(ReportedLoad())
 
     init(
         kind: LeaseTransportKind,
@@ -58,10 +57,10 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
 
     // MARK: For the lease manager
 
-    var load: OperationLoad { self.reportedLoad.withLockedValue { $0 }.current(now: self.now) }
+    var load: OperationLoad { self.reportedLoad.withLock { $0 }.current(now: self.now) }
 
     var statistics: LeaseTransportStatistics {
-        var statistics = self.pending.withLockedValue { $0.statistics }
+        var statistics = self.pending.withLock { $0.statistics }
         statistics.reconnects = self.reconnects()
         return statistics
     }
@@ -101,8 +100,8 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
     @discardableResult
     private func update<Value>(_ body: (inout PendingRequests, Uptime) -> Value) -> Value {
         let now = self.now
-        let (value, replies) = self.pending.withLockedValue { pending in
-            defer { self.reportedLoad.withLockedValue { $0 = pending.load } }
+        let (value, replies) = self.pending.withLock { pending in
+            defer { self.reportedLoad.withLock { $0 = pending.load } }
             return (body(&pending, now), pending.takeReplies())
         }
         var batcher = ReplyBatcher()
@@ -120,7 +119,7 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
     }
 
     private func scheduleCheck() {
-        guard self.pending.withLockedValue({ $0.hasRequestsInFlight }) else { return }
+        guard self.pending.withLock({ $0.hasRequestsInFlight }) else { return }
         self.nextCheck.arm(self.now + PendingRequests.checkInterval) { [weak self] in self?.check() }
     }
 

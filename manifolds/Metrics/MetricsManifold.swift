@@ -1,6 +1,5 @@
 package import DependencyEngine
 import HoldfastResources
-import NIOConcurrencyHelpers
 package import Prometheus
 import Utilities
 
@@ -90,7 +89,7 @@ struct MetricsWorker: Worker {
 final class CachedPage: MetricsPage {
     private let clock: any UptimeClock
     private let make: @Sendable (MetricsFormat) -> [UInt8]
-    private let last = NIOLockedValueBox<[MetricsFormat: (bytes: [UInt8], time: Uptime)]>([:])
+    private let last = Locked<[MetricsFormat: (bytes: [UInt8], time: Uptime)]>([:])
 
     init(clock: any UptimeClock, make: @escaping @Sendable (MetricsFormat) -> [UInt8]) {
         self.clock = clock
@@ -99,13 +98,13 @@ final class CachedPage: MetricsPage {
 
     func bytes(_ format: MetricsFormat) -> [UInt8] {
         let now = self.clock.now
-        if let last = self.last.withLockedValue({ $0[format] }), now - last.time < .milliseconds(100) {
+        if let last = self.last.withLock({ $0[format] }), now - last.time < .milliseconds(100) {
             return last.bytes
         }
         // Create the text without holding the lock, because this takes long. Two simultaneous requests may therefore
         // both create it.
         let bytes = self.make(format)
-        self.last.withLockedValue { $0[format] = (bytes, now) }
+        self.last.withLock { $0[format] = (bytes, now) }
         return bytes
     }
 }

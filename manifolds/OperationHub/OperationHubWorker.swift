@@ -2,7 +2,6 @@ package import DependencyEngine
 package import HoldfastResources
 import LeaseQueue
 import Leases
-import NIOConcurrencyHelpers
 import Synchronization
 import Utilities
 
@@ -34,13 +33,13 @@ final class OperationHubWorker: Worker, OperationHub {
 
     private let timers: Timers
     private let deadlineTimer: SoonestTimer
-    private let state: NIOLockedValueBox<State>
+    private let state: Locked<State>
     // Copies of values from `state`, so that they can be read without the lock.
     private let count = Atomic<Int>(0)
     private let bytes = Atomic<Int>(0)
     private let mayShedExtensions = Atomic<Bool>(false)
     /// The load after the latest change of the queue. `nil` while the queue is empty, because the load then depends on the time.
-    private let lastLoad = Mutex<OperationLoad?>(nil)
+    private let lastLoad = Locked<OperationLoad?>(nil)
     /// The limits of a log entry. Both values are zero until `nextBatch` is called for the first time.
     private let operationsPerEntry = Atomic<Int>(0)
     private let bytesPerEntry = Atomic<Int>(0)
@@ -53,7 +52,7 @@ final class OperationHubWorker: Worker, OperationHub {
 
     /// Runs `body` with the lock held, and then updates the copies that are read without the lock.
     private func change<Result>(_ body: (inout State) -> Result) -> Result {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             defer {
                 self.count.store(state.queue.count, ordering: .releasing)
                 self.bytes.store(state.queue.bytes, ordering: .relaxed)
@@ -142,15 +141,15 @@ final class OperationHubWorker: Worker, OperationHub {
     }
 
     var load: OperationLoad {
-        self.lastLoad.withLock { $0 } ?? self.state.withLockedValue { $0.queue.load(now: self.timers.clock.now) }
+        self.lastLoad.withLock { $0 } ?? self.state.withLock { $0.queue.load(now: self.timers.clock.now) }
     }
 
-    var statistics: OperationStatistics { self.state.withLockedValue { $0.queue.statistics } }
+    var statistics: OperationStatistics { self.state.withLock { $0.queue.statistics } }
 
     // MARK: For the consumer
 
     func attach(_ consumer: any OperationConsumer) {
-        let hasWork = self.state.withLockedValue { state in
+        let hasWork = self.state.withLock { state in
             guard !state.isStopped else { return false }
             state.consumer = consumer
             return !state.queue.isEmpty
@@ -159,7 +158,7 @@ final class OperationHubWorker: Worker, OperationHub {
     }
 
     func detach(_ consumer: any OperationConsumer) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             if state.consumer === consumer { state.consumer = nil }
         }
     }

@@ -2,7 +2,6 @@ import ClusterIdentity
 package import DependencyEngine
 import FoundationEssentials
 import HoldfastResources
-import NIOConcurrencyHelpers
 import PeerLink
 import RPC
 import Utilities
@@ -57,7 +56,7 @@ struct OverviewWorker: Worker, ClusterOverview {
     /// `nil` before the first report, and after the worker has stopped.
     private let view = Watched<ClusterView?>.make(nil)
     /// The messages that `update` has not handled yet. They arrive on Raft's event loop, so they are decoded later.
-    private let inbox = NIOLockedValueBox<[(bytes: [UInt8], sender: UInt64, date: Date, time: Uptime)]>([])
+    private let inbox = Locked<[(bytes: [UInt8], sender: UInt64, date: Date, time: Uptime)]>([])
 
     init(
         identity: ControllerIdentity,
@@ -98,7 +97,7 @@ struct OverviewWorker: Worker, ClusterOverview {
                 let new = messages.filter { $0.count <= Self.messageLimit }.map {
                     ($0, sender, Date(), Uptime.sinceBoot())
                 }
-                inbox.withLockedValue { $0 = ($0 + new).suffix(32) }
+                inbox.withLock { $0 = ($0 + new).suffix(32) }
             }
             unsubscribe = { topics.unsubscribe(subscription) }
         }
@@ -117,7 +116,7 @@ struct OverviewWorker: Worker, ClusterOverview {
         }
         view.receive(own.report, from: self.identity.id, date: own.report.date, now: now)
         var needHistory: Set<UInt64> = []
-        for (bytes, sender, date, time) in self.inbox.withLockedValue({ exchange(&$0, with: []) }) {
+        for (bytes, sender, date, time) in self.inbox.withLock({ exchange(&$0, with: []) }) {
             guard let message = try? JSONDecoder().decode(Message.self, from: Data(bytes)) else { continue }
             if let history = message.history?.converted(from: message.now, to: time) { view.receive(history, now: now) }
             view.receive(message.report, from: sender, date: date.timeIntervalSince1970, now: time)

@@ -6,10 +6,10 @@ import Utilities
 
 /// This controller's copy of the replicated lease state. Thread-safe.
 ///
-/// Raft's event loop changes the state, and several threads can read it at the same time. A lock protects the state, so Raft cannot apply log
+/// Raft's event loop changes the state, and any thread can read it. A lock protects the state, so Raft cannot apply log
 /// entries during a read. Keep reads short.
 final class LeaseReplica: Sendable {
-    private let state = ReadWriteLock(LeaseState())
+    private let state = Locked(LeaseState())
     private let milliseconds = Atomic<UInt64>(0)
     /// The current `AccountTable.version`, which can be read without the lock.
     let accountsVersion = Atomic<UInt64>(0)
@@ -21,7 +21,7 @@ final class LeaseReplica: Sendable {
     var globalTime: GlobalTime { GlobalTime(milliseconds: self.milliseconds.load(ordering: .acquiring)) }
 
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value {
-        try self.state.read(body)
+        try self.state.withLock { try body($0) }
     }
 
     /// Applies a log entry; see `LeaseState.apply`. Call this only on Raft's event loop.
@@ -33,7 +33,7 @@ final class LeaseReplica: Sendable {
         let start = longest < 0 ? .zero : Uptime.sinceBoot()
         // Decode the entry before acquiring the lock, so that readers wait for less time.
         let applied = try EncodedBatch.read(entry) { batch in
-            self.state.write { state in
+            self.state.withLock { state in
                 let applied = state.apply(batch, answering: answering, omittingHolders: true)
                 self.milliseconds.store(state.globalTime.milliseconds, ordering: .releasing)
                 self.accountsVersion.store(state.accounts.version, ordering: .releasing)
@@ -50,7 +50,7 @@ final class LeaseReplica: Sendable {
     /// Replaces the state with the state from a snapshot.
     func replace(with state: LeaseState) {
         // Return the old state from the closure, so that its memory is freed after the lock is released.
-        _ = self.state.write { old in
+        _ = self.state.withLock { old in
             var state = state
             state.copyStatistics(from: old)
             defer { old = state }

@@ -1,7 +1,6 @@
 import Consensus
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import NIOCore
 import Utilities
 
@@ -56,20 +55,20 @@ final class RaftAccess: RaftService {
 ///
 /// The Raft worker opens the mailbox when it starts, and closes it when it stops.
 final class RaftMailbox: OperationConsumer {
-    private let shell = NIOLockedValueBox<NIOLoopBound<RaftShell>?>(nil)
+    private let shell = Locked<NIOLoopBound<RaftShell>?>(nil)
     private let eventLoop: any EventLoop
 
     init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    func open(_ shell: NIOLoopBound<RaftShell>) { self.shell.withLockedValue { $0 = shell } }
+    func open(_ shell: NIOLoopBound<RaftShell>) { self.shell.withLock { $0 = shell } }
 
-    func close() { self.shell.withLockedValue { $0 = nil } }
+    func close() { self.shell.withLock { $0 = nil } }
 
     /// Runs `body` on Raft's event loop, without waiting for it. If the mailbox is closed, returns false and does not
     /// run `body`.
     @discardableResult
     func post(_ body: @escaping @Sendable (RaftShell) -> Void) -> Bool {
-        self.shell.withLockedValue { shell in
+        self.shell.withLock { shell in
             guard let shell else { return false }
             self.eventLoop.execute { body(shell.value) }
             return true

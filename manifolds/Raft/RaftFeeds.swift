@@ -1,6 +1,6 @@
 import HoldfastResources
-import NIOConcurrencyHelpers
 import NIOCore
+import Utilities
 
 /// The current Raft status, and the streams that report its changes to other workers. Thread-safe.
 ///
@@ -19,19 +19,19 @@ final class StatusFeed: Sendable {
         var isFinished = false
     }
 
-    private let state: NIOLockedValueBox<State>
+    private let state: Locked<State>
     /// Held while the status changes and the observers are notified, so that all observers receive the changes in the
     /// same order. `onTermination` never acquires this lock.
-    private let order = NIOLock()
+    private let order = Locked(())
 
-    init(_ status: RaftStatus) { self.state = NIOLockedValueBox(State(status: status)) }
+    init(_ status: RaftStatus) { self.state = Locked(State(status: status)) }
 
-    var current: RaftStatus { self.state.withLockedValue { $0.status } }
+    var current: RaftStatus { self.state.withLock { $0.status } }
 
     /// Replaces the status. Observers are not notified if only the log indexes have changed.
     func publish(_ status: RaftStatus) {
-        self.order.withLock {
-            let observers = self.state.withLockedValue { state in
+        self.order.withLock { _ in
+            let observers = self.state.withLock { state in
                 defer { state.status = status }
                 return status.isVisiblyDifferent(from: state.status) ? Array(state.observers.values) : []
             }
@@ -43,8 +43,8 @@ final class StatusFeed: Sendable {
     /// status.
     func changes() -> AsyncStream<RaftStatus> {
         let (stream, continuation) = AsyncStream.makeStream(of: RaftStatus.self, bufferingPolicy: .bufferingNewest(1))
-        self.order.withLock {
-            let (status, observer) = self.state.withLockedValue { state -> (RaftStatus, Int?) in
+        self.order.withLock { _ in
+            let (status, observer) = self.state.withLock { state -> (RaftStatus, Int?) in
                 guard !state.isFinished else { return (state.status, nil) }
                 state.lastObserver += 1
                 state.observers[state.lastObserver] = continuation
@@ -53,7 +53,7 @@ final class StatusFeed: Sendable {
             continuation.yield(status)
             guard let observer else { return continuation.finish() }
             continuation.onTermination = { [weak self] _ in
-                self?.state.withLockedValue { _ = $0.observers.removeValue(forKey: observer) }
+                self?.state.withLock { _ = $0.observers.removeValue(forKey: observer) }
             }
         }
         return stream
@@ -61,7 +61,7 @@ final class StatusFeed: Sendable {
 
     /// Ends all streams.
     func finish() {
-        let observers = self.state.withLockedValue { state in
+        let observers = self.state.withLock { state in
             state.isFinished = true
             defer { state.observers = [:] }
             return state.observers.values
@@ -90,7 +90,7 @@ final class EventBroadcaster: Sendable {
         var lastIndex: UInt64 = 0
     }
 
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     /// Returns a stream of all events from now on. It ends when the Raft worker stops.
     ///
@@ -99,7 +99,7 @@ final class EventBroadcaster: Sendable {
     func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool = { _ in false }) -> AsyncStream<LeaseEvents>
     {
         let buffer = EventBuffer(handleDirectly: handleDirectly)
-        let isOpen = self.state.withLockedValue { state -> Bool in
+        let isOpen = self.state.withLock { state -> Bool in
             guard state.readers != nil else { return false }
             state.readers?.removeAll { $0.buffer == nil }
             state.readers?.append(Reader(buffer: buffer))
@@ -115,7 +115,7 @@ final class EventBroadcaster: Sendable {
     /// Sends the events of an applied log entry to all readers. Call this for entries without events too, so that
     /// `lastIndex` is correct.
     func publish(_ events: LeaseEvents) {
-        let buffers = self.state.withLockedValue { state -> [EventBuffer] in
+        let buffers = self.state.withLock { state -> [EventBuffer] in
             state.lastIndex = max(state.lastIndex, events.index)
             return events.events.isEmpty && !events.gap ? [] : (state.readers ?? []).compactMap(\.buffer)
         }
@@ -123,7 +123,7 @@ final class EventBroadcaster: Sendable {
     }
 
     func finish() {
-        let buffers = self.state.withLockedValue { state in
+        let buffers = self.state.withLock { state in
             defer { state.readers = nil }
             return (state.readers ?? []).compactMap(\.buffer)
         }
@@ -143,7 +143,7 @@ final class EventBuffer: Sendable {
     }
 
     private let limit: Int
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     /// See `RaftService.events(handleDirectly:)`.
     private let handleDirectly: @Sendable (LeaseEvents) -> Bool
@@ -156,8 +156,8 @@ final class EventBuffer: Sendable {
     /// Call this from one thread at a time.
     func append(_ events: LeaseEvents) {
         // A reader that waits has handled all earlier events, so their order is kept.
-        if self.state.withLockedValue({ $0.reader != nil }), self.handleDirectly(events) { return }
-        let reader = self.state.withLockedValue { state -> CheckedContinuation<LeaseEvents?, Never>? in
+        if self.state.withLock({ $0.reader != nil }), self.handleDirectly(events) { return }
+        let reader = self.state.withLock { state -> CheckedContinuation<LeaseEvents?, Never>? in
             guard !state.isFinished else { return nil }
             if let reader = state.reader {
                 state.reader = nil
@@ -178,7 +178,7 @@ final class EventBuffer: Sendable {
     func next() async -> LeaseEvents? {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
-                let result = self.state.withLockedValue { state -> LeaseEvents?? in
+                let result = self.state.withLock { state -> LeaseEvents?? in
                     if let first = state.buffer.popFirst() { return .some(first) }
                     if state.isFinished || state.reader != nil { return .some(nil) }
                     state.reader = continuation
@@ -193,7 +193,7 @@ final class EventBuffer: Sendable {
 
     /// Ends the stream of events. Later events are ignored, but events in the buffer can still be read.
     func finish() {
-        let reader = self.state.withLockedValue { state in
+        let reader = self.state.withLock { state in
             state.isFinished = true
             defer { state.reader = nil }
             return state.reader

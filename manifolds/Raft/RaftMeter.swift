@@ -1,7 +1,6 @@
 import Consensus
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Utilities
 
 /// Collects the statistics of Raft. Thread-safe.
@@ -20,16 +19,16 @@ final class RaftMeter: Sendable {
         var term: UInt64 = 0
     }
 
-    private let state: NIOLockedValueBox<State>
+    private let state: Locked<State>
 
     init(_ status: RaftStatus, now: Uptime) {
         var statistics = RaftStatistics(status: status)
         statistics.workaroundCounts = WorkaroundCounts().byName
-        self.state = NIOLockedValueBox(State(statistics: statistics, lastClockChange: now))
+        self.state = Locked(State(statistics: statistics, lastClockChange: now))
     }
 
     func proposed(operations: Int, reads: Int, bytes: Int) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.statistics.proposedEntries += 1
             state.statistics.proposedOperations += UInt64(operations)
             state.statistics.proposedReads += UInt64(reads)
@@ -44,7 +43,7 @@ final class RaftMeter: Sendable {
     /// - Parameter time: the time since this controller proposed the entry. `nil` if this is unknown, for example
     ///   because another controller proposed the entry.
     func applied(_ output: LeaseMachine.Output, after time: Duration?, now: Uptime) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             if let time { state.statistics.commitTimes.record(time.inSeconds) }
             if let clock = state.clock {
                 let lag = Self.lag(of: output.timeBefore, behind: clock, now: now)
@@ -63,7 +62,7 @@ final class RaftMeter: Sendable {
 
     /// Records the duration of a successful write to the disk.
     func written(_ completion: DiskQueue.Completion, in time: Duration) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             switch completion {
             case .saved: state.statistics.voteTimes.record(time.inSeconds)
             case .written: state.statistics.appendTimes.record(time.inSeconds)
@@ -75,7 +74,7 @@ final class RaftMeter: Sendable {
     /// Records the longest time for which a snapshot has blocked Raft's event loop. This is either the time to copy the
     /// state, or the longest time to apply a log entry while the snapshot was being encoded.
     func snapshotPaused(for time: Duration) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.statistics.snapshotPauseSeconds = time.inSeconds
             state.statistics.worstSnapshotPauseSeconds = max(
                 state.statistics.worstSnapshotPauseSeconds,
@@ -86,22 +85,22 @@ final class RaftMeter: Sendable {
 
     /// Counts a snapshot, and records its size and how long it took.
     func tookSnapshot(bytes: Int, in time: Duration) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.statistics.snapshots += 1
             state.statistics.snapshotSeconds = time.inSeconds
             state.statistics.snapshotBytes = bytes
         }
     }
 
-    func received(from peer: UInt64, now: Uptime) { self.state.withLockedValue { $0.lastMessages[peer] = now } }
+    func received(from peer: UInt64, now: Uptime) { self.state.withLock { $0.lastMessages[peer] = now } }
 
     /// Sets the leader's clock. The statistics show how far the replicated global time is behind this clock.
     ///
     /// - Parameter clock: `nil` while `LeaderClock` is stopped.
-    func clockChanged(_ clock: ClockBase?) { self.state.withLockedValue { $0.clock = clock } }
+    func clockChanged(_ clock: ClockBase?) { self.state.withLock { $0.clock = clock } }
 
     func leaderChanged(_ leader: Leader?, term: UInt64) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             guard let leader, leader != state.leader || term != state.term else { return }
             state.leader = leader
             state.term = term
@@ -113,7 +112,7 @@ final class RaftMeter: Sendable {
         let (held, pins, candidates, slack, storedResults) = replica.read {
             ($0.heldByNamespace, $0.pinCount, $0.candidateCount, $0.extensionSlack, $0.storedResultCount)
         }
-        return self.state.withLockedValue { state in
+        return self.state.withLock { state in
             var statistics = state.statistics
             statistics.status = status
             statistics.heldLeases = held
@@ -132,13 +131,13 @@ final class RaftMeter: Sendable {
     /// Stores how many events the Raft library has rejected, and how often each workaround for a bug of this library
     /// was applied.
     func coreReported(rejectedEvents: UInt64, workaroundCounts: WorkaroundCounts) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.statistics.rejectedEvents = rejectedEvents
             state.statistics.workaroundCounts = workaroundCounts.byName
         }
     }
 
-    func measured(lag: [UInt64: UInt64]) { self.state.withLockedValue { $0.statistics.peerLag = lag } }
+    func measured(lag: [UInt64: UInt64]) { self.state.withLock { $0.statistics.peerLag = lag } }
 
     private static func lag(of time: GlobalTime, behind clock: ClockBase, now: Uptime) -> Double {
         Double(time.milliseconds(until: clock.globalTime(at: now))) / 1_000

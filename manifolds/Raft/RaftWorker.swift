@@ -5,7 +5,6 @@ package import HoldfastResources
 import Leases
 import LogStore
 import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 package import PeerLink
@@ -27,7 +26,7 @@ package struct RaftWorker: ReportingWorker {
     private let threads: RaftThreads
     private let store: any LogStore
     /// The contents of the log when it was opened. `start` removes them, so that they do not stay in memory.
-    private let durable: NIOLockedValueBox<DurableState>
+    private let durable: Locked<DurableState>
     private let mailbox: RaftMailbox
     private let replica: LeaseReplica
     private let status: StatusFeed
@@ -78,7 +77,7 @@ package struct RaftWorker: ReportingWorker {
         self.options = options
         self.threads = threads
         self.store = options.appendDelay > .zero ? SlowedLogStore(store, shortest: options.appendDelay) : store
-        self.durable = NIOLockedValueBox(durable)
+        self.durable = Locked(durable)
         self.mailbox = RaftMailbox(eventLoop: threads.eventLoop)
         self.replica = LeaseReplica()
         self.events = EventBroadcaster()
@@ -200,7 +199,7 @@ package struct RaftWorker: ReportingWorker {
             let local = Server(id: ServerID(self.identity.id), address: self.identity.address)
             let node = try Node(
                 server: local,
-                start: self.durable.withLockedValue { exchange(&$0, with: .empty) },
+                start: self.durable.withLock { exchange(&$0, with: .empty) },
                 machine: LeaseMachine(replica: self.replica),
                 options: self.options.node(local.id),
                 now: now

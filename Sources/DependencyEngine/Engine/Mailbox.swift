@@ -1,3 +1,5 @@
+import Utilities
+
 /// Stores the messages to the engine in the order in which they arrive, until the engine processes them. Any thread can
 /// add messages.
 ///

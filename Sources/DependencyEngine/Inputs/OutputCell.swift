@@ -1,3 +1,5 @@
+import Utilities
+
 /// Stores the current value of one provider, so that handles such as `Deferred` can read it.
 ///
 /// A manifold gets a cell when it is first used as a deferred input. The cell stays the same when the manifold restarts,

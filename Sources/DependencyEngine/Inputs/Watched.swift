@@ -1,3 +1,5 @@
+import Utilities
+
 /// A value that can change while it is used, such as a configuration that is reloaded.
 ///
 /// `make` returns a `Watched` and the `Setter` that changes its value. A manifold provides the `Watched`, and other

@@ -1,5 +1,6 @@
 public import ServiceLifecycle
 import ServiceLifecycleTestKit
+import Utilities
 
 extension Manifold {
     /// Declares the manifold that provides `resource`.

@@ -1,4 +1,5 @@
 import Logging
+import Utilities
 
 extension Engine {
     /// Returns the state of all manifolds.

@@ -1,3 +1,5 @@
+import Utilities
+
 /// Tells a worker when it must drain (finish its current work and accept no new work), and when it must end. It can be
 /// used from any task.
 public struct StopSignal: Sendable {

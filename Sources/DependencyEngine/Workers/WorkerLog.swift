@@ -1,4 +1,5 @@
 import Logging
+import Utilities
 
 /// Data that the loggers of all workers of one engine share.
 final class EngineLog: Sendable {

@@ -1,4 +1,3 @@
-import NIOConcurrencyHelpers
 package import Utilities
 
 /// A single timer for many deadlines, armed for the earliest one. Thread-safe.
@@ -18,7 +17,7 @@ package final class SoonestTimer: Sendable {
     }
 
     private let timers: Timers
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     package init(_ timers: Timers) { self.timers = timers }
 
@@ -29,7 +28,7 @@ package final class SoonestTimer: Sendable {
     /// because this method then calls `action` itself.
     package func arm(_ instant: Uptime?, _ action: @escaping @Sendable () -> Void) {
         guard let instant else { return }
-        let number = self.state.withLockedValue { state -> UInt64? in
+        let number = self.state.withLock { state -> UInt64? in
             guard state.armed.map({ instant < $0 }) ?? true else { return nil }
             state.armed = instant
             state.number += 1
@@ -40,7 +39,7 @@ package final class SoonestTimer: Sendable {
             self?.fired(number)
             action()
         }
-        let unneeded = self.state.withLockedValue { state -> Timers.ID? in
+        let unneeded = self.state.withLock { state -> Timers.ID? in
             // If another thread has armed an earlier timer in the meantime, cancel the timer of this call. Otherwise
             // cancel the timer that this call has replaced.
             guard state.number == number else { return id }
@@ -51,6 +50,6 @@ package final class SoonestTimer: Sendable {
     }
 
     private func fired(_ number: UInt64) {
-        self.state.withLockedValue { if $0.number == number { $0.armed = nil } }
+        self.state.withLock { if $0.number == number { $0.armed = nil } }
     }
 }

@@ -1,5 +1,4 @@
 import HeapModule
-import NIOConcurrencyHelpers
 package import Utilities
 
 /// A collection of timers that share one task. Thread-safe.
@@ -37,16 +36,16 @@ package final class Timers: Sendable {
     }
 
     package let clock: any UptimeClock
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     package init(clock: any UptimeClock) { self.clock = clock }
 
-    package var count: Int { self.state.withLockedValue { $0.actions.count } }
+    package var count: Int { self.state.withLock { $0.actions.count } }
 
     /// True if no timer is due and no action is running.
     package var isSettled: Bool {
         let now = self.clock.now
-        return self.state.withLockedValue { state in
+        return self.state.withLock { state in
             !state.isFiring
                 && !state.order.unordered.contains { $0.instant <= now && state.actions[$0.id] != nil }
         }
@@ -56,7 +55,7 @@ package final class Timers: Sendable {
     /// immediately.
     @discardableResult
     package func schedule(at instant: Uptime, _ action: @escaping @Sendable () -> Void) -> ID {
-        let (id, sleeper) = self.state.withLockedValue { state -> (UInt64?, CheckedContinuation<Void, Never>?) in
+        let (id, sleeper) = self.state.withLock { state -> (UInt64?, CheckedContinuation<Void, Never>?) in
             guard !state.isClosed else { return (nil, nil) }
             let id = state.nextID
             state.nextID += 1
@@ -76,7 +75,7 @@ package final class Timers: Sendable {
     /// Runs the actions of all remaining timers immediately, even if their time has not come. Timers that are scheduled
     /// later also run their action immediately. Call this after `run()` has returned.
     package func close() {
-        let actions = self.state.withLockedValue { state in
+        let actions = self.state.withLock { state in
             state.isClosed = true
             state.order = []
             defer { state.actions = [:] }
@@ -87,7 +86,7 @@ package final class Timers: Sendable {
 
     /// Cancels a timer. If its time has already come, the action may still run.
     package func cancel(_ id: ID) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.actions[id.rawValue] = nil
             guard state.order.count > 64 + 2 * state.actions.count else { return }
             state.order = Heap(state.order.unordered.filter { state.actions[$0.id] != nil })
@@ -98,7 +97,7 @@ package final class Timers: Sendable {
     package func run() async {
         while !Task.isCancelled {
             for action in self.takeDue() { action() }
-            let next = self.state.withLockedValue { state in
+            let next = self.state.withLock { state in
                 state.isFiring = false
                 state.armed = state.order.min?.instant
                 return state.armed
@@ -110,7 +109,7 @@ package final class Timers: Sendable {
 
     private func takeDue() -> [@Sendable () -> Void] {
         let now = self.clock.now
-        return self.state.withLockedValue { state in
+        return self.state.withLock { state in
             var due: [@Sendable () -> Void] = []
             while let first = state.order.min, first.instant <= now {
                 state.order.removeMin()
@@ -137,7 +136,7 @@ package final class Timers: Sendable {
     private func waitForEarlier(than instant: Uptime?) async {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
-                let resumeNow = self.state.withLockedValue { state -> Bool in
+                let resumeNow = self.state.withLock { state -> Bool in
                     if Task.isCancelled { return true }
                     // Return immediately if `schedule` has added an earlier timer since `instant` was determined.
                     // `schedule` could not wake this task, because `sleeper` was still `nil`.
@@ -148,7 +147,7 @@ package final class Timers: Sendable {
                 if resumeNow { continuation.resume() }
             }
         } onCancel: {
-            self.state.withLockedValue { $0.takeSleeper() }?.resume()
+            self.state.withLock { $0.takeSleeper() }?.resume()
         }
     }
 }

@@ -1,7 +1,7 @@
-import NIOConcurrencyHelpers
 package import NIOCore
 package import NIOSSL
 import Synchronization
+import Utilities
 
 /// The error for a call that received no response. The controller may still have executed the call.
 package struct RPCCallError: Error, Sendable, Hashable, CustomStringConvertible {
@@ -56,7 +56,7 @@ package final class RPCClient: Sendable {
         timeout: Duration = .seconds(10)
     ) async throws(RPCConnectError) -> RPCClient {
         let result = FirstResult<RPCClient>()
-        let commands = NIOLockedValueBox<EventLoopQueue<RPCClientHandler.Command>?>(nil)
+        let commands = Locked<EventLoopQueue<RPCClientHandler.Command>?>(nil)
         UpgradeClient.connect(
             host: host,
             port: port,
@@ -70,12 +70,12 @@ package final class RPCClient: Sendable {
             channel.eventLoop.makeCompletedFuture {
                 let handler = RPCClientHandler(eventLoop: channel.eventLoop)
                 try channel.pipeline.syncOperations.addHandler(handler)
-                commands.withLockedValue { $0 = handler.commands }
+                commands.withLock { $0 = handler.commands }
             }
         }.whenComplete { connected in
             result.complete(
                 connected.flatMap { channel in
-                    guard let commands = commands.withLockedValue({ $0 }) else {
+                    guard let commands = commands.withLock({ $0 }) else {
                         return .failure(ChannelError.alreadyClosed)
                     }
                     return .success(RPCClient(channel: channel, commands: commands))
@@ -366,12 +366,12 @@ private final class FirstResult<Value: Sendable>: Sendable {
         case completed(Result<Value, any Error>)
     }
 
-    private let state = NIOLockedValueBox(State.empty)
+    private let state = Locked(State.empty)
 
     /// Provides the result. Returns false if there already is a result.
     @discardableResult
     func complete(_ result: Result<Value, any Error>) -> Bool {
-        let previous = self.state.withLockedValue { state in
+        let previous = self.state.withLock { state in
             let previous = state
             if case .completed = previous { return previous }
             state = .completed(result)
@@ -389,7 +389,7 @@ private final class FirstResult<Value: Sendable>: Sendable {
     /// Waits for the result. Call this only once.
     func value() async throws -> Value {
         try await withCheckedThrowingContinuation { continuation in
-            let result = self.state.withLockedValue { state -> Result<Value, any Error>? in
+            let result = self.state.withLock { state -> Result<Value, any Error>? in
                 if case .completed(let result) = state { return result }
                 state = .waiting(continuation)
                 return nil

@@ -1,5 +1,4 @@
 import Glibc
-import NIOConcurrencyHelpers
 import NIOCore
 import Utilities
 
@@ -25,7 +24,7 @@ final class AnonymousClients: Sendable {
 
     private let limits: HTTPServerLimits
     private let sharedBudget: ClientBudget
-    private let state = NIOLockedValueBox<(addresses: [String: Address], count: Int)>(([:], 0))
+    private let state = Locked<(addresses: [String: Address], count: Int)>(([:], 0))
 
     init(limits: HTTPServerLimits) {
         self.limits = limits
@@ -42,7 +41,7 @@ final class AnonymousClients: Sendable {
             self.limits.anonymousConnections,
             self.limits.connections + HTTPServerLimits.spareConnections - loggedIn
         )
-        let (budget, oldest) = self.state.withLockedValue { state in
+        let (budget, oldest) = self.state.withLock { state in
             var oldest: Connection?
             if state.count >= max(limit, 1),
                 let busiest = state.addresses.max(by: { $0.value.connections.count < $1.value.connections.count })?.key
@@ -65,7 +64,7 @@ final class AnonymousClients: Sendable {
     /// Removes a connection that was closed, or whose client has logged in.
     func remove(_ id: UInt64, from address: String) {
         let network = Self.network(of: address)
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             guard let index = state.addresses[network]?.connections.firstIndex(where: { $0.id == id }) else { return }
             state.addresses[network]?.connections.remove(at: index)
             state.count -= 1
@@ -74,7 +73,7 @@ final class AnonymousClients: Sendable {
 
     /// Closes the oldest connections of each address that has too many, and returns these addresses. Call this regularly.
     func closeExcess(now: NIODeadline) -> [String] {
-        let excess = self.state.withLockedValue { state in
+        let excess = self.state.withLock { state in
             state.addresses = state.addresses.filter { !$0.value.connections.isEmpty || !$0.value.budget.isUnused }
             return state.addresses.mapValues {
                 $0.connections.dropLast(self.limits.anonymousConnectionsPerAddress).filter {

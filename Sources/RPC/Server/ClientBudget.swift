@@ -1,5 +1,4 @@
 import HeapModule
-import NIOConcurrencyHelpers
 import Synchronization
 package import Utilities
 
@@ -13,7 +12,7 @@ package final class ClientBudget: Sendable {
     /// The lowest cost of one read from a socket.
     static let readBytes = 256
 
-    private let bucket: NIOLockedValueBox<TokenBucket>
+    private let bucket: Locked<TokenBucket>
     private let group: BudgetGroup?
     private let step: Duration?
     private let memoryLimit: Int
@@ -33,7 +32,7 @@ package final class ClientBudget: Sendable {
 
     /// Counts work, and returns how long the client must wait before it can continue.
     package func charge(_ bytes: Int, now: Uptime = .sinceBoot()) -> Duration {
-        let reserve = { cost in self.bucket.withLockedValue { $0.reserve(cost, now: now) } }
+        let reserve = { cost in self.bucket.withLock { $0.reserve(cost, now: now) } }
         let delay = self.group?.share(bytes, of: self, now: now, reserve) ?? reserve(bytes)
         guard delay > .zero else { return .zero }
         self.delays.add(1, ordering: .relaxed)
@@ -41,10 +40,10 @@ package final class ClientBudget: Sendable {
         return step * Int(((now + delay) / step).rounded(.up)) - now
     }
 
-    package func refund(_ bytes: Int) { self.bucket.withLockedValue { $0.refund(bytes) } }
+    package func refund(_ bytes: Int) { self.bucket.withLock { $0.refund(bytes) } }
 
     /// When the budget will be in the same state as a new one.
-    fileprivate var fullAt: Uptime { self.bucket.withLockedValue { $0.fullAt } }
+    fileprivate var fullAt: Uptime { self.bucket.withLock { $0.fullAt } }
 
     /// Whether the budget is in the same state as a new one.
     package var isUnused: Bool { self.fullAt <= .sinceBoot() }
@@ -74,7 +73,7 @@ package final class BudgetGroup: Sendable {
     }
 
     private let atFullRate: Int
-    private let inUse = NIOLockedValueBox((queue: Heap<Member>(), ids: Set<ObjectIdentifier>()))
+    private let inUse = Locked((queue: Heap<Member>(), ids: Set<ObjectIdentifier>()))
 
     /// Creates a group whose total rate is that of `atFullRate` budgets.
     package init(atFullRate: Int) { self.atFullRate = atFullRate }
@@ -82,7 +81,7 @@ package final class BudgetGroup: Sendable {
     /// Calls `reserve` with the cost of `bytes`, which grows with the number of budgets in use.
     fileprivate func share(_ bytes: Int, of budget: ClientBudget, now: Uptime, _ reserve: (Int) -> Duration) -> Duration
     {
-        self.inUse.withLockedValue { inUse in
+        self.inUse.withLock { inUse in
             while let member = inUse.queue.min, member.checkAt <= now {
                 inUse.queue.removeMin()
                 let fullAt = member.budget.fullAt

@@ -1,7 +1,7 @@
 import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import Synchronization
+import Utilities
 
 /// An HTTP connection or a WebSocket of the server. All methods must be called on the connection's event loop.
 protocol ServerConnection: AnyObject {
@@ -114,7 +114,7 @@ final class ServerContext: Sendable {
     private let loopIndices: [ObjectIdentifier: Int]
     private let openConnections = Atomic<Int>(0)
     private let loggedInConnections = Atomic<Int>(0)
-    private let nextWarnings = NIOLockedValueBox<[String: NIODeadline]>([:])
+    private let nextWarnings = Locked<[String: NIODeadline]>([:])
     private static let lastID = Atomic<UInt64>(0)
 
     init(
@@ -158,7 +158,7 @@ final class ServerContext: Sendable {
 
     /// Logs a warning that clients can cause, but at most once a minute for each `topic`.
     func warn(_ topic: String, _ message: @autoclosure () -> Logger.Message) {
-        let isDue = self.nextWarnings.withLockedValue { next in
+        let isDue = self.nextWarnings.withLock { next in
             guard next[topic] ?? .distantPast <= .now() else { return false }
             next[topic] = .now() + .minutes(1)
             return true

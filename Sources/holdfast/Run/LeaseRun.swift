@@ -4,7 +4,6 @@ import CommandLineSupport
 import Dispatch
 import Glibc
 import HoldfastClient
-import NIOConcurrencyHelpers
 import Utilities
 
 struct LeaseRun: ClusterCommand {
@@ -124,29 +123,29 @@ struct LeaseRun: ClusterCommand {
 
     /// Claims the leases and runs the command. Returns how this process must end.
     private func outcome() async -> Termination {
-        let stage = NIOLockedValueBox(Stage.waiting)
+        let stage = Locked(Stage.waiting)
         do {
             let commandGuard = try GuardConnection()
             let signals = try Self.signals()
             let run = Task { try await withClient { try await self.run($0, commandGuard, stage) } }
             Task {
                 for await (number, isForGroup) in signals {
-                    stage.withLockedValue { stage in
+                    stage.withLock { stage in
                         if case .running = stage { return commandGuard.send(.signal(number, isForGroup: isForGroup)) }
                         if case .waiting = stage, number != SIGUSR1, number != SIGUSR2 {
                             stage = .interrupted(by: number)
                         }
                     }
-                    if case .interrupted = stage.withLockedValue({ $0 }) { run.cancel() }
+                    if case .interrupted = stage.withLock({ $0 }) { run.cancel() }
                 }
             }
             let result = await run.result
             await commandGuard.end()
             let termination = try result.get()
-            if case .interrupted(let number) = stage.withLockedValue({ $0 }) { return .signalled(number) }
+            if case .interrupted(let number) = stage.withLock({ $0 }) { return .signalled(number) }
             return termination
         } catch {
-            if case .interrupted(let number) = stage.withLockedValue({ $0 }) {
+            if case .interrupted(let number) = stage.withLock({ $0 }) {
                 self.report(RunStatus(state: .interrupted))
                 return .signalled(number)
             }
@@ -187,7 +186,7 @@ struct LeaseRun: ClusterCommand {
     private func run(
         _ client: LeaseClient,
         _ commandGuard: GuardConnection,
-        _ stage: NIOLockedValueBox<Stage>
+        _ stage: Locked<Stage>
     ) async throws -> Termination {
         let contender = Contender(
             holder: self.claim.holder,
@@ -211,7 +210,7 @@ struct LeaseRun: ClusterCommand {
             statusFile: self.statusFile
         )
         let terminal = TerminalState()
-        let hasStarted = stage.withLockedValue { stage in
+        let hasStarted = stage.withLock { stage in
             guard case .waiting = stage else { return false }
             stage = .running
             commandGuard.send(.start(job, Self.deadlines(of: held)))
@@ -223,7 +222,7 @@ struct LeaseRun: ClusterCommand {
         }
         let warning = Task { [status] in try await self.reportSurvivors(of: held, status) }
         let outcome = await Self.sendDeadlines(of: held, to: commandGuard)
-        stage.withLockedValue { $0 = .waiting }
+        stage.withLock { $0 = .waiting }
         warning.cancel()
         _ = await warning.result
 
@@ -258,13 +257,13 @@ struct LeaseRun: ClusterCommand {
     /// Sends new deadlines after each change of a lease, until the command has ended. Returns its outcome.
     private static func sendDeadlines(of held: [HeldLease], to commandGuard: GuardConnection) async -> CommandOutcome? {
         // Without this lock, older deadlines could be sent after newer ones.
-        let lock = NIOLock()
+        let lock = Locked(())
         return await withDiscardingTaskGroup { group in
             for lease in held {
                 group.addTask {
                     var isReported = false
                     for await _ in lease.changes() {
-                        lock.withLock { commandGuard.send(.deadlines(Self.deadlines(of: held))) }
+                        lock.withLock { _ in commandGuard.send(.deadlines(Self.deadlines(of: held))) }
                         guard lease.isRevoked, !exchange(&isReported, with: true) else { continue }
                         let remaining = seconds(max(lease.safeUntil - lease.grace - .now, .zero))
                         Notices.print(

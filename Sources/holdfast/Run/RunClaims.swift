@@ -1,6 +1,6 @@
 import FoundationEssentials
 import HoldfastClient
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Claims the leases of one `lease run`, and tells the user what it waits for.
 struct RunClaims: Sendable {
@@ -9,7 +9,7 @@ struct RunClaims: Sendable {
     /// When to stop waiting. Nil if there is no limit.
     let deadline: ContinuousClock.Instant?
     let isQuiet: Bool
-    private let lastReason = NIOLockedValueBox<WaitReason?>(nil)
+    private let lastReason = Locked<WaitReason?>(nil)
 
     /// Waits until this process holds all leases, and returns them in the order of `leases`.
     func holdAll(_ leases: [Lease]) async throws -> [HeldLease] {
@@ -65,7 +65,7 @@ struct RunClaims: Sendable {
         return try await self.client.hold(lease, as: self.contender, waiting: waiting) { reason in
             guard let description, !self.isQuiet, waiting != .zero else { return }
             // Print only the first problem of an outage, because each controller can report a different one.
-            let previous = self.lastReason.withLockedValue { exchange(&$0, with: reason) }
+            let previous = self.lastReason.withLock { exchange(&$0, with: reason) }
             if case (.unavailable?, .unavailable) = (previous, reason) { return }
             Task { Notices.print("waiting for \(description): \(reason)\(await self.since(reason, lease))") }
         }

@@ -1,8 +1,8 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import NIOCore
 import RPC
+import Utilities
 
 @testable import APIServerManifold
 
@@ -43,7 +43,7 @@ final class FakeLeases: LeaseService {
         var kept: [@Sendable (Result<Bool, LeaseServiceError>) -> Void] = []
     }
 
-    private let state: NIOLockedValueBox<State>
+    private let state: Locked<State>
     /// Yields the key of the lease each time `whenFree` is called.
     let waits: AsyncStream<LeaseKey>
     private let waiting: AsyncStream<LeaseKey>.Continuation
@@ -51,33 +51,33 @@ final class FakeLeases: LeaseService {
     init(_ configure: (inout Script) -> Void = { _ in }) {
         var script = Script()
         configure(&script)
-        self.state = NIOLockedValueBox(State(script: script))
+        self.state = Locked(State(script: script))
         (self.waits, self.waiting) = AsyncStream.makeStream()
     }
 
-    var operations: [LeaseOperation] { self.state.withLockedValue { $0.operations } }
-    var timeouts: [Duration] { self.state.withLockedValue { $0.timeouts } }
+    var operations: [LeaseOperation] { self.state.withLock { $0.operations } }
+    var timeouts: [Duration] { self.state.withLock { $0.timeouts } }
     /// The calls that `perform` has not completed.
-    var openCalls: [LeaseCall] { self.state.withLockedValue { $0.openCalls } }
-    var queries: [LeaseQuery] { self.state.withLockedValue { $0.queries } }
-    var watched: [WatchQuery] { self.state.withLockedValue { $0.watched } }
+    var openCalls: [LeaseCall] { self.state.withLock { $0.openCalls } }
+    var queries: [LeaseQuery] { self.state.withLock { $0.queries } }
+    var watched: [WatchQuery] { self.state.withLock { $0.watched } }
     /// The cancellation tokens that were passed to `perform` and `whenFree`, in the order of the calls.
-    var callers: [CancellationToken] { self.state.withLockedValue { $0.callers } }
+    var callers: [CancellationToken] { self.state.withLock { $0.callers } }
 
     func performTogether(_ call: LeaseCall) -> Bool {
-        guard self.state.withLockedValue({ $0.script.performsTogether }) else { return false }
+        guard self.state.withLock({ $0.script.performsTogether }) else { return false }
         self.perform(call)
         return true
     }
 
     func perform(_ call: LeaseCall) {
-        let script = self.state.withLockedValue { state in
+        let script = self.state.withLock { state in
             state.operations += call.operations
             state.timeouts.append(call.timeout)
             if let caller = call.cancellation { state.callers.append(caller) }
             return state.script
         }
-        guard script.completes else { return self.state.withLockedValue { $0.openCalls.append(call) } }
+        guard script.completes else { return self.state.withLock { $0.openCalls.append(call) } }
         var operations = call.operations
         for index in operations.indices where operations[index].notAfter == .zero {
             operations[index].notAfter = script.notAfter
@@ -86,7 +86,7 @@ final class FakeLeases: LeaseService {
     }
 
     func history(_ key: LeaseKey, timeout: Duration) async throws -> [Tenure] {
-        if let failure = self.state.withLockedValue({ $0.script.failure }) { throw failure }
+        if let failure = self.state.withLock({ $0.script.failure }) { throw failure }
         return [
             Tenure(
                 holder: Holder("a", instance: "1"),
@@ -105,7 +105,7 @@ final class FakeLeases: LeaseService {
         cancellation: CancellationToken?,
         _ reply: @escaping @Sendable (Result<Bool, LeaseServiceError>) -> Void
     ) {
-        let script = self.state.withLockedValue { state in
+        let script = self.state.withLock { state in
             if let cancellation { state.callers.append(cancellation) }
             return state.script
         }
@@ -115,12 +115,12 @@ final class FakeLeases: LeaseService {
         } else if let isFree = script.isFree {
             reply(.success(isFree))
         } else {
-            self.state.withLockedValue { $0.kept.append(reply) }
+            self.state.withLock { $0.kept.append(reply) }
         }
     }
 
     func watch(_ query: WatchQuery, timeout: Duration) async throws -> WatchAnswer {
-        let script = self.state.withLockedValue { state in
+        let script = self.state.withLock { state in
             state.watched.append(query)
             return state.script
         }
@@ -131,13 +131,13 @@ final class FakeLeases: LeaseService {
     var statistics: LeaseStatistics { LeaseStatistics() }
 
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?] {
-        let script = self.state.withLockedValue { $0.script }
+        let script = self.state.withLock { $0.script }
         if let failure = script.failure { throw failure }
         return keys.map { script.records[$0] }
     }
 
     func list(_ query: LeaseQuery, timeout: Duration) async throws -> [LeaseRecord] {
-        let script = self.state.withLockedValue { state in
+        let script = self.state.withLock { state in
             state.queries.append(query)
             return state.script
         }

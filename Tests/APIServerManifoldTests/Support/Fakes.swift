@@ -1,7 +1,6 @@
 import HoldfastResources
 import LeaseQueue
 import Leases
-import NIOConcurrencyHelpers
 import Utilities
 
 /// A fake Raft service with a fixed status.
@@ -48,16 +47,16 @@ final class FakeEngine: EngineAccess {
         var parameters: String
     }
 
-    private let state = NIOLockedValueBox<[Call]>([])
+    private let state = Locked<[Call]>([])
     private let answer: Result<String, EngineAccessError>
 
     init(_ answer: Result<String, EngineAccessError> = .success(#"{"workers":[]}"#)) { self.answer = answer }
 
-    var calls: [Call] { self.state.withLockedValue { $0 } }
+    var calls: [Call] { self.state.withLock { $0 } }
 
     func call(_ method: String, parameters: [UInt8]) async throws(EngineAccessError) -> [UInt8] {
         let call = Call(method: method, parameters: String(decoding: parameters, as: UTF8.self))
-        self.state.withLockedValue { $0.append(call) }
+        self.state.withLock { $0.append(call) }
         return Array(try self.answer.get().utf8)
     }
 }

@@ -1,7 +1,6 @@
 import HoldfastResources
 import LeaseQueue
 import Leases
-import NIOConcurrencyHelpers
 import Utilities
 
 /// An operation hub that stores the submitted operations, so that a test can reply to them later. If `isRefused`
@@ -12,14 +11,14 @@ final class HeldOperations: OperationHub {
         var submitted = 0
     }
 
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
     private let isRefused: @Sendable (Submission) -> Bool
     let load = OperationLoad(claimRetryAfterMilliseconds: 40, admittedBuckets: 100, durationPercent: 150)
 
     init(refusing isRefused: @escaping @Sendable (Submission) -> Bool = { _ in false }) { self.isRefused = isRefused }
 
-    var held: [Submission] { self.state.withLockedValue { $0.held } }
-    var submitted: Int { self.state.withLockedValue { $0.submitted } }
+    var held: [Submission] { self.state.withLock { $0.held } }
+    var submitted: Int { self.state.withLock { $0.submitted } }
 
     /// Waits until at least `count` operations are stored, and returns all stored operations.
     func held(_ count: Int) async -> [Submission] {
@@ -28,12 +27,12 @@ final class HeldOperations: OperationHub {
     }
 
     func submit(_ submissions: [Submission]) {
-        self.state.withLockedValue { $0.submitted += submissions.count }
+        self.state.withLock { $0.submitted += submissions.count }
         for submission in submissions {
             if self.isRefused(submission) {
                 submission.reply(.rejected(Rejection(.overloaded, retryAfterMilliseconds: 40)))
             } else {
-                self.state.withLockedValue { $0.held.append(submission) }
+                self.state.withLock { $0.held.append(submission) }
             }
         }
     }

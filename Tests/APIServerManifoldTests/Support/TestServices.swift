@@ -2,10 +2,10 @@ import ClusterIdentity
 import DependencyEngine
 import HoldfastResources
 import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import RPC
+import Utilities
 
 @testable import APIServerManifold
 @testable import Leases
@@ -101,16 +101,16 @@ struct TestServices {
 struct AuditLines: LogHandler {
     var logLevel = Logger.Level.info
     var metadata = Logger.Metadata()
-    private let lines = NIOLockedValueBox<[String]>([])
+    private let lines = Locked<[String]>([])
 
-    var all: [String] { self.lines.withLockedValue { $0 } }
+    var all: [String] { self.lines.withLock { $0 } }
 
     subscript(metadataKey key: String) -> Logger.Metadata.Value? {
         get { nil }
         set {}
     }
 
-    func log(event: LogEvent) { self.lines.withLockedValue { $0.append("\(event.message)") } }
+    func log(event: LogEvent) { self.lines.withLock { $0.append("\(event.message)") } }
 }
 
 /// Calls an `APISession` in the same way as the server does, but without a network connection.

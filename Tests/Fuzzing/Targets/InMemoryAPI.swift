@@ -1,3 +1,5 @@
+import Utilities
+
 #if DEBUG
     @testable import APIServerManifold
     import ClusterIdentity
@@ -5,7 +7,6 @@
     import Dispatch
     import HoldfastResources
     import Leases
-    import NIOConcurrencyHelpers
     import NIOCore
     import NIOPosix
     @testable import RPC
@@ -79,13 +80,13 @@
             loop.execute { session.connectionClosed() }
         }
 
-        private let state = NIOLockedValueBox(LeaseState())
+        private let state = Locked(LeaseState())
 
         func performTogether(_ call: LeaseCall) -> Bool { false }
 
         func perform(_ call: LeaseCall) {
             let entry = LeaseBatch(clock: .zero, operations: call.operations.map { Self.withTimeLimit($0) }).encoded()
-            guard let results = try? self.state.withLockedValue({ try $0.apply(entry: entry).results }) else {
+            guard let results = try? self.state.withLock({ try $0.apply(entry: entry).results }) else {
                 preconditionFailure("the API has accepted operations that cannot be decoded")
             }
             call.completion(call.operations, results.map { .applied($0, index: 1) })
@@ -130,7 +131,7 @@
         func call(_ method: String, parameters: [UInt8]) -> [UInt8] { parameters }
 
         func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value {
-            try self.state.withLockedValue { try body($0) }
+            try self.state.withLock { try body($0) }
         }
 
         var statistics: LeaseStatistics { LeaseStatistics() }

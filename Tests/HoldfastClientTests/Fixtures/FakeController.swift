@@ -1,24 +1,24 @@
 import Logging
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import RPC
+import Utilities
 
 @testable import HoldfastClient
 
 /// An API server whose answers are set by the test.
 final class FakeController: Sendable {
     let server: HTTPServer
-    private let requests = NIOLockedValueBox<[RPCRequest]>([])
+    private let requests = Locked<[RPCRequest]>([])
 
     private init(server: HTTPServer) { self.server = server }
 
     var address: String { "127.0.0.1:\(self.server.localAddress.port ?? 0)" }
 
     /// All requests except logins, in order.
-    var received: [RPCRequest] { self.requests.withLockedValue { $0 } }
+    var received: [RPCRequest] { self.requests.withLock { $0 } }
 
     /// Starts a controller.
     ///
@@ -29,7 +29,7 @@ final class FakeController: Sendable {
         globalTime: Int64? = nil,
         _ answer: @escaping @Sendable (RPCRequest, _ close: () -> Void) -> Result<JSONValue, RPCFailure>?
     ) async throws -> FakeController {
-        let box = NIOLockedValueBox<FakeController?>(nil)
+        let box = Locked<FakeController?>(nil)
         let tls = try Self.tls()
         let server = try await HTTPServer.bind(
             host: "127.0.0.1",
@@ -52,17 +52,17 @@ final class FakeController: Sendable {
                         if let globalTime { welcome.append("global-time-ms", .int(globalTime)) }
                         return reply.succeed(.object(welcome))
                     }
-                    box.withLockedValue { $0 }?.requests.withLockedValue { $0.append(request) }
+                    box.withLock { $0 }?.requests.withLock { $0.append(request) }
                     switch answer(request, { info.close("closed by the test") }) {
                     case .success(let value): reply.succeed(value)
                     case .failure(let failure): reply.fail(failure)
-                    case nil: Self.kept.withLockedValue { $0.append(reply) }
+                    case nil: Self.kept.withLock { $0.append(reply) }
                     }
                 }
             }
         }
         let controller = FakeController(server: server)
-        box.withLockedValue { $0 = controller }
+        box.withLock { $0 = controller }
         return controller
     }
 
@@ -70,7 +70,7 @@ final class FakeController: Sendable {
 
     /// Stores the replies that the test never sends. Otherwise they would be deallocated, and the client would receive
     /// an error.
-    private static let kept = NIOLockedValueBox<[RPCReply]>([])
+    private static let kept = Locked<[RPCReply]>([])
 
     private struct Handler: RPCHandler {
         var answer: @Sendable (RPCRequest, RPCReply) -> Void
@@ -120,17 +120,17 @@ final class FakeLeases: Sendable {
         var applied = 0
     }
 
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     /// The number of operations and queries that were carried out. A retry with the same operation id is not carried
     /// out again, so it is not counted.
-    var applied: Int { self.state.withLockedValue { $0.applied } }
+    var applied: Int { self.state.withLock { $0.applied } }
 
-    func holder(of lease: String) -> String? { self.state.withLockedValue { $0.held[lease]?.holder } }
+    func holder(of lease: String) -> String? { self.state.withLock { $0.held[lease]?.holder } }
 
     /// Changes the holder of a lease without a request. If `holder` is `nil`, the lease becomes free.
     func put(_ lease: String, _ holder: String?) {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.lastToken += 1
             state.held[lease] = holder.map { Holding(holder: $0, token: state.lastToken) }
         }
@@ -143,7 +143,7 @@ final class FakeLeases: Sendable {
 
     private func answer(_ method: String, _ item: JSONValue) -> JSONValue {
         let lease = item["lease"]?.string ?? ""
-        return self.state.withLockedValue { state in
+        return self.state.withLock { state in
             if let id = item["operation-id"]?.string, let known = state.remembered[id] { return known }
             let result = Self.carryOut(method, item, lease, &state)
             if let id = item["operation-id"]?.string { state.remembered[id] = result }

@@ -1,12 +1,12 @@
-import NIOConcurrencyHelpers
+import Utilities
 
 /// A stream that can report whether its reader has processed all elements.
 ///
 /// A reader requests the next element only after it has processed the previous one. So when there are more requests
 /// than elements, all elements have been processed.
 final class CountedStream<Element: Sendable>: Sendable {
-    private let sent = NIOLockedValueBox(0)
-    private let requested = NIOLockedValueBox(0)
+    private let sent = Locked(0)
+    private let requested = Locked(0)
     private let inner: AsyncStream<Element>
     private let continuation: AsyncStream<Element>.Continuation
 
@@ -14,16 +14,16 @@ final class CountedStream<Element: Sendable>: Sendable {
 
     var stream: AsyncStream<Element> {
         AsyncStream {
-            self.requested.withLockedValue { $0 += 1 }
+            self.requested.withLock { $0 += 1 }
             var iterator = self.inner.makeAsyncIterator()
             return await iterator.next()
         }
     }
 
-    var isConsumed: Bool { self.requested.withLockedValue { $0 } > self.sent.withLockedValue { $0 } }
+    var isConsumed: Bool { self.requested.withLock { $0 } > self.sent.withLock { $0 } }
 
     func yield(_ element: Element) {
-        self.sent.withLockedValue { $0 += 1 }
+        self.sent.withLock { $0 += 1 }
         self.continuation.yield(element)
     }
 

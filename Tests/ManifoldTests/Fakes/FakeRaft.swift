@@ -1,6 +1,5 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import Utilities
 
 /// A Raft service whose status and log the test controls.
@@ -19,7 +18,7 @@ final class FakeRaft: RaftService {
         var isStopped = false
     }
 
-    private let state: NIOLockedValueBox<State>
+    private let state: Locked<State>
 
     init(id: UInt64 = 1, leader: UInt64? = nil, term: UInt64 = 1, isServing: Bool = true) {
         self.state = .init(State(status: .of(id, leader: leader, term: term, isServing: isServing)))
@@ -32,7 +31,7 @@ final class FakeRaft: RaftService {
     }
 
     func set(_ status: RaftStatus) {
-        let readers = self.state.withLockedValue { state in
+        let readers = self.state.withLock { state in
             var status = status
             status.appliedIndex = state.status.appliedIndex
             state.status = status
@@ -48,7 +47,7 @@ final class FakeRaft: RaftService {
     @discardableResult
     func apply(_ operations: [LeaseOperation] = [], clock: UInt64? = nil, sendsEvents: Bool = true) -> [OperationResult]
     {
-        let (results, entry, readers, waiters) = self.state.withLockedValue { state in
+        let (results, entry, readers, waiters) = self.state.withLock { state in
             let clock = clock.map { GlobalTime(milliseconds: $0) } ?? state.machine.globalTime
             let entry = LeaseBatch(clock: clock, operations: operations).encoded()
             let (results, events) = (try? state.machine.apply(entry: entry)) ?? ([], [])
@@ -65,16 +64,16 @@ final class FakeRaft: RaftService {
 
     /// Offers events to the latest reader on the current thread, as Raft does. Returns whether the reader has handled them.
     func offerDirectly(_ events: LeaseEvents) -> Bool {
-        self.state.withLockedValue { $0.handleDirectly }?(events) ?? false
+        self.state.withLock { $0.handleDirectly }?(events) ?? false
     }
 
     func sendGap() {
-        let (index, readers) = self.state.withLockedValue { ($0.status.appliedIndex, $0.eventReaders) }
+        let (index, readers) = self.state.withLock { ($0.status.appliedIndex, $0.eventReaders) }
         for reader in readers { reader.yield(LeaseEvents(index: index, events: [], gap: true)) }
     }
 
     func stop() {
-        let (statusReaders, eventReaders, waiters) = self.state.withLockedValue { state in
+        let (statusReaders, eventReaders, waiters) = self.state.withLock { state in
             state.isStopped = true
             defer { state.waiters = [] }
             return (state.statusReaders, state.eventReaders, state.waiters)
@@ -84,26 +83,26 @@ final class FakeRaft: RaftService {
         for reader in eventReaders { reader.finish() }
     }
 
-    var ticks: Int { self.state.withLockedValue { $0.ticks } }
+    var ticks: Int { self.state.withLock { $0.ticks } }
     /// The type of the value that the last call of `read` returned.
-    var lastRead: Any.Type { self.state.withLockedValue { $0.lastRead } }
-    var readersOfBothStreams: Int { self.state.withLockedValue { min($0.statusReaders.count, $0.eventReaders.count) } }
+    var lastRead: Any.Type { self.state.withLock { $0.lastRead } }
+    var readersOfBothStreams: Int { self.state.withLock { min($0.statusReaders.count, $0.eventReaders.count) } }
     /// Whether everything that was sent to the streams of `statusChanges()` and `events()` has been processed.
     var isCaughtUp: Bool {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             state.statusReaders.allSatisfy(\.isConsumed) && state.eventReaders.allSatisfy(\.isConsumed)
         }
     }
-    var statusReaderCount: Int { self.state.withLockedValue { $0.statusReaders.count } }
+    var statusReaderCount: Int { self.state.withLock { $0.statusReaders.count } }
 
     // MARK: RaftService
 
-    var status: RaftStatus { self.state.withLockedValue { $0.status } }
+    var status: RaftStatus { self.state.withLock { $0.status } }
 
     var statistics: RaftStatistics { RaftStatistics(status: self.status) }
     func statusChanges() -> AsyncStream<RaftStatus> {
         let reader = CountedStream<RaftStatus>()
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             reader.yield(state.status)
             state.statusReaders.append(reader)
         }
@@ -111,20 +110,20 @@ final class FakeRaft: RaftService {
     }
 
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value {
-        try self.state.withLockedValue { state in
+        try self.state.withLock { state in
             state.lastRead = Value.self
             return try body(state.machine)
         }
     }
 
-    var globalTime: GlobalTime { self.state.withLockedValue { $0.machine.globalTime } }
+    var globalTime: GlobalTime { self.state.withLock { $0.machine.globalTime } }
 
     func ping() async {}
 
     /// Calls `body` with `true` when the entry with this index is applied, or with `false` when the test calls `stop`.
     /// Ignores the deadline.
     func whenApplied(_ index: UInt64, deadline: Uptime, _ body: @escaping @Sendable (Bool) -> Void) {
-        let answer = self.state.withLockedValue { state -> Bool? in
+        let answer = self.state.withLock { state -> Bool? in
             if state.status.appliedIndex >= index { return true }
             if state.isStopped { return false }
             state.waiters.append((index, body))
@@ -135,7 +134,7 @@ final class FakeRaft: RaftService {
 
     func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents> {
         let reader = CountedStream<LeaseEvents>()
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             reader.yield(LeaseEvents(index: state.status.appliedIndex, events: [], gap: true))
             state.eventReaders.append(reader)
             state.handleDirectly = handleDirectly
@@ -143,7 +142,7 @@ final class FakeRaft: RaftService {
         return reader.stream
     }
 
-    func tickClock() { self.state.withLockedValue { $0.ticks += 1 } }
+    func tickClock() { self.state.withLock { $0.ticks += 1 } }
 }
 
 extension RaftStatus {

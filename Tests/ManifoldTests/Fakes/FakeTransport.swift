@@ -1,7 +1,7 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import TestSupport
+import Utilities
 
 /// A transport that sends nothing. It stores the submissions for the leader, so that the test can reply to them.
 final class FakeTransport: LeaseTransport {
@@ -10,10 +10,10 @@ final class FakeTransport: LeaseTransport {
         var submission: Submission
     }
 
-    private let items = NIOLockedValueBox<[Item]>([])
-    private let currentLoad = NIOLockedValueBox(OperationLoad())
+    private let items = Locked<[Item]>([])
+    private let currentLoad = Locked(OperationLoad())
 
-    var submitted: [Item] { self.items.withLockedValue { $0 } }
+    var submitted: [Item] { self.items.withLock { $0 } }
     var count: Int { self.submitted.count }
 
     /// Waits until `submitted` contains an element with this index, and returns it.
@@ -22,14 +22,14 @@ final class FakeTransport: LeaseTransport {
         return self.submitted[index]
     }
 
-    func set(_ load: OperationLoad) { self.currentLoad.withLockedValue { $0 = load } }
+    func set(_ load: OperationLoad) { self.currentLoad.withLock { $0 = load } }
 
     func submit(_ submissions: [Submission], to leader: Leader) {
-        self.items.withLockedValue { items in
+        self.items.withLock { items in
             items += submissions.flatMap(\.singles).map { Item(leader: leader, submission: $0) }
         }
     }
 
-    var load: OperationLoad { self.currentLoad.withLockedValue { $0 } }
+    var load: OperationLoad { self.currentLoad.withLock { $0 } }
     var statistics: LeaseTransportStatistics { LeaseTransportStatistics() }
 }

@@ -3,6 +3,7 @@ import HoldfastResources
 import Leases
 import TestSupport
 import Testing
+import Utilities
 
 @testable import LeaseManagerManifold
 

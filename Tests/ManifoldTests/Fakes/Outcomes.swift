@@ -1,22 +1,22 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Collects the outcomes of a call, from any thread.
 final class Outcomes: Sendable {
-    private let outcomes = NIOLockedValueBox<[OperationOutcome]>([])
+    private let outcomes = Locked<[OperationOutcome]>([])
 
-    var all: [OperationOutcome] { self.outcomes.withLockedValue { $0 } }
-    var count: Int { self.outcomes.withLockedValue { $0.count } }
+    var all: [OperationOutcome] { self.outcomes.withLock { $0 } }
+    var count: Int { self.outcomes.withLock { $0.count } }
 
-    func append(_ outcome: OperationOutcome) { self.outcomes.withLockedValue { $0.append(outcome) } }
+    func append(_ outcome: OperationOutcome) { self.outcomes.withLock { $0.append(outcome) } }
 }
 
 final class Counter: Sendable {
-    private let number = NIOLockedValueBox(0)
+    private let number = Locked(0)
 
-    var value: Int { self.number.withLockedValue { $0 } }
-    func add(_ amount: Int = 1) { self.number.withLockedValue { $0 += amount } }
+    var value: Int { self.number.withLock { $0 } }
+    func add(_ amount: Int = 1) { self.number.withLock { $0 += amount } }
 }
 
 func key(_ name: String, namespace: String = "lease") -> LeaseKey {
@@ -43,14 +43,14 @@ let granted = OperationResult.granted(
 
 /// Stores the outcomes that it receives.
 final class RecordingReceiver: ReplyReceiver {
-    private let received = NIOLockedValueBox<[[IndexedOutcome]]>([])
+    private let received = Locked<[[IndexedOutcome]]>([])
     let isCancelled: Bool
 
     init(isCancelled: Bool = false) { self.isCancelled = isCancelled }
 
-    func receive(_ outcomes: [IndexedOutcome]) { self.received.withLockedValue { $0.append(outcomes) } }
+    func receive(_ outcomes: [IndexedOutcome]) { self.received.withLock { $0.append(outcomes) } }
 
     /// The indexes of the received outcomes, with one array for each call of `receive`.
-    var slots: [[Int]] { self.received.withLockedValue { $0.map { $0.map(\.index) } } }
-    var outcomes: [OperationOutcome] { self.received.withLockedValue { $0.joined().map(\.outcome) } }
+    var slots: [[Int]] { self.received.withLock { $0.map { $0.map(\.index) } } }
+    var outcomes: [OperationOutcome] { self.received.withLock { $0.joined().map(\.outcome) } }
 }

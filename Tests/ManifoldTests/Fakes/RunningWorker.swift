@@ -1,29 +1,29 @@
 import DependencyEngine
 import HoldfastResources
 import Logging
-import NIOConcurrencyHelpers
+import Utilities
 
 /// Runs a worker without an engine.
 struct RunningWorker: Sendable {
     private let task: Task<Void, any Error>
     private let raiseStop: @Sendable () -> Void
-    private let isReadyBox: NIOLockedValueBox<Bool>
+    private let isReadyBox: Locked<Bool>
 
     init(_ worker: any Worker) {
         let (stop, _, raiseStop) = StopSignal.standalone()
-        let isReady = NIOLockedValueBox(false)
+        let isReady = Locked(false)
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         let context = WorkerContext.standalone(
             logger: logger,
             stop: stop,
-            ready: { isReady.withLockedValue { $0 = true } }
+            ready: { isReady.withLock { $0 = true } }
         )
         self.raiseStop = raiseStop
         self.isReadyBox = isReady
         self.task = Task { try await worker.run(context) }
     }
 
-    var isReady: Bool { self.isReadyBox.withLockedValue { $0 } }
+    var isReady: Bool { self.isReadyBox.withLock { $0 } }
 
     /// Asks the worker to stop, and waits until it has ended.
     func stop() async throws {

@@ -1,14 +1,14 @@
 import HoldfastResources
-import NIOConcurrencyHelpers
 import PeerLink
+import Utilities
 
 @testable import LeaseTransportManifold
 
 /// Transports messages between two controllers in memory. Controller 2 is a follower and sends requests. Controller 1
 /// is the leader and responds to them. Messages for which `loses` returns true are lost.
 final class TestRoute: Sendable {
-    private let requestReceiver = NIOLockedValueBox<PeerLinks.Receiver?>(nil)
-    private let responseReceiver = NIOLockedValueBox<PeerLinks.Receiver?>(nil)
+    private let requestReceiver = Locked<PeerLinks.Receiver?>(nil)
+    private let responseReceiver = Locked<PeerLinks.Receiver?>(nil)
     private let loses: @Sendable () -> Bool
 
     init(loses: @escaping @Sendable () -> Bool = { false }) { self.loses = loses }
@@ -17,22 +17,22 @@ final class TestRoute: Sendable {
     var leader: LeaseRoute { self.end(sendingTo: self.responseReceiver, from: 1, receiving: self.requestReceiver) }
     /// Whether both controllers have started to receive messages.
     var isComplete: Bool {
-        self.requestReceiver.withLockedValue { $0 != nil } && self.responseReceiver.withLockedValue { $0 != nil }
+        self.requestReceiver.withLock { $0 != nil } && self.responseReceiver.withLock { $0 != nil }
     }
 
     private func end(
-        sendingTo other: NIOLockedValueBox<PeerLinks.Receiver?>,
+        sendingTo other: Locked<PeerLinks.Receiver?>,
         from controller: UInt64,
-        receiving own: NIOLockedValueBox<PeerLinks.Receiver?>
+        receiving own: Locked<PeerLinks.Receiver?>
     ) -> LeaseRoute {
         LeaseRoute(
             send: { message, _ in
-                if !self.loses() { try? other.withLockedValue { $0 }?([message], controller) }
+                if !self.loses() { try? other.withLock { $0 }?([message], controller) }
                 return true
             },
             receive: { receiver in
-                own.withLockedValue { $0 = receiver }
-                return { own.withLockedValue { $0 = nil } }
+                own.withLock { $0 = receiver }
+                return { own.withLock { $0 = nil } }
             },
             // Run the work immediately instead of on an event loop. So the test does not have to wait for it.
             execute: { _, work in work() }

@@ -1,5 +1,4 @@
 import HoldfastResources
-import NIOConcurrencyHelpers
 import Utilities
 
 /// A clock that advances only when the test calls `advance`.
@@ -11,12 +10,12 @@ final class VirtualClock: UptimeClock {
         var cancelled: Set<UInt64> = []
     }
 
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
-    var now: Uptime { self.state.withLockedValue { $0.now } }
+    var now: Uptime { self.state.withLock { $0.now } }
 
     func advance(by duration: Duration) {
-        let due = self.state.withLockedValue { state in
+        let due = self.state.withLock { state in
             state.now += duration
             let due = state.sleepers.filter { $0.value.instant <= state.now }
             for id in due.keys { state.sleepers[id] = nil }
@@ -26,18 +25,18 @@ final class VirtualClock: UptimeClock {
     }
 
     /// The earliest time at which a sleeping task wakes up, or `nil` if no task is sleeping.
-    var nextWake: Uptime? { self.state.withLockedValue { $0.sleepers.values.map(\.instant).min() } }
+    var nextWake: Uptime? { self.state.withLock { $0.sleepers.values.map(\.instant).min() } }
 
-    var sleepers: Int { self.state.withLockedValue { $0.sleepers.count } }
+    var sleepers: Int { self.state.withLock { $0.sleepers.count } }
 
     func sleep(until instant: Uptime) async throws {
-        let id = self.state.withLockedValue { state in
+        let id = self.state.withLock { state in
             state.nextID += 1
             return state.nextID
         }
         try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { waker in
-                let early = self.state.withLockedValue { state -> Result<Void, any Error>? in
+                let early = self.state.withLock { state -> Result<Void, any Error>? in
                     if state.cancelled.remove(id) != nil { return .failure(CancellationError()) }
                     if instant <= state.now { return .success(()) }
                     state.sleepers[id] = (instant, waker)
@@ -46,7 +45,7 @@ final class VirtualClock: UptimeClock {
                 if let early { waker.resume(with: early) }
             }
         } onCancel: {
-            let sleeper = self.state.withLockedValue { state in
+            let sleeper = self.state.withLock { state in
                 let sleeper = state.sleepers.removeValue(forKey: id)
                 if sleeper == nil { state.cancelled.insert(id) }
                 return sleeper

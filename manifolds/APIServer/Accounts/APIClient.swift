@@ -1,7 +1,7 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import RPC
+import Utilities
 
 /// A client that has logged in, and the operations that its role permits. Thread-safe.
 final class APIClient: Sendable {
@@ -13,9 +13,9 @@ final class APIClient: Sendable {
     let address: String
     let operationIDs = OperationIDs()
     /// Whether the next call of Juju's `AllWatcher.Next` is the first one of its watcher.
-    let hasNewWatcher = NIOLockedValueBox(false)
+    let hasNewWatcher = Locked(false)
     /// The backup that the client is reading.
-    let backup = NIOLockedValueBox<[UInt8]>([])
+    let backup = Locked<[UInt8]>([])
     /// Whether the client has logged in with a join token.
     let isJoining: Bool
     /// Whether the results of granted claims and extensions leave out the fields that repeat the request.

@@ -4,7 +4,6 @@ import FoundationEssentials
 import HoldfastResources
 import Leases
 import Logging
-import NIOConcurrencyHelpers
 import RPC
 import Utilities
 
@@ -20,7 +19,7 @@ final class AccountDirectory: Sendable {
 
     private let limits: APILimits
     private let users: SharedQuota
-    private let state: NIOLockedValueBox<State>
+    private let state: Locked<State>
 
     init(initial: [Account], limits: APILimits) {
         self.limits = limits
@@ -31,8 +30,8 @@ final class AccountDirectory: Sendable {
         )
     }
 
-    var current: Accounts { self.state.withLockedValue { $0.accounts } }
-    var quotas: [String: AccountQuota] { self.state.withLockedValue { $0.quotas } }
+    var current: Accounts { self.state.withLock { $0.accounts } }
+    var quotas: [String: AccountQuota] { self.state.withLock { $0.quotas } }
 
     // MARK: Clients
 
@@ -48,7 +47,7 @@ final class AccountDirectory: Sendable {
         end: @escaping @Sendable (_ reason: String) -> Void
     ) throws(RPCFailure) -> APIClient? {
         guard let tag = EntityTag(login.tag) else { return nil }
-        let result = self.state.withLockedValue { state -> Result<APIClient?, RPCFailure> in
+        let result = self.state.withLock { state -> Result<APIClient?, RPCFailure> in
             var (account, quota): (APIAccount?, AccountQuota?)
             if tag.kind == .controller {
                 guard let controller, tag.name == "\(controller)" else { return .success(nil) }
@@ -90,17 +89,17 @@ final class AccountDirectory: Sendable {
     /// Counts a log-in with wrong credentials, and returns its error. Correct log-ins do not count against the same limit, because
     /// anyone could then lock out all clients.
     func loginFailed() -> RPCFailure {
-        self.limits.loginBurst == 0 || self.state.withLockedValue { $0.failedLogins.take(now: .sinceBoot()) }
+        self.limits.loginBurst == 0 || self.state.withLock { $0.failedLogins.take(now: .sinceBoot()) }
             ? .wrongCredentials : .tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds)
     }
 
     func connectionClosed(_ id: UInt64) {
-        self.state.withLockedValue { $0.clients.removeValue(forKey: id) }?.client.quota?.removeConnection()
+        self.state.withLock { $0.clients.removeValue(forKey: id) }?.client.quota?.removeConnection()
     }
 
     /// Disconnects the clients that have logged in with a certificate.
     func disconnectControllers() {
-        let controllers = self.state.withLockedValue { $0.clients.values.filter { $0.client.account == nil } }
+        let controllers = self.state.withLock { $0.clients.values.filter { $0.client.account == nil } }
         for controller in controllers { controller.end("an authority or a controller was removed") }
     }
 
@@ -110,7 +109,7 @@ final class AccountDirectory: Sendable {
     ///
     /// - Parameter initial: the accounts in `cluster.json`, or `nil` if they have not changed.
     func update(_ table: AccountTable, initial: [Account]? = nil) {
-        let revoked = self.state.withLockedValue { state -> [@Sendable (String) -> Void] in
+        let revoked = self.state.withLock { state -> [@Sendable (String) -> Void] in
             let old = state.accounts
             guard table.version > old.table.version || initial != nil else { return [] }
             let accounts = Accounts(

@@ -1,7 +1,7 @@
 import Leases
-import NIOConcurrencyHelpers
 import RPC
 import Synchronization
+import Utilities
 
 /// What all accounts of the role `user` use together on this controller. Thread-safe.
 final class SharedQuota: Sendable {
@@ -38,7 +38,7 @@ final class AccountQuota: Sendable {
     let executor: ReadExecutor
     private let shared: SharedQuota?
     private let limits: APILimits
-    private let state = NIOLockedValueBox(State())
+    private let state = Locked(State())
 
     init(_ limits: APILimits, sharing shared: SharedQuota?) {
         self.shared = shared
@@ -62,7 +62,7 @@ final class AccountQuota: Sendable {
     /// Counts a connection, or returns false if there are too many.
     func addConnection() -> Bool { self.add(1, to: \.connections, limit: self.limits.accountConnections) }
 
-    func removeConnection() { self.state.withLockedValue { $0.connections -= 1 } }
+    func removeConnection() { self.state.withLock { $0.connections -= 1 } }
 
     /// Counts waits, or throws if there are too many. The account can always use a hundredth of its limit, whatever other users do.
     func addWaits(_ count: Int) throws(RPCFailure) {
@@ -81,18 +81,18 @@ final class AccountQuota: Sendable {
     }
 
     func removeWaits(_ count: Int) {
-        self.state.withLockedValue { $0.waits -= count }
+        self.state.withLock { $0.waits -= count }
         self.shared?.waits.subtract(count, ordering: .relaxed)
     }
 
     /// Counts new leases and pins before they are requested. Throws if the account would have too many.
     func add(_ new: Usage) throws(RPCFailure) {
         guard self.add(new.leases, to: \.usage.leases, limit: self.limits.accountLeases) else {
-            self.state.withLockedValue { $0.wasRejected = true }
+            self.state.withLock { $0.wasRejected = true }
             throw .quotaExceeded(self.limits.accountLeases, "leases", setting: "account-leases")
         }
         guard self.add(new.pins, to: \.usage.pins, limit: self.limits.accountPins) else {
-            self.state.withLockedValue { $0.wasRejected = true }
+            self.state.withLock { $0.wasRejected = true }
             throw .quotaExceeded(self.limits.accountPins, "pins", setting: "account-pins")
         }
     }
@@ -100,7 +100,7 @@ final class AccountQuota: Sendable {
     /// Whether the account's leases and pins should be counted. This reads all leases, so it is done only after the first request,
     /// after a rejected one, and after requests for a twentieth of a limit.
     var needsCount: Bool {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             guard let counted = state.counted else { return state.wasRejected || state.usage != Usage() }
             return state.wasRejected || state.usage.leases - counted.leases > self.limits.accountLeases / 20
                 || state.usage.pins - counted.pins > self.limits.accountPins / 20
@@ -108,11 +108,11 @@ final class AccountQuota: Sendable {
     }
 
     func setUsage(_ usage: Usage) {
-        self.state.withLockedValue { ($0.usage, $0.counted, $0.wasRejected) = (usage, usage, false) }
+        self.state.withLock { ($0.usage, $0.counted, $0.wasRejected) = (usage, usage, false) }
     }
 
     private func add(_ count: Int, to value: WritableKeyPath<State, Int>, limit: Int) -> Bool {
-        self.state.withLockedValue { state in
+        self.state.withLock { state in
             guard count == 0 || state[keyPath: value] + count <= limit else { return false }
             state[keyPath: value] += count
             return true

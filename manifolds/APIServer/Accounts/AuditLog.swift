@@ -1,8 +1,8 @@
 import HoldfastResources
 import Leases
 import Logging
-import NIOConcurrencyHelpers
 import RPC
+import Utilities
 
 /// Logs which client did what. Thread-safe.
 ///
@@ -31,13 +31,13 @@ final class AuditLog: Sendable {
     static let limit = 20
 
     private let logger: Logger
-    private let counts = NIOLockedValueBox<(recent: [Source: Int], total: [Event: UInt64])>(([:], [:]))
+    private let counts = Locked<(recent: [Source: Int], total: [Event: UInt64])>(([:], [:]))
 
     init(logger: Logger) { self.logger = logger }
 
     /// The number of events since the start, by name.
     var totals: [String: UInt64] {
-        let total = self.counts.withLockedValue { $0.total }
+        let total = self.counts.withLock { $0.total }
         return Dictionary(uniqueKeysWithValues: Event.allCases.map { ($0.rawValue, total[$0] ?? 0) })
     }
 
@@ -62,7 +62,7 @@ final class AuditLog: Sendable {
         isLimited: Bool = false,
         _ message: @autoclosure () -> String
     ) {
-        let count = self.counts.withLockedValue { counts in
+        let count = self.counts.withLock { counts in
             counts.total[event, default: 0] += 1
             guard isLimited || [.login, .loginFailed, .rejected].contains(event) else { return 0 }
             counts.recent[Source(event: event, account: account), default: 0] += 1
@@ -108,8 +108,7 @@ final class AuditLog: Sendable {
 
     /// Logs how many events were omitted since the last call.
     func summarize() {
-        for (source, count) in self.counts.withLockedValue({ exchange(&$0.recent, with: [:]) }) where count > Self.limit
-        {
+        for (source, count) in self.counts.withLock({ exchange(&$0.recent, with: [:]) }) where count > Self.limit {
             self.log(
                 source,
                 "omitted \(count - Self.limit) more events \(source.event.rawValue)\(source.account.map { " of \($0)" } ?? "")"

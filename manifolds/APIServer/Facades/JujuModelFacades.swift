@@ -1,6 +1,6 @@
 import ClusterIdentity
-import NIOConcurrencyHelpers
 import RPC
+import Utilities
 
 extension Facade {
     /// The methods that python-libjuju calls in `Controller.connect` and `Model.connect`. Each facade has one version for the
@@ -37,7 +37,7 @@ extension Facade {
             [
                 "ModelInfo": .immediate { $0.modelInfo },
                 "WatchAll": .immediate { call in
-                    call.client.hasNewWatcher.withLockedValue { $0 = true }
+                    call.client.hasNewWatcher.withLock { $0 = true }
                     return ["watcher-id": "1"]
                 },
             ]
@@ -48,7 +48,7 @@ extension Facade {
             [
                 // The first call returns the contents of the model. Later calls wait until the connection ends, because nothing changes.
                 "Next": .callback(isWait: true) { call, reply in
-                    if call.client.hasNewWatcher.withLockedValue({ exchange(&$0, with: false) }) {
+                    if call.client.hasNewWatcher.withLock({ exchange(&$0, with: false) }) {
                         reply.succeed(["deltas": []])
                     }
                 },

@@ -1,8 +1,8 @@
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import NIOCore
 import RPC
+import Utilities
 
 /// The read-only methods of the `Lease` facade.
 enum LeaseReads {
@@ -237,7 +237,7 @@ extension FacadeCall {
             var failure: RPCFailure?
         }
         guard !waits.isEmpty else { return completion(.success([])) }
-        let state = NIOLockedValueBox(State(isFree: waits.map { _ in false }, openCount: waits.count))
+        let state = Locked(State(isFree: waits.map { _ in false }, openCount: waits.count))
         let deadline = timeout.map { ContinuousClock.now + $0 }
         for (index, wait) in waits.enumerated() {
             self.services.whenFree(
@@ -246,7 +246,7 @@ extension FacadeCall {
                 deadline: deadline,
                 cancellation: self.waitCancellation
             ) { result in
-                let end = state.withLockedValue { state -> Result<[Bool], RPCFailure>? in
+                let end = state.withLock { state -> Result<[Bool], RPCFailure>? in
                     switch result {
                     case .success(let isFree): state.isFree[index] = isFree
                     case .failure(let failure): state.failure = failure

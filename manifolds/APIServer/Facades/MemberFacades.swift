@@ -3,8 +3,8 @@ import DependencyEngine
 import FoundationEssentials
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import RPC
+import Utilities
 
 extension Facade {
     /// `Members` version 1, with which administrators add and remove controllers. Only the leader accepts these calls.
@@ -108,7 +108,7 @@ extension Facade {
                 else {
                     throw .tryAgain("this controller has no complete state at the moment", retryAfter: 500)
                 }
-                call.client.backup.withLockedValue { $0 = backup.snapshot }
+                call.client.backup.withLock { $0 = backup.snapshot }
                 call.services.audit.record(.backupTaken, call.client, "took a backup at entry \(backup.index)")
                 return .value([
                     "bytes": .int(Int64(backup.snapshot.count)), "index": .int(Int64(clamping: backup.index)),
@@ -116,12 +116,12 @@ extension Facade {
                 ])
             },
             "Read": .task(.scan) { call async throws(RPCFailure) in
-                let backup = call.client.backup.withLockedValue { $0 }
+                let backup = call.client.backup.withLock { $0 }
                 guard !backup.isEmpty else { throw .notValid("call Create on this connection first") }
                 let fields = try Fields(call.parameters, knowing: ["offset"])
                 let offset = Int(try fields.whole("offset", in: 0...Int64(backup.count - 1), unit: "bytes") ?? 0)
                 let part = backup[offset...].prefix(512 << 10)
-                if part.endIndex == backup.count { call.client.backup.withLockedValue { $0 = [] } }
+                if part.endIndex == backup.count { call.client.backup.withLock { $0 = [] } }
                 return .value(["data": .string(Data(part).base64EncodedString())])
             },
         ]

@@ -2,7 +2,6 @@ import ClusterIdentity
 import DependencyEngine
 import HoldfastResources
 import Leases
-import NIOConcurrencyHelpers
 import NIOCore
 import NIOHTTP1
 import NIOSSL
@@ -22,13 +21,13 @@ final class APISession: RPCHandler {
     private let model: String
     private let services: APIServices
     private let registry: FacadeRegistry
-    private let state: NIOLockedValueBox<StateMachine>
+    private let state: Locked<StateMachine>
     /// This token is cancelled when the connection closes.
     private let cancellation = CancellationToken()
     /// This token is cancelled when the connection closes or the server stops.
     private let waitCancellation = CancellationToken()
     private let combiner: CallCombiner
-    private let timer = NIOLockedValueBox<Scheduled<Void>?>(nil)
+    private let timer = Locked<Scheduled<Void>?>(nil)
 
     init(
         connection: RPCConnectionInfo,
@@ -43,7 +42,7 @@ final class APISession: RPCHandler {
         self.model = String(decoding: Array(services.identity.model.utf8), as: UTF8.self)
         self.services = services
         self.registry = registry
-        self.state = NIOLockedValueBox(StateMachine(limits: limits, now: .now()))
+        self.state = Locked(StateMachine(limits: limits, now: .now()))
         self.combiner = CallCombiner(eventLoop: connection.eventLoop) { [cancellation] in
             services.perform($0, cancellation: cancellation)
         }
@@ -51,7 +50,7 @@ final class APISession: RPCHandler {
         self.checkTimeout()
         services.gate.add(connection.id) { [state, waitCancellation] in
             waitCancellation.cancel()
-            for call in state.withLockedValue({ $0.endWaits() }) { call.end(.stopping) }
+            for call in state.withLock({ $0.endWaits() }) { call.end(.stopping) }
         }
     }
 
@@ -76,7 +75,7 @@ final class APISession: RPCHandler {
                 cancellation: self.cancellation,
                 waitCancellation: self.waitCancellation,
                 eventLoop: self.connection.eventLoop,
-                pinged: { [state] in state.withLockedValue { $0.pinged(now: .now()) } }
+                pinged: { [state] in state.withLock { $0.pinged(now: .now()) } }
             )
             let method = try self.registry.method(request, for: client)
             let kind = method.kind(of: request)
@@ -102,7 +101,7 @@ final class APISession: RPCHandler {
         }
     }
 
-    private var client: APIClient? { self.state.withLockedValue { $0.client } }
+    private var client: APIClient? { self.state.withLock { $0.client } }
 
     func kind(of request: RPCRequest) -> RPCCallKind {
         self.client.flatMap { try? self.registry.method(request, for: $0) }?.kind(of: request) ?? .ordinary
@@ -184,7 +183,7 @@ final class APISession: RPCHandler {
     private func logIn(_ request: RPCRequest, _ reply: RPCReply) {
         let fail = { @Sendable (failure: RPCFailure) in
             reply.fail(failure)
-            if self.state.withLockedValue({ $0.loginFailed() }) { self.connection.close("too many failed logins") }
+            if self.state.withLock({ $0.loginFailed() }) { self.connection.close("too many failed logins") }
         }
         let login: Login
         do { login = try Login(request.params) } catch { return fail(error) }
@@ -212,7 +211,7 @@ final class APISession: RPCHandler {
         isSecondCheck: Bool = false,
         _ completion: @escaping @Sendable (Result<APIClient, RPCFailure>) -> Void
     ) {
-        let (client, isClosed, delay) = self.state.withLockedValue {
+        let (client, isClosed, delay) = self.state.withLock {
             ($0.client, $0.isClosed, $0.limits.failedLoginDelay)
         }
         guard !isClosed else { return completion(.failure(.cancelled)) }
@@ -237,7 +236,7 @@ final class APISession: RPCHandler {
                 accounts.connectionClosed(self.connection.id)
                 throw .unknownModel(model)
             }
-            self.state.withLockedValue { $0.loggedIn(as: client, now: .now()) }
+            self.state.withLock { $0.loggedIn(as: client, now: .now()) }
             self.connection.logIn(client.quota?.requests)
             // The timer is still set to the time limit for the log-in. Set it again: an agent must now call
             // `Pinger.Ping` in time, and a user has no time limit.
@@ -268,12 +267,12 @@ final class APISession: RPCHandler {
         _ call: FacadeCall,
         _ reply: RPCReply
     ) {
-        guard let id = self.state.withLockedValue({ $0.beginCall(isWait: true) }) else { return reply.fail(.stopping) }
+        guard let id = self.state.withLock({ $0.beginCall(isWait: true) }) else { return reply.fail(.stopping) }
         let tracked = RPCReply { [state] result in
-            state.withLockedValue { $0.endCall(id) }
+            state.withLock { $0.endCall(id) }
             reply.complete(result)
         }
-        guard self.state.withLockedValue({ $0.callStarted(id, .answer(tracked)) }) else {
+        guard self.state.withLock({ $0.callStarted(id, .answer(tracked)) }) else {
             return tracked.fail(.stopping)
         }
         do throws(RPCFailure) {
@@ -291,7 +290,7 @@ final class APISession: RPCHandler {
         kind: RPCCallKind,
         _ reply: RPCReply
     ) {
-        guard let id = self.state.withLockedValue({ $0.beginCall(isWait: kind == .wait) }) else {
+        guard let id = self.state.withLock({ $0.beginCall(isWait: kind == .wait) }) else {
             return reply.fail(.stopping)
         }
         let (state, gate) = (self.state, self.services.gate)
@@ -310,9 +309,9 @@ final class APISession: RPCHandler {
                 // call on another controller.
                 reply.fail(error == .cancelled && !gate.isOpen ? .stopping : error)
             }
-            state.withLockedValue { $0.endCall(id) }
+            state.withLock { $0.endCall(id) }
         }
-        if !self.state.withLockedValue({ $0.callStarted(id, .cancel(task)) }) { task.cancel() }
+        if !self.state.withLock({ $0.callStarted(id, .cancel(task)) }) { task.cancel() }
     }
 
     // MARK: Closing
@@ -334,13 +333,13 @@ final class APISession: RPCHandler {
     private func endCalls() {
         self.cancellation.cancel()
         self.waitCancellation.cancel()
-        for call in self.state.withLockedValue({ $0.connectionClosed() }) { call.end(.cancelled) }
+        for call in self.state.withLock({ $0.connectionClosed() }) { call.end(.cancelled) }
     }
 
     /// Closes the connection if the client has not logged in or pinged in time. Otherwise checks again at the next
     /// deadline.
     private func checkTimeout() {
-        switch self.state.withLockedValue({ $0.checkTimeout(now: .now()) }) {
+        switch self.state.withLock({ $0.checkTimeout(now: .now()) }) {
         case .checkAgain(let deadline):
             self.replaceTimer(
                 self.connection.eventLoop.scheduleTask(deadline: deadline) { self.checkTimeout() }
@@ -351,7 +350,7 @@ final class APISession: RPCHandler {
     }
 
     private func replaceTimer(_ new: Scheduled<Void>?) {
-        let old = self.timer.withLockedValue { timer in
+        let old = self.timer.withLock { timer in
             defer { timer = new }
             return timer
         }

@@ -3,7 +3,7 @@ import HoldfastResources
 import Leases
 import NIOCore
 import RPC
-import Synchronization
+import Utilities
 
 /// Collects the calls with one claim or extension that a connection receives at the same time. Thread-safe.
 ///
@@ -27,7 +27,7 @@ final class CallCombiner: Sendable {
     /// The maximum size of a group. With more operations, the lease manager would apply its limits for bulk calls.
     private static let mostCalls = Submission.smallestBulk - 1
 
-    private let waiting = Mutex<[Group]>([])
+    private let waiting = Locked<[Group]>([])
     private let eventLoop: any EventLoop
     private let start: @Sendable (Group) -> Void
 

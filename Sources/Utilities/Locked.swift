@@ -1,0 +1,45 @@
+#if canImport(Darwin)
+    import Darwin
+#elseif canImport(Musl)
+    import Musl
+#else
+    import Glibc
+#endif
+
+/// A value that is protected by a mutex. The mutex is not recursive. `docs/architecture.md` gives the order of nested locks.
+///
+/// This is the only kind of lock in the package. The engine cannot use SwiftNIO's lock, and ThreadSanitizer reports false data
+/// races with `Synchronization.Mutex`.
+@usableFromInline package final class Locked<State> {
+    @usableFromInline var state: State
+    @usableFromInline let mutex = PosixMutex()
+
+    @inlinable package init(_ state: State) { self.state = state }
+
+    @inlinable
+    package func withLock<Result, Failure>(_ body: (inout State) throws(Failure) -> Result) throws(Failure) -> Result {
+        self.mutex.lock()
+        defer { self.mutex.unlock() }
+        return try body(&self.state)
+    }
+}
+
+// `mutex` guards `state`.
+extension Locked: @unchecked Sendable where State: Sendable {}
+
+@usableFromInline struct PosixMutex: ~Copyable {
+    private let pointer = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
+
+    @usableFromInline init() {
+        let status = pthread_mutex_init(self.pointer, nil)
+        precondition(status == 0, "failed to create a mutex")
+    }
+
+    deinit {
+        pthread_mutex_destroy(self.pointer)
+        self.pointer.deallocate()
+    }
+
+    @usableFromInline func lock() { pthread_mutex_lock(self.pointer) }
+    @usableFromInline func unlock() { pthread_mutex_unlock(self.pointer) }
+}
