@@ -83,7 +83,7 @@ test: setup lint
 	swift test --skip-build --filter '$(COMPUTING)'
 	$(FEW_AT_ONCE) swift test --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'
 	swift test --skip-build --filter '$(PROCESSES)'
-	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Dashboard
+	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Agent/Dashboard
 	@$(MAKE) --no-print-directory simulate
 	@$(MAKE) --no-print-directory docs examples
 
@@ -127,11 +127,11 @@ bench-blocked: setup
 
 # Measures claims with ten open pages of the dashboard, and with none.
 bench-dashboard: build
-	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Dashboard/benchmark.py
+	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Agent/Dashboard/benchmark.py
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.
 screenshots: build
-	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Dashboard/screenshots.py
+	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Agent/Dashboard/screenshots.py
 
 # Measures claims while hostile clients put the highest possible load on the API.
 bench-api: build
@@ -147,6 +147,7 @@ endif
 lint:
 	swift format lint --strict --recursive $(FORMATTED)
 	@Scripts/lint-english $(UNCLEAR_COMMENTS)
+	@Scripts/lint-imports
 
 format:
 	swift format format --in-place --recursive $(FORMATTED)

@@ -48,8 +48,11 @@ let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift
 
 // MARK: Kinds of targets
 
-func library(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target {
-    .target(name: name, dependencies: name == "Utilities" ? [] : ["Utilities"] + dependencies, swiftSettings: settings)
+/// A target has the name of its folder.
+func name(of path: String) -> String { path.split(separator: "/").suffix(1).joined() }
+
+func library(_ path: String, _ dependencies: [Target.Dependency] = []) -> Target {
+    .target(name: name(of: path), dependencies: ["Utilities"] + dependencies, path: path, swiftSettings: settings)
 }
 
 /// One worker: its manifold and its worker, in a folder of its own.
@@ -62,25 +65,23 @@ func manifold(_ folder: String, _ dependencies: [Target.Dependency] = []) -> Tar
     )
 }
 
-func executable(
-    _ name: String,
-    _ dependencies: [Target.Dependency],
-    path: String? = nil,
-    exclude: [String] = [],
-    linking: [LinkerSetting] = []
-) -> Target {
+func executable(_ path: String, _ dependencies: [Target.Dependency], linking: [LinkerSetting] = []) -> Target {
     .executableTarget(
-        name: name,
+        name: name(of: path),
         dependencies: ["Utilities"] + dependencies,
         path: path,
-        exclude: exclude,
         swiftSettings: settings,
         linkerSettings: linking
     )
 }
 
-func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-    .testTarget(name: name, dependencies: ["TestSupport", "Utilities"] + dependencies, swiftSettings: settings)
+func tests(_ path: String, _ dependencies: [Target.Dependency]) -> Target {
+    .testTarget(
+        name: name(of: path),
+        dependencies: ["TestSupport", "Utilities"] + dependencies,
+        path: path,
+        swiftSettings: settings
+    )
 }
 
 // MARK: The package
@@ -122,63 +123,106 @@ let package = Package(
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],
     targets: [
-        // System libraries
-        .systemLibrary(name: "COpenSSL", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
-        .systemLibrary(name: "CRaft", pkgConfig: "raft", providers: [.apt(["libraft-dev"])]),
-        .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
-        .systemLibrary(name: "CSystemd", pkgConfig: "libsystemd", providers: [.apt(["libsystemd-dev"])]),
-
-        .target(name: "CFileIdentity"),
-        .target(name: "CProcess"),
-        .systemLibrary(name: "CChecksum"),
-        .systemLibrary(name: "CPrefetch"),
-
-        // The engine
-        library(
-            "DependencyEngine",
-            [deque, heap, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
+        // Support: general code that knows nothing about workers or leases
+        .systemLibrary(
+            name: "COpenSSL",
+            path: "Sources/Support/C/COpenSSL",
+            pkgConfig: "libcrypto",
+            providers: [.apt(["libssl-dev"])]
         ),
-        library("DependencyEngineTools", ["DependencyEngine", heap]),
-        library("DependencyEngineTesting", ["DependencyEngine", logging]),
-        library("EnginePlugins", ["DependencyEngine", logging]),
-
-        // Pure: no I/O, no clock, no task, no lock, no logger
-        library("Utilities"),
-        library("Checksum", ["CChecksum"]),
-        library("Leases", ["CPrefetch", deque, heap]),
-        library("Holding"),
-        library("LeaseQueue", ["Leases", deque]),
-        library("Consensus", [deque, raft]),
-        library("Simulator", ["Consensus", "Holding", "LeaseQueue", "Leases", deque, heap]),
-        library("CommandLineSupport", [argumentParser]),
-        library("LoadReport", [histogram]),
-
-        // Libraries with effects
-        library("Prometheus", [metrics]),
-        library("LogStore", ["CFileIdentity", "Checksum", "Consensus", sqlite]),
-        library("ClusterIdentity", [nioSSL, openSSL]),
+        .systemLibrary(
+            name: "CRaft",
+            path: "Sources/Support/C/CRaft",
+            pkgConfig: "raft",
+            providers: [.apt(["libraft-dev"])]
+        ),
+        .systemLibrary(
+            name: "CSQLite",
+            path: "Sources/Support/C/CSQLite",
+            pkgConfig: "sqlite3",
+            providers: [.apt(["libsqlite3-dev"])]
+        ),
+        .systemLibrary(
+            name: "CSystemd",
+            path: "Sources/Support/C/CSystemd",
+            pkgConfig: "libsystemd",
+            providers: [.apt(["libsystemd-dev"])]
+        ),
+        .target(name: "CFileIdentity", path: "Sources/Support/C/CFileIdentity"),
+        .target(name: "CProcess", path: "Sources/Support/C/CProcess"),
+        .systemLibrary(name: "CChecksum", path: "Sources/Support/C/CChecksum"),
+        .systemLibrary(name: "CPrefetch", path: "Sources/Support/C/CPrefetch"),
+        .target(name: "Utilities", path: "Sources/Support/Utilities", swiftSettings: settings),
+        library("Sources/Support/Checksum", ["CChecksum"]),
+        library("Sources/Support/Prometheus", [metrics]),
         library(
-            "RPC",
+            "Sources/Support/RPC",
             [deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
         ),
+        library("Sources/Support/Systemd", [logging, systemd]),
+
+        // Engine
         library(
-            "PeerLink",
-            ["Checksum", "ClusterIdentity", "RPC", logging, nioCore, nioPosix, nioSSL]
+            "Sources/Engine/DependencyEngine",
+            [deque, heap, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
         ),
-        library("Systemd", [logging, systemd]),
+        library("Sources/Engine/DependencyEngineTools", ["DependencyEngine", heap]),
+        library("Sources/Engine/DependencyEngineTesting", ["DependencyEngine", logging]),
+        library("Sources/Engine/EnginePlugins", ["DependencyEngine", logging]),
+
+        // Core: no I/O, clock, task, lock or logger
+        library("Sources/Core/Leases", ["CPrefetch", deque, heap]),
+        library("Sources/Core/Holding"),
+        library("Sources/Core/LeaseQueue", ["Leases", deque]),
+        library("Sources/Core/Consensus", [deque, raft]),
+
+        // Client
         library(
-            "HoldfastClient",
+            "Sources/Client/HoldfastClient",
             ["Holding", "RPC", logging, metrics, nioCore, nioPosix, nioSSL]
         ),
-        library("HoldfastLeadership", ["DependencyEngine", "HoldfastClient"]),
+        library("Sources/Client/HoldfastLeadership", ["DependencyEngine", "HoldfastClient"]),
+
+        // Agent
+        library("Sources/Agent/LogStore", ["CFileIdentity", "Checksum", "Consensus", sqlite]),
+        library("Sources/Agent/ClusterIdentity", [nioSSL, openSSL]),
         library(
-            "HoldfastResources",
+            "Sources/Agent/PeerLink",
+            ["Checksum", "ClusterIdentity", "RPC", logging, nioCore, nioPosix, nioSSL]
+        ),
+        library(
+            "Sources/Agent/HoldfastResources",
             [
                 "ClusterIdentity", "DependencyEngine", "LeaseQueue", "Leases", "PeerLink", heap, nioCore,
             ]
         ),
+        .target(
+            name: "Dashboard",
+            dependencies: ["Utilities"],
+            path: "Sources/Agent/Dashboard",
+            resources: [
+                "index.html", "style.css", "icon.svg", "operations.md", "app.js", "api.js", "dom.js", "cluster.js",
+                "leases.js", "workers.js",
+            ].map { .embedInCode("Page/\($0)") },
+            swiftSettings: settings
+        ),
+        library("Sources/Agent/AgentServices", ["DependencyEngine", metrics]),
+        library(
+            "Sources/Agent/HoldfastAgent",
+            [
+                "AgentServices", "APIServerManifold", "ClusterIdentity", "DataDirectoryManifold", "DependencyEngine",
+                "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
+                "HoldfastClient",
+                "HoldfastResources", "Holding", "IdentityManifold", "LeaderFlagManifold", "LeaseManagerManifold",
+                "Leases", "LogStore",
+                "LeaseTransportManifold", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
+                "PeerLinksManifold",
+                "Prometheus", "RaftManifold", "RPC", "ServiceNotifierManifold", "Systemd", lifecycle,
+                logging, metrics, nioCore, nioPosix, unixSignals,
+            ]
+        ),
 
-        // Workers
+        // The agent's workers
         manifold("DataDirectory", ["LogStore"]),
         manifold("Identity", ["ClusterIdentity"]),
         manifold("OperationHub", ["LeaseQueue", "Leases"]),
@@ -204,35 +248,10 @@ let package = Package(
             ]
         ),
 
-        // The agent
-        .target(
-            name: "Dashboard",
-            dependencies: ["Utilities"],
-            resources: [
-                "index.html", "style.css", "icon.svg", "operations.md", "app.js", "api.js", "dom.js", "cluster.js",
-                "leases.js", "workers.js",
-            ].map { .embedInCode("Page/\($0)") },
-            swiftSettings: settings
-        ),
-        library("AgentServices", ["DependencyEngine", metrics]),
-        library(
-            "HoldfastAgent",
-            [
-                "AgentServices", "APIServerManifold", "ClusterIdentity", "DataDirectoryManifold", "DependencyEngine",
-                "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
-                "HoldfastClient",
-                "HoldfastResources", "Holding", "IdentityManifold", "LeaderFlagManifold", "LeaseManagerManifold",
-                "Leases", "LogStore",
-                "LeaseTransportManifold", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
-                "PeerLinksManifold",
-                "Prometheus", "RaftManifold", "RPC", "ServiceNotifierManifold", "Systemd", lifecycle,
-                logging, metrics, nioCore, nioPosix, unixSignals,
-            ]
-        ),
-
-        // Executables
+        // Programs
+        library("Sources/Programs/CommandLineSupport", [argumentParser]),
         executable(
-            "holdfastd",
+            "Sources/Programs/holdfastd",
             [
                 "ClusterIdentity", "CProcess", "DependencyEngine", "DependencyEngineTools", "EnginePlugins",
                 "HoldfastAgent",
@@ -249,126 +268,87 @@ let package = Package(
             ]
         ),
         executable(
-            "holdfast",
+            "Sources/Programs/holdfast",
             [
                 "CommandLineSupport", "CProcess", "HoldfastClient", "RPC", "Systemd", argumentParser, nioCore, nioPosix,
             ]
         ),
+        library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast"]),
+
+        // Tools
+        library("Sources/Tools/Simulator", ["Consensus", "Holding", "LeaseQueue", "Leases", deque, heap]),
+        library("Sources/Tools/LoadReport", [histogram]),
         executable(
-            "leaseclaimer",
+            "Sources/Tools/leaseclaimer",
             [
                 "CommandLineSupport", "HoldfastClient", "LoadReport", "RPC", argumentParser, deque, heap,
                 histogram, nioCore, nioPosix, nioSSL,
             ]
         ),
-        // Contains the programs that `make run` needs, so that one command builds both.
-        library("ClusterPrograms", ["holdfastd", "holdfast"]),
-        executable("simulate", ["Simulator", argumentParser]),
-        executable(
-            "benchmarks",
-            [
+        executable("Sources/Tools/simulate", ["Simulator", argumentParser]),
+
+        // Benchmarks
+        .executableTarget(
+            name: "benchmarks",
+            dependencies: [
                 // Programs that the benchmarks start.
                 "holdfastd", "holdfast", "leaseclaimer",
                 "HoldfastResources", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastAgent",
                 "HoldfastClient",
                 "LeaseQueue", "Leases", "LoadReport", "LogStore", "MetricsClient", "PeerLink", "Prometheus", "RPC",
-                "RaftManifold",
+                "RaftManifold", "Utilities",
                 argumentParser, histogram, lifecycle, logging, nioCore, nioPosix, nioSSL,
             ],
             path: "Benchmarks",
-            exclude: ["Peers"]
+            exclude: ["Peers"],
+            swiftSettings: settings
         ),
 
-        // Tests
-        .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: settings),
-        .target(
-            name: "PeerTesting",
-            dependencies: [
-                "ClusterIdentity", "HoldfastResources", "PeerLink", "RPC", logging, nioCore, nioHTTP1,
-                nioPosix,
-            ],
-            path: "Tests/PeerTesting",
-            swiftSettings: settings
-        ),
-        .target(
-            name: "MetricsClient",
-            dependencies: ["Prometheus", nioCore, nioHTTP1, nioPosix, nioSSL],
-            path: "Tests/MetricsClient",
-            swiftSettings: settings
-        ),
-        .target(
-            name: "Fuzzing",
-            dependencies: [
-                "APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastResources", "Leases",
-                "LeaseTransportManifold", "PeerLink", "RPC", logging, nioCore, nioEmbedded, nioHTTP1,
-                nioPosix,
-            ],
-            path: "Tests/Fuzzing/Targets",
-            swiftSettings: settings
-        ),
-        executable("fuzz", ["Fuzzing"], path: "Tests/Fuzzing/Program"),
-        tests("FuzzingTests", ["Fuzzing"]),
-        // A program that DependencyEngineTests starts.
-        executable("EngineProcess", ["DependencyEngine", logging], path: "Tests/EngineProcess"),
+        // Tests: Engine
+        executable("Tests/Engine/EngineProcess", ["DependencyEngine", logging]),
         tests(
-            "DependencyEngineTests",
+            "Tests/Engine/DependencyEngineTests",
             [
                 "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EngineProcess", lifecycle,
                 logging, metrics, metricsTestKit,
             ]
         ),
         tests(
-            "EnginePluginsTests",
+            "Tests/Engine/EnginePluginsTests",
             ["EnginePlugins", "DependencyEngine", "DependencyEngineTools", logging]
         ),
         tests(
-            "DocumentationTests",
+            "Tests/Engine/DocumentationTests",
             [
                 "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins", lifecycle,
                 logging, metrics, metricsTestKit, unixSignals,
             ]
         ),
-        tests("UtilitiesTests", []),
-        tests("ChecksumTests", ["Checksum"]),
-        tests("LeasesTests", ["Leases"]),
-        tests("LeaseQueueTests", ["LeaseQueue", "Leases"]),
-        tests("ConsensusTests", ["Consensus", "Simulator", raft]),
-        tests("SimulationTests", ["Simulator", "Consensus", "Leases"]),
-        tests("PrometheusTests", ["MetricsClient", "Prometheus", metrics]),
-        tests("LogStoreTests", ["LogStore", "Consensus"]),
-        tests("ClusterIdentityTests", ["ClusterIdentity", nioSSL]),
-        tests(
-            "RPCTests",
+
+        // Tests: Core
+        tests("Tests/Core/LeasesTests", ["Leases"]),
+        tests("Tests/Core/LeaseQueueTests", ["LeaseQueue", "Leases"]),
+        tests("Tests/Core/ConsensusTests", ["Consensus", "Simulator", raft]),
+
+        // Tests: Agent
+        library(
+            "Tests/Agent/PeerTesting",
             [
-                "RPC", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL,
-                nioWebSocket,
+                "ClusterIdentity", "HoldfastResources", "PeerLink", "RPC", logging, nioCore, nioHTTP1,
+                nioPosix,
             ]
         ),
+        tests("Tests/Agent/LogStoreTests", ["LogStore", "Consensus"]),
+        tests("Tests/Agent/ClusterIdentityTests", ["ClusterIdentity", nioSSL]),
         tests(
-            "PeerLinkTests",
+            "Tests/Agent/PeerLinkTests",
             ["PeerLink", "ClusterIdentity", "PeerTesting", nioCore, nioEmbedded, nioPosix]
         ),
-        tests("LoadReportTests", ["LoadReport"]),
+
+        // Tests: Manifolds
+        tests("Tests/Manifolds/ServiceNotifierManifoldTests", ["ServiceNotifierManifold", "HoldfastResources"]),
         tests(
-            "LeaseClaimerTests",
-            [
-                "CommandLineSupport", "HoldfastClient", "leaseclaimer", "LoadReport", "RPC", argumentParser, nioCore,
-                nioHTTP1, nioPosix, nioSSL,
-            ]
-        ),
-        // A program that IntegrationTests starts.
-        executable("SystemdProcess", ["Systemd", logging, systemd], path: "Tests/SystemdProcess"),
-        tests("SystemdTests", ["Systemd", logging]),
-        tests("ServiceNotifierManifoldTests", ["ServiceNotifierManifold", "HoldfastResources"]),
-        tests(
-            "HoldfastClientTests",
-            [
-                "HoldfastClient", "Holding", "RPC", logging, metrics, metricsTestKit, nioCore, nioHTTP1,
-                nioPosix, nioSSL,
-            ]
-        ),
-        tests(
-            "ManifoldTests",
+            "Tests/Manifolds/ManifoldTests",
             [
                 "ClusterIdentity", "DependencyEngine", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
                 "HoldfastResources",
@@ -379,7 +359,7 @@ let package = Package(
             ]
         ),
         tests(
-            "RaftManifoldTests",
+            "Tests/Manifolds/RaftManifoldTests",
             [
                 "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastResources", "LeaseQueue", "Leases",
                 "LogStore", "PeerLink", "PeerTesting", "RaftManifold", logging, nioCore,
@@ -387,14 +367,25 @@ let package = Package(
             ]
         ),
         tests(
-            "APIServerManifoldTests",
+            "Tests/Manifolds/APIServerManifoldTests",
             [
                 "APIServerManifold", "ClusterIdentity", "DependencyEngine", "HoldfastResources", "LeaseQueue",
                 "Leases", "PeerLink", "RPC", logging, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
+
+        // Tests: Client
         tests(
-            "IntegrationTests",
+            "Tests/Client/HoldfastClientTests",
+            [
+                "HoldfastClient", "Holding", "RPC", logging, metrics, metricsTestKit, nioCore, nioHTTP1,
+                nioPosix, nioSSL,
+            ]
+        ),
+
+        // Tests: Programs
+        tests(
+            "Tests/Programs/IntegrationTests",
             [
                 "AgentServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine", "EnginePlugins",
                 "HoldfastAgent",
@@ -403,6 +394,43 @@ let package = Package(
                 metrics, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
+
+        // Tests: Tools
+        library(
+            "Tests/Tools/Fuzzing/FuzzTargets",
+            [
+                "APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastResources", "Leases",
+                "LeaseTransportManifold", "PeerLink", "RPC", logging, nioCore, nioEmbedded, nioHTTP1,
+                nioPosix,
+            ]
+        ),
+        executable("Tests/Tools/Fuzzing/fuzz", ["FuzzTargets"]),
+        tests("Tests/Tools/FuzzingTests", ["FuzzTargets"]),
+        tests("Tests/Tools/SimulationTests", ["Simulator", "Consensus", "Leases"]),
+        tests("Tests/Tools/LoadReportTests", ["LoadReport"]),
+        tests(
+            "Tests/Tools/LeaseClaimerTests",
+            [
+                "CommandLineSupport", "HoldfastClient", "leaseclaimer", "LoadReport", "RPC", argumentParser, nioCore,
+                nioHTTP1, nioPosix, nioSSL,
+            ]
+        ),
+
+        // Tests: Support
+        library("Tests/Support/TestSupport"),
+        library("Tests/Support/MetricsClient", ["Prometheus", nioCore, nioHTTP1, nioPosix, nioSSL]),
+        tests("Tests/Support/UtilitiesTests", []),
+        tests("Tests/Support/ChecksumTests", ["Checksum"]),
+        tests("Tests/Support/PrometheusTests", ["MetricsClient", "Prometheus", metrics]),
+        tests(
+            "Tests/Support/RPCTests",
+            [
+                "RPC", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL,
+                nioWebSocket,
+            ]
+        ),
+        executable("Tests/Support/SystemdProcess", ["Systemd", logging, systemd]),
+        tests("Tests/Support/SystemdTests", ["Systemd", logging]),
     ],
     swiftLanguageModes: [.v6]
 )

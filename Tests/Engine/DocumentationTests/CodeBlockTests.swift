@@ -39,7 +39,7 @@ import Testing
 
 /// The root directory of the package.
 private let root = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
-    .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
+    .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
 
 /// All files below `folder` whose names end with `suffix`. Hidden directories are skipped.
 private func files(below folder: String, suffix: String) throws -> [URL] {
@@ -109,7 +109,7 @@ struct CompiledFile {
     var lines: [String]
 
     static func all() throws -> [CompiledFile] {
-        let found = try ["Examples", "Tests/DocumentationTests"].flatMap { try files(below: $0, suffix: ".swift") }
+        let found = try ["Examples", "Tests/Engine/DocumentationTests"].flatMap { try files(below: $0, suffix: ".swift") }
         return try found.map { file in
             CompiledFile(path: file.path, lines: try DocumentationTests.lines(of: file).map(Self.lineForUsers))
         }

@@ -126,7 +126,7 @@ import Utilities
 
     private static func text(of file: String) throws -> String {
         try String(
-            contentsOf: URL(filePath: #filePath).appending(path: "../../../\(file)").standardized,
+            contentsOf: URL(filePath: #filePath).appending(path: "../../../../\(file)").standardized,
             encoding: .utf8
         )
     }

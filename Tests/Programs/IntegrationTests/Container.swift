@@ -4,7 +4,7 @@ import Testing
 
 /// The files of the source tree.
 enum Project {
-    static let root = URL(filePath: #filePath).appending(path: "../../..").standardized
+    static let root = URL(filePath: #filePath).appending(path: "../../../..").standardized
 
     static func text(_ file: String) throws -> String {
         try String(contentsOf: self.root.appending(path: file), encoding: .utf8)

@@ -1,5 +1,5 @@
 import Foundation
-import Fuzzing
+import FuzzTargets
 import Testing
 
 @Suite struct CorpusTests {

@@ -150,9 +150,7 @@ import Testing
 struct PluginWorkshop {
     let directory: String
     private let sdk: String
-    /// The root directory of this package.
-    private let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-        .deletingLastPathComponent().path
+    private let root = Project.root.path
 
     init(_ cluster: TestCluster) throws {
         self.directory = "\(cluster.directory)/plugins"

@@ -1,7 +1,7 @@
 // The program of `make fuzz`. It passes its arguments to libFuzzer, which is linked only in that build.
 
 #if FUZZING
-    import Fuzzing
+    import FuzzTargets
     import Glibc
 
     @_silgen_name("LLVMFuzzerRunDriver")

@@ -171,7 +171,7 @@ import Testing
             let versions = ["2.9.49.1", "3.6.1.3"]
             let clients = try versions.map {
                 try shell.start(
-                    "exec \(Self.tools)/juju-\($0)/bin/python \(Project.root.path)/Tests/JujuClient/client.py \($0)"
+                    "exec \(Self.tools)/juju-\($0)/bin/python \(Project.root.path)/Tests/Programs/JujuClient/client.py \($0)"
                 )
             }
             // The clients create these files, and wait until they are removed.
