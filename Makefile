@@ -1,4 +1,4 @@
-# The commands for users and developers. Each command first installs the system packages that it needs. See README.md.
+# The commands for users and developers. Each command first installs the system packages that it needs. See CONTRIBUTING.md.
 
 SWIFT_RELEASE := swift build -c release
 SEEDS ?= 300
@@ -15,15 +15,22 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 # delay tests with sockets.
 COMPUTING := ^(ConsensusTests|LeasesTests|LeaseQueueTests|LogStoreTests|SimulationTests|FuzzingTests)[.]
 PROCESSES := ^IntegrationTests[.]
+# The tests with real processes that `make test` runs. `make test-all` also runs the others.
+CLUSTER := $(PROCESSES)(CommandTests|ElectionTests|FailoverTests|PluginServicesTests|SessionTests|TransportTests)
+LONG_SIMULATIONS := ^SimulationTests[.](LibraftWorkaroundTests|SabotageTests|ClusterTests/coverage)
 # Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 # Debian's own Python, which has the package python3-selenium.
 BROWSER_PYTHON := /usr/bin/python3 -B
 
-.PHONY: bench-blocked bench-members screenshots bench-dashboard deb image test-debian test-upgrade plugin-sdk setup build run clean-run test examples docs lint simulate faults bench bench-juju bench-api bench-peers fuzz format
+NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
+	test test-all build-tests test-logic test-modules test-cluster test-processes test-browser test-simulations test-consumer \
+	test-debian test-upgrade bench bench-juju bench-api bench-blocked bench-members bench-peers bench-dashboard
+
+.PHONY: setup clean-run lint format $(NEED_SETUP)
 
 setup:
-	@Scripts/setup $(filter test faults bench-api bench-peers bench-dashboard screenshots deb image test-debian,$(MAKECMDGOALS))
+	@Scripts/setup $(MAKECMDGOALS)
 
 clean-run:
 	rm -rf run
@@ -31,12 +38,13 @@ clean-run:
 ifeq ($(HOLDFAST_SETUP),print)
 
 # Only print what the setup would do.
-build run test simulate faults bench bench-juju bench-api bench-blocked bench-members bench-peers bench-dashboard screenshots fuzz docs examples plugin-sdk deb image test-debian test-upgrade: setup
+$(NEED_SETUP): setup
 
 else
 
 # SwiftPM can build only one target in a call. This target depends on the two programs that a cluster needs.
 run: setup
+	@[ -x .build/release/holdfastd ] || echo "The first build takes about 10 minutes on two cores. Later starts take seconds."
 	$(SWIFT_RELEASE) --target ClusterPrograms
 	@Scripts/run-cluster
 
@@ -52,7 +60,7 @@ deb: setup
 image: deb
 	Scripts/image holdfast.deb holdfast-image.tar
 
-# Tests the package and the image on new installations of Debian. `make test` tests only a debug build, and only on this system.
+# Tests the package and the image on new installations of Debian. `make test-all` tests only a debug build, and only on this system.
 test-debian: image
 	swift build --build-tests
 	Scripts/test-debian holdfast.deb holdfast-image.tar
@@ -74,29 +82,48 @@ simulate: setup
 faults: build
 	Scripts/lease-run-faults --rounds $(ROUNDS)
 
-test: setup lint
+test: setup
+	@Scripts/steps lint build-tests test-logic test-modules test-cluster
+
+test-all: setup
+	@Scripts/steps test test-processes test-browser test-simulations simulate docs examples test-consumer
+
+build-tests: setup
 	swift build --build-tests
+
+test-logic: build-tests
+	swift test --skip-build --filter '$(COMPUTING)' --skip '$(LONG_SIMULATIONS)'
+
+test-modules: build-tests
+	@Scripts/test-compiler-messages
+	$(FEW_AT_ONCE) swift test --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'
+
+test-cluster: build-tests
+	swift test --skip-build --filter '$(CLUSTER)'
+
+test-processes: build-tests
 	swift build --product generate-manual
 	@Scripts/test-alerts
 	@Scripts/install-juju-clients
-	@Scripts/test-compiler-messages
-	swift test --skip-build --filter '$(COMPUTING)'
-	$(FEW_AT_ONCE) swift test --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'
-	swift test --skip-build --filter '$(PROCESSES)'
+	swift test --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)'
+
+test-browser: build-tests
 	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Agent/Dashboard
-	@$(MAKE) --no-print-directory simulate
-	@$(MAKE) --no-print-directory docs examples
+
+test-simulations: build-tests
+	swift test --skip-build --filter '$(LONG_SIMULATIONS)'
+
+test-consumer: setup
+	@Scripts/test-consumer
 
 # The documentation as a website. See Scripts/docs.
 docs: setup
 	@Scripts/docs
 
-# Builds all packages in Examples/ and runs their tests. Before that, runs a new package that depends on the engine by
-# URL and version.
+# Checks the manifests in Examples/, and builds and tests their sources as a part of this package; see Package.swift.
 examples: setup
-	@Scripts/test-consumer
-	swift build --product holdfastd
-	@for package in Examples/*/Package.swift; do Scripts/example "$$package" || exit 1; done
+	for package in Examples/*/Package.swift; do swift package --package-path "$${package%/*}" describe >/dev/null || exit 1; done
+	HOLDFAST_EXAMPLES=1 PATH="$(CURDIR)/.build/debug:$$PATH" swift test --filter '^(Bookmarks|LeaderWorker|Quotes)Tests[.]'
 
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of
 # connections.

@@ -434,3 +434,41 @@ let package = Package(
     ],
     swiftLanguageModes: [.v6]
 )
+
+// MARK: Examples
+
+// Each example is a package of its own. `make examples` adds their targets to this package instead, so that the dependencies are
+// compiled only once.
+if Context.environment["HOLDFAST_EXAMPLES"] != nil {
+    package.dependencies += [
+        .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
+        .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
+    ]
+    func addExample(_ name: String, in folder: String, hasTests: Bool = true, _ dependencies: [Target.Dependency]) {
+        package.targets.append(
+            .executableTarget(
+                name: name,
+                dependencies: ["DependencyEngine"] + dependencies,
+                path: "Examples/\(folder)/Sources",
+                packageAccess: false
+            )
+        )
+        guard hasTests else { return }
+        package.targets.append(
+            .testTarget(
+                name: "\(name)Tests",
+                dependencies: [.target(name: name), "DependencyEngineTesting"],
+                path: "Examples/\(folder)/Tests",
+                packageAccess: false
+            )
+        )
+    }
+    addExample(
+        "Bookmarks",
+        in: "Bookmarks",
+        ["DependencyEngineTools", agentProduct("GRDB", "GRDB.swift"), agentProduct("Hummingbird", "hummingbird")]
+    )
+    addExample("LeaderWorker", in: "LeaderWorker", ["HoldfastClient", "HoldfastLeadership"])
+    addExample("Quotes", in: "Tutorial", [nioCore, nioPosix])
+    addExample("Tides", in: "FirstSteps", hasTests: false, [])
+}

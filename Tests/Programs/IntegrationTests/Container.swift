@@ -28,7 +28,7 @@ enum Container {
         if let path = ProcessInfo.processInfo.environment["HOLDFAST_TEST_PACKAGE"] { return URL(filePath: path) }
         let file = program("holdfast.deb")
         let status = try await Self.start("deb", file.deletingLastPathComponent().path, file.path).status()
-        try #require(status == 0, "cannot create the package: 'make test' builds and installs what it needs")
+        try #require(status == 0, "cannot create the package: 'make test-processes' builds and installs what it needs")
         return file
     }
 
