@@ -137,7 +137,7 @@ bench-juju: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	.build/release/benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick --output run/juju/quick.html)
 
-# Compares Holdfast with etcd, in RUNS alternations of about a minute each.
+# Compares Holdfast with etcd, in RUNS alternations of about two minutes each.
 bench-peers: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	Scripts/bench-peers $(RUNS)

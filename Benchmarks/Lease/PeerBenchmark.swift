@@ -1,34 +1,43 @@
 import FoundationEssentials
+import HoldfastClient
 import LoadReport
 
-/// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes, and the clients
-/// use 16 connections to the leader.
+/// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes.
 ///
 /// `etcd` and `etcdbench` must be on the `PATH`; see `Scripts/bench-peers`.
 struct PeerBenchmark {
     let runs: Int
     let children: ChildProcesses
 
+    private enum Client {
+        /// The client library takes and releases leases with the role `user`. It knows all controllers.
+        case library(tasks: Int, leases: Int)
+        /// `leaseclaimer` runs with these arguments and the role `admin`. It has 16 connections to the leader.
+        case generator(String)
+    }
+
     private struct Work {
         var name: String
         /// The operation of `etcdbench`, and the number of calls in flight.
         var etcd: String
-        /// The arguments of `leaseclaimer`.
-        var holdfast: String
+        var holdfast: Client
         var isLatency = false
     }
 
     private static let seconds = 4
     private static let works = [
-        Work(name: "claims", etcd: "claim:256", holdfast: "--mix claim=1 --in-flight 256"),
-        Work(name: "extensions", etcd: "extend:256", holdfast: "--mix extend=1 --in-flight 256"),
-        Work(name: "bulk", etcd: "batch128:32", holdfast: "--mix extend=1 --in-flight 4096 --bulk 128"),
-        Work(name: "one-claim", etcd: "claim:1", holdfast: "--mix claim=1 --in-flight 1", isLatency: true),
+        Work(name: "locks-1", etcd: "lock:1", holdfast: .library(tasks: 1, leases: 1)),
+        Work(name: "locks-256", etcd: "lock:256", holdfast: .library(tasks: 256, leases: 256)),
+        Work(name: "locks-shared", etcd: "lockshared:8", holdfast: .library(tasks: 8, leases: 1)),
+        Work(name: "claims", etcd: "claim:256", holdfast: .generator("--mix claim=1 --in-flight 256")),
+        Work(name: "extensions", etcd: "extend:256", holdfast: .generator("--mix extend=1 --in-flight 256")),
+        Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
+        Work(name: "one-claim", etcd: "claim:1", holdfast: .generator("--mix claim=1 --in-flight 1"), isLatency: true),
         // etcd answers these from memory. Holdfast collects and replicates them, so it needs more of them in flight.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",
-            holdfast: "--mix extend=1 --in-flight 4096 --namespace session --timeout 400ms"
+            holdfast: .generator("--mix extend=1 --in-flight 4096 --namespace session --timeout 400ms")
         ),
     ]
 
@@ -66,19 +75,61 @@ struct PeerBenchmark {
 
     private func measureHoldfast(_ work: Work) async throws -> Double {
         try await LocalCluster.with(self.children) { cluster in
-            func run(_ more: String) async throws -> LoadResult {
-                // As with etcd, no lease expires during a run.
-                let arguments =
-                    "\(work.holdfast) --leases 10000 --claim-time 1h --fresh-time 1h --connections 16 \(more)"
-                return try await LoadProcess(arguments, on: cluster, only: cluster.leader(), self.children).result()
+            switch work.holdfast {
+            case .library(let tasks, let leases): try await self.lockCycles(tasks: tasks, leases: leases, on: cluster)
+            case .generator(let flags): try await self.generateLoad(flags, isLatency: work.isLatency, on: cluster)
             }
-            // As with etcd, the first second is not measured. `grantedPerSecond` also leaves out the last one.
-            guard work.isLatency else {
-                return try await run("--for \(Self.seconds + 2)s").grantedPerSecond(of: "claim", "extend")
-            }
-            _ = try await run("--for 1s --prefix warm-up")
-            return try await run("--for \(Self.seconds)s").latency(of: "claim").p50
         }
+    }
+
+    /// Returns how often the tasks take and release a lease in a second. As with etcd, the first second is not measured.
+    private func lockCycles(tasks: Int, leases: Int, on cluster: LocalCluster) async throws -> Double {
+        let (file, log) = (cluster.file("alice.json"), cluster.file("account.log"))
+        let command = [
+            try LocalCluster.program("holdfast"), "account", "add", "alice", "--role", "user", "--save", file,
+        ]
+        let child = try await self.children.spawn(
+            command,
+            log: log,
+            environment: ["HOLDFAST_CONFIG": cluster.clientFile]
+        )
+        guard await self.children.status(of: child) == 0 else {
+            throw BenchmarkError("cannot add an account: see \(log)")
+        }
+        let clients = try (0..<min(tasks, 16)).map { _ in try LeaseClient(.load(path: file)) }
+        let start = ContinuousClock.now + .seconds(1)
+        let measured = start..<start + .seconds(Self.seconds)
+        let cycles = try await withThrowingTaskGroup(of: Int.self) { group in
+            for task in 0..<tasks {
+                group.addTask {
+                    var cycles = 0
+                    while .now < measured.upperBound {
+                        try await clients[task % clients.count].withLease(Lease("lock-\(task % leases)")) { _ in }
+                        if measured.contains(.now) { cycles += 1 }
+                    }
+                    return cycles
+                }
+            }
+            var total = 0
+            for try await cycles in group { total += cycles }
+            return total
+        }
+        for client in clients { await client.close() }
+        return Double(cycles) / Double(Self.seconds)
+    }
+
+    private func generateLoad(_ flags: String, isLatency: Bool, on cluster: LocalCluster) async throws -> Double {
+        func run(_ more: String) async throws -> LoadResult {
+            // As with etcd, no lease expires during a run.
+            let arguments = "\(flags) --leases 10000 --claim-time 1h --fresh-time 1h --connections 16 \(more)"
+            return try await LoadProcess(arguments, on: cluster, only: cluster.leader(), self.children).result()
+        }
+        // As with etcd, the first second is not measured. `grantedPerSecond` also leaves out the last one.
+        guard isLatency else {
+            return try await run("--for \(Self.seconds + 2)s").grantedPerSecond(of: "claim", "extend")
+        }
+        _ = try await run("--for 1s --prefix warm-up")
+        return try await run("--for \(Self.seconds)s").latency(of: "claim").p50
     }
 }
 

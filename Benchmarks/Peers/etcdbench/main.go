@@ -5,6 +5,8 @@
 //	extend     a transaction that puts one of 10,000 keys with a lease, if its value is unchanged
 //	batch128   a transaction with 128 puts, which is etcd's default limit; counted as 128 operations
 //	keepalive  a message on an open stream; the leader answers from memory, and replicates nothing
+//	lock       takes and releases a mutex of the worker's own; the clients know all three servers
+//	lockshared the same with one mutex for all workers
 package main
 
 import (
@@ -26,6 +28,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
+	"go.etcd.io/etcd/clientv3/concurrency"
 	pb "go.etcd.io/etcd/etcdserver/etcdserverpb"
 )
 
@@ -159,6 +162,19 @@ func (b *bench) worker(op string, w int) (func() error, int) {
 			_, err := cli.Txn(ctx).Then(ops...).Commit()
 			return err
 		}, n
+	case "lock", "lockshared":
+		session, err := concurrency.NewSession(cli)
+		must(err)
+		if op == "lockshared" {
+			w = 0
+		}
+		mutex := concurrency.NewMutex(session, fmt.Sprint("/lock-", w))
+		return func() error {
+			if err := mutex.Lock(ctx); err != nil {
+				return err
+			}
+			return mutex.Unlock(ctx)
+		}, 1
 	case "keepalive":
 		s, err := pb.NewLeaseClient(cli.ActiveConnection()).LeaseKeepAlive(ctx)
 		must(err)
@@ -229,11 +245,14 @@ func main() {
 	secs := flag.Float64("secs", 10, "seconds per cell, after 1 s warm-up")
 	conns := flag.Int("conns", 16, "client connections, at most one per worker")
 	flag.Parse()
-	ep := leaderOf(start(*dir))
+	eps := start(*dir)
+	if leader := leaderOf(eps); !strings.HasPrefix(*cells, "lock") {
+		eps = []string{leader}
+	}
 	ctx := context.Background()
 	b := &bench{value: `{"v":1,"op":"extend","h":"app-00001/0","d":60000000000,"pad":"` + strings.Repeat("x", 56) + `"}`}
 	for i := 0; i < *conns; i++ {
-		c, err := clientv3.New(clientv3.Config{Endpoints: []string{ep}, DialTimeout: 5 * time.Second})
+		c, err := clientv3.New(clientv3.Config{Endpoints: eps, DialTimeout: 5 * time.Second})
 		must(err)
 		b.clients = append(b.clients, c)
 	}
