@@ -13,7 +13,7 @@ struct DelayedCallTests {
 
         init() throws {
             self.handler = RPCClientHandler(eventLoop: self.channel.eventLoop)
-            try self.channel.pipeline.syncOperations.addHandler(self.handler)
+            try self.handler.socket.install(on: self.channel, owner: self.handler)
         }
 
         /// Starts a call whose message is its id.
@@ -28,15 +28,10 @@ struct DelayedCallTests {
         /// Advances the clock, and returns the messages of each write since the last call.
         func writes(afterMilliseconds milliseconds: Int64 = 0) throws -> [[String]] {
             self.channel.embeddedEventLoop.advanceTime(by: .milliseconds(milliseconds))
-            var reader = WebSocketReader(
-                role: .server,
-                limits: .init(frameBytes: 9, messageBytes: 9, framesPerMessage: 1)
-            )
+            let server = try EmbeddedWebSocket(.server)
             var writes: [[String]] = []
             while let bytes = try self.channel.readOutbound(as: ByteBuffer.self) {
-                reader.append(bytes)
-                writes.append([])
-                while case .text(let text) = try reader.next() { writes[writes.count - 1].append(String(buffer: text)) }
+                writes.append(try server.receive(bytes))
             }
             return writes
         }

@@ -26,13 +26,13 @@ struct HTTPServerTests {
             var bytes = ByteBuffer()
             for (index, byte) in text.utf8.enumerated() {
                 var frame = ByteBuffer()
-                let kind: WebSocketFrameKind = index == 0 ? .text : .continuation
-                frame.writeWebSocketFrame(kind, ByteBuffer(bytes: [byte]), mask: 7)
+                let kind: WebSocketOpcode = index == 0 ? .text : .continuation
+                frame.writeWebSocketFrame(kind, ByteBuffer(bytes: [byte]))
                 if index < text.utf8.count - 1 {
-                    frame.setInteger(kind.rawValue, at: frame.readerIndex)
+                    frame.setInteger(UInt8(webSocketOpcode: kind), at: frame.readerIndex)
                 }
                 bytes.writeBuffer(&frame)
-                if index == 5 { bytes.writeWebSocketFrame(.ping, ByteBuffer(string: "hello"), mask: 7) }
+                if index == 5 { bytes.writeWebSocketFrame(.ping, ByteBuffer(string: "hello")) }
             }
             try await socket.send(bytes)
             #expect(await socket.next() == .init(opcode: .pong, text: "hello"))
@@ -71,20 +71,20 @@ struct HTTPServerTests {
         var limits = HTTPServerLimits()
         limits.messageBytes = 1_500
         try await ServerFixture.with(limits: limits) { fixture in
-            func frame(_ kind: WebSocketFrameKind, _ text: String, mask: UInt32? = 7) -> ByteBuffer {
+            func frame(_ kind: WebSocketOpcode, _ text: String, isMasked: Bool = true) -> ByteBuffer {
                 var buffer = ByteBuffer()
-                buffer.writeWebSocketFrame(kind, ByteBuffer(string: text), mask: mask)
+                buffer.writeWebSocketFrame(kind, ByteBuffer(string: text), isMasked: isMasked)
                 return buffer
             }
             var tooLong = frame(.text, String(repeating: " ", count: 900))
-            tooLong.setInteger(WebSocketFrameKind.text.rawValue, at: 0)
+            tooLong.setInteger(UInt8(webSocketOpcode: .text), at: 0)
             tooLong.writeImmutableBuffer(frame(.continuation, String(repeating: " ", count: 900)))
             let cutPing = ByteBuffer(bytes: [0x09, 0x80, 0, 0, 0, 0])
             let cases: [(ByteBuffer, Int)] = [
                 (frame(.text, "not json"), 1007),
                 (frame(.text, #"{"request-id":1,"response":{}}"#), 1002),
                 (frame(.binary, Self.request(1)), 1003),
-                (frame(.text, Self.request(1), mask: nil), 1002),
+                (frame(.text, Self.request(1), isMasked: false), 1002),
                 (frame(.text, String(repeating: "x", count: 1_501)), 1009),
                 (tooLong, 1009),
                 (cutPing, 1002),
@@ -104,7 +104,7 @@ struct HTTPServerTests {
         try await ServerFixture.with { fixture in
             let socket = try await fixture.webSocket()
             var close = ByteBuffer()
-            close.writeWebSocketClose(code: 1_000, reason: "bye", mask: 7)
+            close.writeWebSocketFrame(.connectionClose, ByteBuffer(integer: UInt16(1_000)))
             try await socket.send(close)
             #expect(await socket.next()?.closeCode == 1000)
             #expect(await socket.next() == nil)
@@ -463,7 +463,7 @@ struct HTTPServerTests {
             #expect(await busy.next()?.text == #"{"request-id":1,"response":{"late":true}}"#)
             #expect(await busy.next()?.closeCode == 1001)
             var closeReply = ByteBuffer()
-            closeReply.writeWebSocketClose(code: 1_001, reason: "", mask: 7)
+            closeReply.writeWebSocketFrame(.connectionClose, ByteBuffer(integer: UInt16(1_001)))
             try await busy.send(closeReply)
             await closed
             #expect(fixture.server.connectionCount == 0)

@@ -42,7 +42,7 @@ struct LimitTests {
             #expect(await socket.next()?.text == #"{"request-id":1,"response":{}}"#)
             // The header of the frame is enough to reject it.
             var frame = ByteBuffer()
-            frame.writeWebSocketFrame(.text, ByteBuffer(string: self.request(2, bytes: limit + 1)), mask: 7)
+            frame.writeWebSocketFrame(.text, ByteBuffer(string: self.request(2, bytes: limit + 1)))
             try await socket.send(try #require(frame.readSlice(length: 100)))
             #expect(await socket.next()?.closeCode == 1009)
         }
@@ -55,7 +55,7 @@ struct LimitTests {
             let socket = try await fixture.webSocket(path: "/anonymous")
             var frames = ByteBuffer()
             for text in [self.request(1, "Hold"), self.request(2), #"{"request-id":3,"#] {
-                frames.writeWebSocketFrame(.text, ByteBuffer(string: text), mask: 7)
+                frames.writeWebSocketFrame(.text, ByteBuffer(string: text))
             }
             try await socket.send(frames)
             try await eventually { handler.replies.values.first }.succeed()
@@ -163,8 +163,9 @@ struct LimitTests {
         try await ServerFixture.with(router: ServerFixture.serving(budget: budget) { _ in Holding() }) { fixture in
             let (small, large) = (try await fixture.webSocket(), try await fixture.webSocket())
             var frame = ByteBuffer()
-            frame.writeWebSocketFrame(.text, ByteBuffer(string: self.request(1, bytes: 200_000)), mask: 7)
-            try? await large.send(try #require(frame.readSlice(length: 100_001)))
+            frame.writeWebSocketFrame(.text, ByteBuffer(string: self.request(1, bytes: 200_000)))
+            let headerBytes = frame.readableBytes - 200_000
+            try? await large.send(try #require(frame.readSlice(length: headerBytes + 100_001)))
             #expect(await large.next() == nil)
             try await small.send(.text, self.request(1))
             #expect(await small.next()?.opcode == .text)
@@ -248,7 +249,7 @@ struct LimitTests {
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         var bytes = ByteBuffer(string: "GET /api HTTP/1.1\r\nconnection: upgrade\r\nupgrade: websocket\r\n")
         bytes.writeString("sec-websocket-version: 13\r\nsec-websocket-key: a\r\n\r\n")
-        bytes.writeWebSocketFrame(.text, ByteBuffer(string: self.request(1, "Hold", bytes: 5_000)), mask: 1)
+        bytes.writeWebSocketFrame(.text, ByteBuffer(string: self.request(1, "Hold", bytes: 5_000)))
         try channel.writeInbound(bytes)
         channel.embeddedEventLoop.run()
         #expect(handler.replies.values.count == 1)

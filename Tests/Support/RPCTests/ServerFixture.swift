@@ -175,9 +175,9 @@ struct RawWebSocket {
 
     func send(_ bytes: ByteBuffer) async throws { try await self.channel.writeAndFlush(bytes) }
 
-    func send(_ kind: WebSocketFrameKind, _ text: String) async throws {
+    func send(_ kind: WebSocketOpcode, _ text: String) async throws {
         var buffer = ByteBuffer()
-        buffer.writeWebSocketFrame(kind, ByteBuffer(string: text), mask: 7)
+        buffer.writeWebSocketFrame(kind, ByteBuffer(string: text))
         try await self.send(buffer)
     }
 

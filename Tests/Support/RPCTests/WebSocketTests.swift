@@ -1,44 +1,32 @@
 import NIOCore
+import NIOEmbedded
+import NIOWebSocket
 import Testing
 
 @testable import RPC
 
 @Suite("WebSocket frames")
 struct WebSocketTests {
-    /// Returns a frame, which is masked unless `mask` is `nil`. `flags` contains the upper four bits of its first byte.
+    /// Returns a frame. `flags` contains the upper four bits of its first byte.
     /// `0x80` means that the frame is the last one of its message, and 0 that more frames follow.
     private func frame(
-        _ kind: WebSocketFrameKind,
+        _ kind: WebSocketOpcode,
         _ text: String,
         flags: UInt8 = 0x80,
-        mask: UInt32? = 0x0102_0304
+        isMasked: Bool = true
     ) -> ByteBuffer {
         var buffer = ByteBuffer()
-        buffer.writeWebSocketFrame(kind, ByteBuffer(string: text), mask: mask)
-        buffer.setInteger(flags | kind.rawValue, at: 0)
+        buffer.writeWebSocketFrame(kind, ByteBuffer(string: text), isMasked: isMasked)
+        buffer.setInteger(flags | UInt8(webSocketOpcode: kind), at: 0)
         return buffer
     }
 
-    /// Reads `frames` as if they arrived on a connection, and returns the texts of all messages and pings.
-    private func read(_ frames: [ByteBuffer], role: WebSocketReader.Role = .server) throws -> [String] {
-        var reader = WebSocketReader(
-            role: role,
-            limits: .init(frameBytes: 12, messageBytes: 10, framesPerMessage: 4)
-        )
-        var texts: [String] = []
-        for frame in frames {
-            reader.append(frame)
-            while let event = try reader.next() {
-                switch event {
-                case .text(let text), .ping(let text): texts.append(String(buffer: text))
-                case .pong, .close: break
-                }
-            }
-        }
-        return texts
+    /// Reads `frames` as if they arrived on a connection, and returns the messages.
+    private func read(_ frames: [ByteBuffer], role: WebSocket.Role = .server) throws -> [String] {
+        try frames.flatMap(EmbeddedWebSocket(role).receive)
     }
 
-    private func code(of frames: [ByteBuffer], role: WebSocketReader.Role = .server) -> WebSocketCloseCode? {
+    private func code(of frames: [ByteBuffer], role: WebSocket.Role = .server) -> WebSocketErrorCode? {
         do {
             _ = try self.read(frames, role: role)
             return nil
@@ -47,34 +35,36 @@ struct WebSocketTests {
         }
     }
 
-    @Test(
-        "a frame that is written is read back",
-        arguments: [0, 1, 7, 8, 125, 126, 1_000, 65_535, 65_536],
-        [nil, 0xF102_0304] as [UInt32?]
-    )
-    func roundTrip(length: Int, mask: UInt32?) throws {
-        let payload = ByteBuffer(bytes: (0..<length).map { UInt8(truncatingIfNeeded: $0 &* 37) })
-        var buffer = ByteBuffer(string: "before")
-        buffer.moveReaderIndex(forwardBy: 2)
-        buffer.writeWebSocketFrame(.text, payload, mask: mask)
-        #expect(buffer.readString(length: 4) == "fore")
-        let header = length < 126 ? 2 : length < 65_536 ? 4 : 10
-        #expect(buffer.readableBytes == header + (mask == nil ? 0 : 4) + length)
-        var reader = WebSocketReader(
-            role: mask == nil ? .client : .server,
-            limits: .init(frameBytes: length, messageBytes: length, framesPerMessage: 1)
-        )
-        // Pass the frame to the reader in two parts, because TCP may also deliver it in parts.
-        let firstPart = buffer.readSlice(length: buffer.readableBytes / 2)
-        reader.append(firstPart ?? ByteBuffer())
-        let early = try reader.next()
-        #expect(early == nil)
-        reader.append(buffer)
-        guard case .text(let message) = try reader.next() else {
-            Issue.record("the message was not read")
-            return
+    @Test("a message arrives complete, however its bytes are split", arguments: [0, 125, 126, 65_536], [true, false])
+    func roundTrip(length: Int, isRequest: Bool) throws {
+        let sender = try EmbeddedWebSocket(isRequest ? .client : .server)
+        let receiver = try EmbeddedWebSocket(isRequest ? .server : .client, messageBytes: length)
+        let text = String(decoding: (0..<length).map { UInt8(32 + $0 % 89) }, as: UTF8.self)
+        sender.socket.write(ByteBuffer(string: text))
+        sender.socket.flush()
+        var received: [String] = []
+        while var bytes = try sender.channel.readOutbound(as: ByteBuffer.self) {
+            #expect(bytes.readableBytes <= 16_000)
+            received += try receiver.receive(bytes.readSlice(length: 1) ?? ByteBuffer())
+            received += try receiver.receive(bytes)
         }
-        #expect(message == payload)
+        #expect(received == [text])
+    }
+
+    @Test("a higher limit applies to a message that has already arrived")
+    func raisedLimit() throws {
+        let server = try EmbeddedWebSocket(.server, messageBytes: 5)
+        for text in ["login", "a longer request"] { try server.channel.writeInbound(self.frame(.text, text)) }
+        _ = try server.socket.next()
+        server.socket.messageBytes = 16
+        #expect(try server.receive(ByteBuffer()) == ["a longer request"])
+    }
+
+    @Test("bytes after a frame that is too large are not stored")
+    func discarding() throws {
+        let server = try EmbeddedWebSocket(.server, messageBytes: 1)
+        #expect(throws: WebSocketViolation.self) { try server.receive(self.frame(.text, "ab")) }
+        #expect(try server.receive(self.frame(.text, "a")).isEmpty && server.socket.bufferedBytes == 0)
     }
 
     @Test("the frames of a message are joined, even with a ping between them")
@@ -83,7 +73,7 @@ struct WebSocketTests {
             self.frame(.text, "ab", flags: 0), self.frame(.ping, "?"), self.frame(.continuation, "", flags: 0),
             self.frame(.continuation, "cd"), self.frame(.text, "0123456789"),
         ]
-        #expect(try self.read(frames) == ["?", "abcd", "0123456789"])
+        #expect(try self.read(frames) == ["abcd", "0123456789"])
     }
 
     @Test("a protocol violation is reported with the matching close code")
@@ -92,10 +82,9 @@ struct WebSocketTests {
         let more = self.frame(.continuation, "", flags: 0)
         #expect(self.code(of: [first, self.frame(.text, "b")]) == .protocolError)
         #expect(self.code(of: [self.frame(.continuation, "b")]) == .protocolError)
-        #expect(self.code(of: [self.frame(.text, "b", mask: nil)]) == .protocolError)
+        #expect(self.code(of: [self.frame(.text, "b", isMasked: false)]) == .protocolError)
         #expect(self.code(of: [self.frame(.text, "b", flags: 0xC0)]) == .protocolError)
         #expect(self.code(of: [self.frame(.ping, "b", flags: 0)]) == .protocolError)
-        #expect(self.code(of: [self.frame(.ping, String(repeating: "b", count: 126))]) == .protocolError)
         #expect(self.code(of: [self.frame(.binary, "b")]) == .unacceptableData)
         #expect(self.code(of: [self.frame(.text, "0123456789a")]) == .messageTooLarge)
         #expect(self.code(of: [self.frame(.text, "0123456789abc")]) == .messageTooLarge)
@@ -107,30 +96,36 @@ struct WebSocketTests {
     @Test("a client rejects masked frames")
     func client() {
         #expect(self.code(of: [self.frame(.text, "a")], role: .client) == .protocolError)
-        #expect(self.code(of: [self.frame(.text, "a", mask: nil)], role: .client) == nil)
+        #expect(self.code(of: [self.frame(.text, "a", isMasked: false)], role: .client) == nil)
     }
 
     @Test("the close frame is read after a violation")
     func closeAfterViolation() throws {
-        var reader = WebSocketReader(
-            role: .server,
-            limits: .init(frameBytes: 99, messageBytes: 99, framesPerMessage: 1)
-        )
-        reader.append(self.frame(.binary, "b"))
-        var close = ByteBuffer()
-        close.writeWebSocketClose(code: 1_003, reason: "", mask: 7)
-        reader.append(close)
-        #expect(throws: WebSocketViolation.self) { try reader.next() }
-        guard case .close(code: 1_003) = try reader.next() else {
+        let server = try EmbeddedWebSocket(.server)
+        var bytes = self.frame(.binary, "b")
+        bytes.writeWebSocketFrame(.connectionClose, ByteBuffer(integer: UInt16(1_003)))
+        #expect(throws: WebSocketViolation.self) { try server.receive(bytes) }
+        guard case .close(code: 1_003) = try server.socket.next() else {
             Issue.record("the close frame was not read")
             return
         }
     }
 
     @Test("a long reason is shortened without splitting a character")
-    func longReason() {
-        var buffer = ByteBuffer()
-        buffer.writeWebSocketClose(code: 1_002, reason: String(repeating: "ä", count: 100), mask: nil)
-        #expect(buffer.readableBytes == 2 + 2 + 122)
+    func longReason() throws {
+        let server = try EmbeddedWebSocket(.server)
+        server.socket.sendClose(.protocolError, reason: String(repeating: "ä", count: 100))
+        let bytes = try server.channel.readOutbound(as: ByteBuffer.self)
+        #expect(bytes?.readableBytes == 126)
+    }
+
+    @Test("a control frame may have 125 bytes")
+    func controlFrame() throws {
+        let server = try EmbeddedWebSocket(.server, messageBytes: 200)
+        _ = try server.receive(self.frame(.ping, String(repeating: "b", count: 125)))
+        let error = #expect(throws: WebSocketViolation.self) {
+            try server.receive(self.frame(.ping, String(repeating: "b", count: 126)))
+        }
+        #expect(error?.code == .protocolError)
     }
 }

@@ -1,5 +1,6 @@
 package import NIOCore
 package import NIOSSL
+import NIOWebSocket
 import Synchronization
 import Utilities
 
@@ -69,7 +70,7 @@ package final class RPCClient: Sendable {
         ) { channel in
             channel.eventLoop.makeCompletedFuture {
                 let handler = RPCClientHandler(eventLoop: channel.eventLoop)
-                try channel.pipeline.syncOperations.addHandler(handler)
+                try handler.socket.install(on: channel, owner: handler)
                 commands.withLock { $0 = handler.commands }
             }
         }.whenComplete { connected in
@@ -179,8 +180,7 @@ package final class RPCClient: Sendable {
 ///
 /// All its state is used only on the channel's event loop. One timer is used for the deadlines of all calls.
 final class RPCClientHandler: ChannelInboundHandler {
-    typealias InboundIn = ByteBuffer
-    typealias OutboundOut = ByteBuffer
+    typealias InboundIn = Never
 
     struct Call: Sendable {
         var id: UInt64
@@ -205,17 +205,12 @@ final class RPCClientHandler: ChannelInboundHandler {
     /// The shortest time between two writes that contain only calls with `mayWait`.
     private static let batchInterval = TimeAmount.milliseconds(50)
 
-    private var reader = WebSocketReader(
-        role: .client,
-        limits: .init(frameBytes: maximumBytes, messageBytes: maximumBytes, framesPerMessage: 4_096)
-    )
+    let socket = WebSocket(role: .client, messageBytes: maximumBytes, framesPerMessage: 4_096)
     private var calls: [UInt64: Call] = [:]
     private var context: ChannelHandlerContext?
     private var timer: Scheduled<Void>?
     private var timerDeadline = NIODeadline.distantFuture
     private var isClosing = false
-    /// The frames that the next `flush` sends.
-    private var unsent = ByteBuffer()
     /// The earliest time at which calls with `mayWait` are sent on their own.
     private var nextBatch = NIODeadline.distantPast
     private var isBatchScheduled = false
@@ -253,16 +248,14 @@ final class RPCClientHandler: ChannelInboundHandler {
         for call in calls.values { call.fail() }
     }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        self.reader.append(Self.unwrapInboundIn(data))
+    func channelReadComplete(context: ChannelHandlerContext) {
         do throws(WebSocketViolation) {
-            while let event = try self.reader.next() {
+            while let event = try self.socket.next() {
                 switch event {
                 case .text(let message): self.receive(message)
-                case .ping(let payload): self.write { $0.writeWebSocketFrame(.pong, payload, mask: Self.mask()) }
-                case .pong: break
+                case .keepAlive: break
                 case .close:
-                    self.close(.normal, "")
+                    self.close(.normalClosure, "")
                     self.context?.close(promise: nil)
                 }
             }
@@ -294,21 +287,21 @@ final class RPCClientHandler: ChannelInboundHandler {
             case .call(let call) where self.isClosing: call.fail()
             case .call(let call):
                 self.calls[call.id] = call
-                self.unsent.writeWebSocketFrame(.text, call.message, mask: Self.mask())
+                self.socket.write(call.message)
                 self.startTimer(call.deadline, context: context)
                 if !call.mayWait { isUrgent = true }
             case .forget(let id): self.calls[id] = nil
-            case .close: self.close(.normal, "")
+            case .close: self.close(.normalClosure, "")
             }
         }
-        if isUrgent { self.flush() } else { self.sendBatchWhenDue() }
+        if isUrgent { self.socket.flush() } else { self.sendBatchWhenDue() }
     }
 
     private func sendBatchWhenDue() {
-        guard self.unsent.readableBytes > 0, !self.isBatchScheduled else { return }
+        guard self.socket.hasUnsentBytes, !self.isBatchScheduled else { return }
         guard self.eventLoop.now < self.nextBatch else {
             self.nextBatch = self.eventLoop.now + Self.batchInterval
-            return self.flush()
+            return self.socket.flush()
         }
         self.isBatchScheduled = true
         self.eventLoop.assumeIsolated().scheduleTask(deadline: self.nextBatch) {
@@ -333,26 +326,11 @@ final class RPCClientHandler: ChannelInboundHandler {
         }
     }
 
-    /// Sends the frame that `body` appends, after all delayed calls.
-    private func write(_ body: (inout ByteBuffer) -> Void) {
-        body(&self.unsent)
-        self.flush()
-    }
-
-    /// Sends `unsent`, unless the connection is closed.
-    private func flush() {
-        let bytes = exchange(&self.unsent, with: ByteBuffer())
-        if bytes.readableBytes > 0 { self.context?.writeAndFlush(Self.wrapOutboundOut(bytes), promise: nil) }
-    }
-
-    /// A random key that masks the payload of one frame. The WebSocket protocol requires this of clients.
-    private static func mask() -> UInt32 { .random(in: .min ... .max) }
-
     /// Sends a close frame. If the server does not close the connection within one second, this client closes it.
-    private func close(_ code: WebSocketCloseCode, _ reason: String) {
+    private func close(_ code: WebSocketErrorCode, _ reason: String) {
         guard !self.isClosing, let context = self.context else { return }
         self.isClosing = true
-        self.write { $0.writeWebSocketClose(code: code.rawValue, reason: reason, mask: Self.mask()) }
+        self.socket.sendClose(code, reason: reason)
         context.eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { self.context?.close(promise: nil) }
     }
 }

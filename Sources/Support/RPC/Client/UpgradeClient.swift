@@ -14,7 +14,7 @@ package enum UpgradeClient {
     ///
     /// - Parameters:
     ///   - protocolName: the new protocol, as in the HTTP header `upgrade`. For `websocket`, the new handlers receive
-    ///     the bytes of WebSocket frames, which they can read with `WebSocketReader`.
+    ///     the bytes of WebSocket frames, which they can read with `WebSocket`.
     ///   - serverName: the name that the server's certificate must contain. With `nil`, the certificate must contain
     ///     the server's IP address. `tls` can switch off this check.
     ///   - timeout: the time limit for connecting, the TLS handshake and the upgrade together.

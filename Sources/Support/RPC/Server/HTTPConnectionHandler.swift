@@ -301,7 +301,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
                     let connections = self.server.connections(on: channel.eventLoop)
                     connections.insert(session, id: self.id)
                     return channel.eventLoop.makeCompletedFuture {
-                        try channel.pipeline.syncOperations.addHandler(session)
+                        try session.socket.install(on: channel, owner: session)
                     }
                 }
             }

@@ -1,4 +1,5 @@
 import NIOCore
+import NIOWebSocket
 
 /// Parses the messages of one connection, and passes the requests to its handler. Any thread can use it.
 final class RPCDispatcher: Sendable {
@@ -69,7 +70,9 @@ final class RPCDispatcher: Sendable {
     private func handle(_ parsed: Result<RPCMessage, RPCMessageError>, bytes: Int, isDraining: Bool) -> Outcome {
         let message: RPCMessage
         do { message = try parsed.get() } catch {
-            guard let id = error.id else { return .invalid(WebSocketViolation(.invalidMessage, error.description)) }
+            guard let id = error.id else {
+                return .invalid(WebSocketViolation(.dataInconsistentWithMessage, error.description))
+            }
             self.reply(to: id, error.spelling, bytes: bytes).fail(.notValid(error.description))
             return .answeredWithError
         }

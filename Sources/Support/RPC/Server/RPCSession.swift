@@ -2,6 +2,7 @@ import DequeModule
 import Logging
 import NIOCore
 package import NIOPosix
+import NIOWebSocket
 import Utilities
 
 /// Receives JSON-RPC requests on a WebSocket and sends the responses. This is the server's end of the connection.
@@ -11,9 +12,8 @@ import Utilities
 ///
 /// The session takes the next request from its buffer only if `canHandle` is true, and reads only when that buffer is empty.
 final class RPCSession: ChannelDuplexHandler {
-    typealias InboundIn = ByteBuffer
+    typealias InboundIn = Never
     typealias OutboundIn = Never
-    typealias OutboundOut = ByteBuffer
 
     /// A response that the event loop has not sent yet.
     struct Response: Sendable {
@@ -56,10 +56,6 @@ final class RPCSession: ChannelDuplexHandler {
         }
     }
 
-    /// The largest number of bytes in one write.
-    ///
-    /// SwiftNIO SSL keeps a buffer as large as the largest write. This number of bytes and their encryption fit into 16 KiB.
-    private static let writeBytes = 16_000
     /// Messages with more bytes than this are handled by `largeMessageThreads`, so that they do not delay other connections.
     private static let largeMessageBytes = 16 << 10
     private static let largeMessageThreads = NIOThreadPool.started(threads: System.coreCount / 2)
@@ -72,7 +68,7 @@ final class RPCSession: ChannelDuplexHandler {
     /// `nil` after the connection was closed.
     private var dispatcher: RPCDispatcher?
     private var state = State.open
-    private var reader: WebSocketReader
+    let socket: WebSocket
     private var context: ChannelHandlerContext?
     private var ordinary = Requests()
     private var waitsAndScans = Requests()
@@ -102,10 +98,7 @@ final class RPCSession: ChannelDuplexHandler {
     ) {
         self.server = server
         self.limiter = limiter
-        self.reader = WebSocketReader(
-            role: .server,
-            limits: .init(frameBytes: 0, messageBytes: 0, framesPerMessage: server.limits.framesPerMessage)
-        )
+        self.socket = WebSocket(role: .server, messageBytes: 0, framesPerMessage: server.limits.framesPerMessage)
         let session = NIOLoopBound(self, eventLoop: eventLoop)
         self.dispatcher = RPCDispatcher(
             connection: limiter.id,
@@ -134,10 +127,9 @@ final class RPCSession: ChannelDuplexHandler {
         self.dispatcher.take()?.handler.connectionClosed()
     }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    func channelReadComplete(context: ChannelHandlerContext) {
         self.lastReceived = .now()
         self.isPingSent = false
-        self.reader.append(Self.unwrapInboundIn(data))
         self.proceed()
     }
 
@@ -196,20 +188,19 @@ final class RPCSession: ChannelDuplexHandler {
             self.dispatch(bytes: bytes) { $0.start(message, as: .scan, bytes: bytes) }
             return true
         }
-        let limit = self.limiter.isLoggedIn ? self.server.limits.messageBytes : self.server.limits.anonymousMessageBytes
-        (self.reader.limits.messageBytes, self.reader.limits.frameBytes) = (limit, limit)
-        let event: WebSocketReader.Event?
-        do { event = try self.reader.next() } catch {
+        self.socket.messageBytes =
+            self.limiter.isLoggedIn ? self.server.limits.messageBytes : self.server.limits.anonymousMessageBytes
+        let event: WebSocket.Event?
+        do { event = try self.socket.next() } catch {
             self.close(error.code, error.reason)
             return true
         }
         guard let event else { return false }
         switch (event, self.state) {
         case (.close(let code), _):
-            self.close(code ?? WebSocketCloseCode.normal.rawValue, "")
+            self.close(code.map { WebSocketErrorCode(codeNumber: Int($0)) } ?? .normalClosure, "")
             self.context?.close(promise: nil)
-        case (.pong, _), (_, .closing): break
-        case (.ping(let payload), _): self.write { $0.writeWebSocketFrame(.pong, payload, mask: nil) }
+        case (.keepAlive, _), (_, .closing): break
         case (.text(let message), let state):
             let isDraining = if case .draining = state { true } else { false }
             self.ordinary.add(1, bytes: message.readableBytes)
@@ -223,7 +214,7 @@ final class RPCSession: ChannelDuplexHandler {
         let bytes = message.readableBytes
         guard let dispatcher = self.dispatcher else { return }
         guard bytes > Self.largeMessageBytes else {
-            let isAlone = self.ordinary.count == 1 && self.reader.bufferedBytes == 0
+            let isAlone = self.ordinary.count == 1 && self.socket.bufferedBytes == 0
             let outcome = dispatcher.handle(dispatcher.parse(message), isDraining: isDraining, isAlone: isAlone)
             return self.finish(outcome, bytes: bytes)
         }
@@ -285,12 +276,10 @@ final class RPCSession: ChannelDuplexHandler {
 
     private func sendResponses() {
         guard let context = self.context, !self.responses.isEmpty else { return }
-        var buffer = context.channel.allocator.buffer(capacity: min(self.responses.count * 384, Self.writeBytes))
         while self.isWritable, let response = self.responses.popFirst() {
-            buffer.writeWebSocketFrame(.text, mask: nil) { payload in
-                payload.writeJSON {
-                    $0.writeMessage(answering: response.id, with: response.result, spelling: response.spelling)
-                }
+            var message = context.channel.allocator.buffer(capacity: 384)
+            message.writeJSON {
+                $0.writeMessage(answering: response.id, with: response.result, spelling: response.spelling)
             }
             self.responseBytes -= response.encodedBytes
             if response.kind == .ordinary {
@@ -299,23 +288,9 @@ final class RPCSession: ChannelDuplexHandler {
                 self.waitsAndScans.add(-1, bytes: response.requestBytes)
             }
             if response.kind == .scan { self.isScanning = false }
-            if buffer.readableBytes >= Self.writeBytes || self.responses.isEmpty { self.flush(&buffer, context) }
+            self.socket.write(message)
         }
-    }
-
-    /// Sends the bytes in parts and makes the buffer empty.
-    private func flush(_ buffer: inout ByteBuffer, _ context: ChannelHandlerContext) {
-        while let part = buffer.readSlice(length: min(buffer.readableBytes, Self.writeBytes)), part.readableBytes > 0 {
-            context.writeAndFlush(Self.wrapOutboundOut(part), promise: nil)
-        }
-        buffer = context.channel.allocator.buffer(capacity: 0)
-    }
-
-    private func write(_ body: (inout ByteBuffer) -> Void) {
-        guard let context = self.context else { return }
-        var buffer = context.channel.allocator.buffer(capacity: 256)
-        body(&buffer)
-        context.writeAndFlush(Self.wrapOutboundOut(buffer), promise: nil)
+        self.socket.flush()
     }
 
     // MARK: Closing
@@ -324,7 +299,7 @@ final class RPCSession: ChannelDuplexHandler {
         guard let channel = self.context?.channel else { return }
         var unsent: Int { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
         // A parsed request needs several times the memory of its text.
-        var requests: Int { self.reader.bufferedBytes + 8 * (self.ordinary.bytes + self.waitsAndScans.bytes) }
+        var requests: Int { self.socket.bufferedBytes + 8 * (self.ordinary.bytes + self.waitsAndScans.bytes) }
         guard !self.limiter.setMemory(unsent + requests + self.responseBytes) else { return }
         self.server.warn(
             "memory",
@@ -333,16 +308,14 @@ final class RPCSession: ChannelDuplexHandler {
         self.closeChannel()
     }
 
-    private func close(_ code: WebSocketCloseCode, _ reason: String) { self.close(code.rawValue, reason) }
-
     /// Sends a close frame, once. `checkTimeouts` closes the channel if the client does not reply to it.
-    private func close(_ code: UInt16, _ reason: String) {
+    private func close(_ code: WebSocketErrorCode, _ reason: String) {
         if case .closing = self.state { return }
         self.state = .closing(since: .now())
         self.queuedScans = []
         self.responses = []
         self.responseBytes = 0
-        self.write { $0.writeWebSocketClose(code: code, reason: reason, mask: nil) }
+        self.socket.sendClose(code, reason: reason)
         self.proceed()
     }
 }
@@ -365,7 +338,7 @@ extension RPCSession: ServerConnection {
             } else {
                 self.isPingSent = true
                 self.lastReceived = now
-                self.write { $0.writeWebSocketFrame(.ping, ByteBuffer(), mask: nil) }
+                self.socket.sendPing()
             }
         }
     }

@@ -33,8 +33,6 @@ final class LoadConnection {
     var calls = PendingCalls()
     /// When the last message arrived.
     var lastMessageTime = Instant(nanoseconds: 0)
-    /// The WebSocket frames that the next `flush` sends.
-    var outgoing = ByteBuffer()
     /// Whether `LoadLoop` will call `flush` at the end of the current turn of the event loop.
     var needsFlush = false
     private(set) var hasBeenOpen = false
@@ -87,7 +85,9 @@ final class LoadConnection {
             group: self.loop.eventLoop,
             timeout: Self.connectTimeout
         ) { channel in
-            channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(bound.value.1) }
+            channel.eventLoop.makeCompletedFuture {
+                try bound.value.1.socket.install(on: channel, owner: bound.value.1)
+            }
         }.whenComplete { result in
             let (connection, handler) = bound.value
             switch result {
@@ -195,13 +195,12 @@ final class LoadConnection {
         }
     }
 
-    /// Sends everything in `outgoing` with one write.
+    /// Sends a message, at the latest with the next `flush`.
+    func write(_ message: ByteBuffer) { self.handler?.socket.write(message) }
+
     func flush() {
         self.needsFlush = false
-        guard self.outgoing.readableBytes > 0 else { return }
-        let bytes = self.outgoing
-        self.outgoing = ByteBuffer()
-        self.handler?.write(bytes)
+        self.handler?.socket.flush()
     }
 
     // MARK: Closing
@@ -234,7 +233,6 @@ final class LoadConnection {
     private func closeChannel() {
         self.handler?.close()
         self.handler = nil
-        self.outgoing = ByteBuffer()
     }
 }
 
@@ -243,17 +241,13 @@ extension LoadConnection {
     ///
     /// Each attempt to connect creates a new handler. So the connection can ignore late events of an earlier channel.
     private final class Handler: ChannelInboundHandler {
-        typealias InboundIn = ByteBuffer
-        typealias OutboundOut = ByteBuffer
+        typealias InboundIn = Never
 
         private let connection: LoadConnection
         /// `nil` until the channel is set up, and after it was closed from either end.
         private var context: ChannelHandlerContext?
         /// Accepts messages of up to 1 MiB, because the response to a bulk call can contain a thousand results.
-        private var reader = WebSocketReader(
-            role: .client,
-            limits: .init(frameBytes: 1 << 20, messageBytes: 1 << 20, framesPerMessage: 1_024)
-        )
+        let socket = WebSocket(role: .client, messageBytes: 1 << 20, framesPerMessage: 1_024)
 
         init(_ connection: LoadConnection) { self.connection = connection }
 
@@ -268,17 +262,15 @@ extension LoadConnection {
 
         func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 
-        func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-            self.reader.append(Self.unwrapInboundIn(data))
+        func channelReadComplete(context: ChannelHandlerContext) {
+            defer { self.connection.loop.flush(.now) }
             let now = Instant.now
             do throws(WebSocketViolation) {
                 // If a message has caused the connection to be closed, ignore the messages after it.
-                while self.context != nil, let event = try self.reader.next() {
+                while self.context != nil, let event = try self.socket.next() {
                     switch event {
                     case .text(let message): self.connection.loop.received(message, on: self.connection, now: now)
-                    case .ping(let payload):
-                        self.connection.loop.write(.pong, on: self.connection) { $0.writeImmutableBuffer(payload) }
-                    case .pong: break
+                    case .keepAlive: break
                     case .close: context.close(promise: nil)
                     }
                 }
@@ -286,13 +278,6 @@ extension LoadConnection {
                 context.close(promise: nil)
             }
         }
-
-        func channelReadComplete(context: ChannelHandlerContext) {
-            self.connection.loop.flush(.now)
-            context.fireChannelReadComplete()
-        }
-
-        func write(_ bytes: ByteBuffer) { self.context?.writeAndFlush(Self.wrapOutboundOut(bytes), promise: nil) }
 
         func close() {
             guard let context = self.context else { return }

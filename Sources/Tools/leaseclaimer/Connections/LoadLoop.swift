@@ -232,18 +232,11 @@ final class LoadLoop {
         if isFirstTimeout { self.scheduleTimeouts(of: connection) }
         self.counts[call.operation].totals.started += call.count
         if call.operation.isMeasured { self.outstanding += call.count }
-        if !connection.needsFlush { connection.outgoing.reserveCapacity(max(4_096, 128 * call.count)) }
-        self.write(.text, on: connection) { payload in payload.writeJSON { write(id, &$0) } }
+        var message = ByteBufferAllocator().buffer(capacity: 128 * (call.count + 1))
+        message.writeJSON { write(id, &$0) }
+        connection.write(message)
+        if !exchange(&connection.needsFlush, with: true) { self.unflushed.append(connection) }
         return id
-    }
-
-    /// Adds a WebSocket frame to the data that the next `flush` sends.
-    func write(_ kind: WebSocketFrameKind, on connection: LoadConnection, payload: (inout ByteBuffer) -> Void) {
-        let mask = UInt32(truncatingIfNeeded: self.random.next())
-        connection.outgoing.writeWebSocketFrame(kind, mask: mask, payload)
-        guard !connection.needsFlush else { return }
-        connection.needsFlush = true
-        self.unflushed.append(connection)
     }
 
     /// Makes sure that the answer to a wait (a call that lasts until a lease is free) is ignored when it arrives. Until
