@@ -44,7 +44,7 @@ else
 
 # SwiftPM can build only one target in a call. This target depends on the two programs that a cluster needs.
 run: setup
-	@[ -x .build/release/holdfastd ] || echo "The first build takes about 10 minutes on two cores. Later starts take seconds."
+	@[ -x .build/release/holdfastd ] || echo "The first build takes 10 to 20 minutes on two cores. Later starts take seconds."
 	$(SWIFT_RELEASE) --target ClusterPrograms
 	@Scripts/run-cluster
 

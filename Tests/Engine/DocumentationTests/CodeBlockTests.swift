@@ -1,4 +1,3 @@
-import DependencyEngine
 import Foundation
 import Testing
 
@@ -109,7 +108,9 @@ struct CompiledFile {
     var lines: [String]
 
     static func all() throws -> [CompiledFile] {
-        let found = try ["Examples", "Tests/Engine/DocumentationTests"].flatMap { try files(below: $0, suffix: ".swift") }
+        let found = try ["Examples", "Tests/Engine/DocumentationTests"].flatMap {
+            try files(below: $0, suffix: ".swift")
+        }
         return try found.map { file in
             CompiledFile(path: file.path, lines: try DocumentationTests.lines(of: file).map(Self.lineForUsers))
         }
@@ -118,10 +119,7 @@ struct CompiledFile {
     /// The examples use the engine in this repository. If `line` is this dependency, returns the line that users write
     /// instead. The articles show the line for users.
     private static func lineForUsers(_ line: String) -> String {
-        guard line.contains(#".package(name: "holdfast", path: "../..""#) else { return line }
-        let url = "https://github.com/holdfast-project/holdfast"
-        let indent = line.prefix { $0 == " " }
-        return "\(indent).package(url: \"\(url)\", from: \"\(Engine.version)\", traits: []),"
+        line.replacing(#"path: "../..""#, with: #"path: "../holdfast""#)
     }
 
     /// Whether the file contains the lines of `block` one directly after the other. The file may indent all of them by
