@@ -72,6 +72,8 @@ struct ClaimWindow: Sendable {
     static let bulkClaims = Submission.smallestBulk
     /// The limit ends when this many ticks have counted since `ended` last received a rejected claim.
     static let quietTicks = 8
+    /// A rejected call gets a random delay from this range, so that clients do not all retry at the same time.
+    static let retryAfterMilliseconds: Range<UInt64> = 250..<500
     /// A controller rejects bulk calls while it has this many claims in progress, even before the leader has rejected any. They are enough
     /// to fill a log entry. At the start of an overload, further claims would keep the leader so busy that it would report the overload late.
     static let fixedLimit = 4_096

@@ -13,7 +13,7 @@ final class OpenCalls: Sendable {
     typealias Window = ExtensionWindow<ObjectIdentifier>
 
     enum Admission: Sendable, Hashable {
-        case accepted, full, closed
+        case accepted, full, tooManyClaims, closed
     }
 
     /// Returns the limit for a new call with these operations. If this many calls are already open, the call is
@@ -95,7 +95,11 @@ final class OpenCalls: Sendable {
     func add(_ call: PendingCall, limit: Int) -> Admission {
         self.state.withLock { state in
             guard !state.isClosed else { return .closed }
-            guard state.calls.count < limit, call.bulkClaims == 0 || state.admitsBulkClaims else { return .full }
+            guard state.calls.count < limit else { return .full }
+            guard call.bulkClaims == 0 || state.admitsBulkClaims else {
+                state.statistics.rejectedLocally += UInt64(call.bulkClaims)
+                return .tooManyClaims
+            }
             if call.isCounted { state.statistics.calls += 1 }
             state.calls[ObjectIdentifier(call)] = call
             state.claims.started(call.bulkClaims)

@@ -91,7 +91,8 @@ final class PendingCall: Sendable {
         switch self.manager.calls.add(self, limit: self.limit) {
         case .accepted: return true
         case .closed: self.finish(.stopping)
-        case .full: self.finish(.overloaded)
+        case .full: self.finish(.overloaded, retryAfter: OpenCalls.retryAfterMilliseconds)
+        case .tooManyClaims: self.finish(.overloaded, retryAfter: .random(in: ClaimWindow.retryAfterMilliseconds))
         }
         return false
     }
@@ -115,10 +116,10 @@ final class PendingCall: Sendable {
 
     /// Ends the call immediately. Operations that have no outcome yet are reported as rejected, or as unknown if they
     /// may be in the Raft log.
-    func finish(_ reason: Rejection.Reason) {
+    func finish(_ reason: Rejection.Reason, retryAfter milliseconds: UInt64? = nil) {
         let effect = self.state.withLock { state -> Effect? in
             guard state.pending.phase != .finished else { return nil }
-            state.pending.close(reason)
+            state.pending.close(reason, retryAfter: milliseconds)
             return Self.finish(&state)
         }
         if let effect { self.perform(effect) }

@@ -230,6 +230,7 @@ import Testing
             test.manager.perform(LeaseCall(operations: operations, timeout: .seconds(60)) { _, _ in })
         }
         #expect(test.rejectsBulkClaims())
+        #expect(test.manager.statistics.rejectedLocally == 16)
         for call in test.manager.calls.all.filter({ $0.bulkClaims > 0 }).prefix(1) { call.finish(.abandoned) }
         #expect(!test.rejectsBulkClaims())
         try await test.stop()

@@ -98,7 +98,7 @@ extension ManagerUnderTest {
             LeaseCall(operations: claims, timeout: .seconds(60)) { _, all in outcomes.withLock { $0 = all } }
         )
         for call in self.manager.calls.all where call.operations.first?.id == claims[0].id { call.finish(.abandoned) }
-        let rejection = Rejection(.overloaded, retryAfterMilliseconds: OpenCalls.retryAfterMilliseconds)
-        return outcomes.withLock { $0.first } == .rejected(rejection)
+        guard case .rejected(let rejection) = outcomes.withLock({ $0.first }) else { return false }
+        return rejection.reason == .overloaded && (250..<500).contains(rejection.retryAfterMilliseconds ?? 0)
     }
 }
