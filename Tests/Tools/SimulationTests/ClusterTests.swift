@@ -17,6 +17,13 @@ import Testing
         #expect(report.totals[.applied] > 20)
     }
 
+    @Test("the guarantees hold for the client library, and during changes of the members", arguments: [true, false])
+    func programsAndMembers(runsPrograms: Bool) {
+        var options = SimulationOptions(seed: 1, controllers: 3, virtualSeconds: 30, runsPrograms: runsPrograms)
+        options.changesMembers = !runsPrograms
+        #expect(Simulation.run(options).violation == nil)
+    }
+
     @Test("a cluster without faults has one election and no unknown outcomes")
     func calm() {
         let report = Simulation.run(SimulationOptions(seed: 7, controllers: 3, virtualSeconds: 20, isCalm: true))
