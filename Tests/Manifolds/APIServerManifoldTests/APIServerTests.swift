@@ -192,6 +192,17 @@ import Utilities
         try await server.end()
     }
 
+    @Test("a client needs at least TLS 1.2", arguments: [TLSVersion.tlsv11, .tlsv12])
+    func oldVersion(version: TLSVersion) async throws {
+        let server = try await RunningServer(TestServices())
+        var tls = TLSConfiguration.makeClientConfiguration()
+        (tls.certificateVerification, tls.minimumTLSVersion, tls.maximumTLSVersion) = (.none, version, version)
+        let context = try NIOSSLContext(configuration: tls)
+        let status = try? await server.rejection(PeerLinks.path, context)
+        #expect(status == (version == .tlsv12 ? 403 : nil))
+        try await server.end()
+    }
+
     // MARK: Peers
 
     @Test("only other controllers of this cluster can connect as peers")
