@@ -28,7 +28,7 @@ struct MeasureCommand: AsyncParsableCommand {
             run/bench.json. These parts take minutes, so they are measured only if --only names them: \
             \(BenchmarkPart.allCases.filter(\.takesMinutes).map(\.rawValue).joined(separator: ", ")).
 
-            A part that needs a cluster starts its own. docs/numbers.md explains the figures.
+            A part that needs a cluster starts its own. docs/numbers.md has the main figures.
             """
     )
 
