@@ -5,8 +5,7 @@ import ServiceLifecycle
 /// Measures how long an engine takes to start, restart, report and stop 100, 1,000 and 10,000 workers.
 struct EngineBenchmark {
     let runs: Int
-    /// How many manifolds the engine runs in each measurement. The targets in `docs/numbers.md` are for 10,000
-    /// manifolds.
+    /// How many manifolds the engine runs in each measurement.
     private static let sizes = [100, 1_000, 10_000]
 
     private struct Sample {

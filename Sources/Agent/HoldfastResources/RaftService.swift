@@ -71,7 +71,7 @@ package protocol RaftService: Sendable {
     /// `LeaseState.frozen` from `body`, and read the copy afterwards. After Raft has stopped, `body` receives the last
     /// state.
     ///
-    /// Several threads can read at the same time. `body` must not call `read` again, because that can cause a deadlock.
+    /// `body` must not call `read` again, because that causes a deadlock.
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value
     /// The global time according to the log entries that this controller has applied. It is never ahead of the leader's
     /// global time. Cheap to read.
