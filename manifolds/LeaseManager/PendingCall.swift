@@ -91,7 +91,7 @@ final class PendingCall: Sendable {
         switch self.manager.calls.add(self, limit: self.limit) {
         case .accepted: return true
         case .closed: self.finish(.stopping)
-        case .full: self.finish(.overloaded, retryAfter: OpenCalls.retryAfterMilliseconds)
+        case .full: self.finish(.overloaded)
         case .tooManyClaims: self.finish(.overloaded, retryAfter: .random(in: ClaimWindow.retryAfterMilliseconds))
         }
         return false

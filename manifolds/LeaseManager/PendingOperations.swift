@@ -339,13 +339,14 @@ struct PendingOperations: Sendable {
     /// `abandoned`, the outcome contains `reason` instead.
     mutating func close(_ reason: Rejection.Reason, retryAfter milliseconds: UInt64? = nil) {
         let isFinal = reason == .stopping || reason == .abandoned
+        let retryAfter = reason == .overloaded ? milliseconds ?? OpenCalls.retryAfterMilliseconds : nil
         for index in self.entries.indices where !self.entries[index].isSettled {
             // If the operation is in flight, the leader may already have added it to the log.
             if case .sent = self.phase, self.entries[index].round == self.round {
                 self.entries[index].mayBeInLog = true
             }
             let earlier = isFinal ? nil : self.lastRejections[index]
-            self.settle(index, earlier ?? Rejection(reason, retryAfterMilliseconds: milliseconds))
+            self.settle(index, earlier ?? Rejection(reason, retryAfterMilliseconds: retryAfter))
         }
         self.phase = .finished
     }
