@@ -42,7 +42,7 @@ package enum RaftLogFile {
         let store = try SQLiteLogStore.open(path: path, clusterID: identity.clusterID, serverID: id)
         do {
             let durable = try store.load()
-            try store.beginUse()
+            try store.beginUse(model: identity.model)
             return (store, durable)
         } catch {
             try? store.close()

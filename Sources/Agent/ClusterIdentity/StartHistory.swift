@@ -174,7 +174,8 @@ package enum Refusal {
     }
 
     package static func outdated(_ id: UInt64) -> String {
-        "controller \(id) must not run: its disk is an old copy, which lacks votes and leases. Run 'holdfast cluster replace \(id)'"
+        "controller \(id) must not run: its disk is an old copy, which lacks votes and leases. Run 'holdfast cluster replace \(id)'. "
+            + "A damaged or missing starts.json has the same effect"
     }
 
     /// Returns the refusal of the controller `id` in an error message, if there is one.

@@ -182,10 +182,6 @@ struct LogDatabase {
 
     /// Increases the number of uses, and returns it. Throws if it is less than `expected`. See `LogOrigin.uses`.
     func countUse(after expected: UInt64) throws -> UInt64 {
-        // This table needs no new version of the schema, because older programs can ignore it.
-        try self.database.execute(
-            "CREATE TABLE IF NOT EXISTS use (only INTEGER PRIMARY KEY CHECK (only = 1), count INTEGER NOT NULL) STRICT"
-        )
         let uses = try self.database.fetchNumber("SELECT count FROM use") ?? 0
         guard uses >= expected, uses < Int64.max else {
             throw LogStoreError(
@@ -230,7 +226,7 @@ struct LogDatabase {
     }
 
     /// Adds entries. The caller must have checked that `start` is the index after the last entry.
-    func insert(_ entries: [Entry], at start: LogIndex) throws {
+    private func insert(_ entries: [Entry], at start: LogIndex) throws {
         for (index, entry) in zip(start..., entries) {
             try self.database.run(
                 "INSERT INTO entry (position, term, kind, payload, checksum) VALUES (?, ?, ?, ?, ?)",
@@ -279,6 +275,73 @@ struct LogDatabase {
     /// The index of the snapshot, or 0 if there is no snapshot.
     private func snapshotIndex() throws -> LogIndex {
         try self.database.fetchNumber("SELECT position FROM snapshot") ?? 0
+    }
+
+    // MARK: Detecting lost data
+
+    // These tables need no new version of the schema. Older releases ignore them, and leave the count unchanged.
+
+    func hasTable(_ name: String) throws -> Bool {
+        try self.database.fetchNumber("SELECT 1 FROM sqlite_schema WHERE name = '\(name)'") != nil
+    }
+
+    func createCommitCount() throws {
+        try self.database.execute(
+            """
+            CREATE TABLE IF NOT EXISTS use (only INTEGER PRIMARY KEY CHECK (only = 1), count INTEGER NOT NULL) STRICT;
+            CREATE TABLE commits (count INTEGER NOT NULL, uses INTEGER, last_entry INTEGER, vote INTEGER) STRICT;
+            INSERT INTO commits (count) VALUES (0);
+            """
+        )
+    }
+
+    /// Counts the current transaction, and returns the new count. Also records where the log ends, and the vote's checksum.
+    func countCommit() throws -> UInt64 {
+        try self.database.run(
+            """
+            UPDATE commits SET count = count + 1, uses = (SELECT count FROM use),
+                last_entry = (SELECT max(position) FROM entry), vote = (SELECT checksum FROM vote)
+            """
+        )
+        return try self.database.fetchNumber("SELECT count FROM commits") ?? 0
+    }
+
+    /// Throws if the log has fewer than `expected` transactions, or lacks a part of the last one. See `CommitCountFile`.
+    func verify(commits expected: UInt64) throws {
+        let isCounted = try self.hasTable("commits")
+        let count = isCounted ? try self.database.fetchNumber("SELECT count FROM commits") ?? 0 : 0
+        guard count >= expected else {
+            throw self.corrupt(
+                "its last \(expected - count) writes are lost, because it or \(self.path)-wal is incomplete or an older copy"
+            )
+        }
+        // If the number of uses differs, an older release has written to the log since the last counted transaction.
+        let mismatch = """
+            SELECT 1 FROM commits WHERE uses IS (SELECT count FROM use)
+                AND (last_entry IS NOT (SELECT max(position) FROM entry) OR vote IS NOT (SELECT checksum FROM vote))
+            """
+        if isCounted, try self.database.fetchNumber(mismatch) != nil {
+            throw self.corrupt("its last entry or vote is lost")
+        }
+    }
+
+    /// The model with which the controller has used this log, or `nil` if none is recorded yet.
+    func model() throws -> String? {
+        try self.hasTable("model") ? self.database.fetch("SELECT id FROM model") { try $0.text(at: 0) } : nil
+    }
+
+    /// Records the model, or throws if another one is recorded. With another model, all leases would seem to be free.
+    func require(model: String) throws {
+        guard let stored = try self.model() else {
+            try self.database.execute("CREATE TABLE model (id TEXT NOT NULL) STRICT")
+            return try self.database.run("INSERT INTO model VALUES (?)", [.text(model)])
+        }
+        guard stored != model else { return }
+        throw LogStoreError(
+            .corrupt,
+            "the log \(self.path) has the model \(stored), but cluster.json has \(model): correct cluster.json, or "
+                + damagedControllerRemedy
+        )
     }
 
     // MARK: Checksums

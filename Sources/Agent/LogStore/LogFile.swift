@@ -12,6 +12,11 @@
 enum LogFile {
     static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
 
+    static func isEmpty(_ path: String) -> Bool {
+        var status = stat()
+        return stat(path, &status) == 0 && status.st_size == 0
+    }
+
     static func requireDirectory(of path: String) throws(LogStoreError) {
         let directory = Self.directory(of: path)
         var status = stat()

@@ -49,11 +49,7 @@ package struct LogOrigin: Codable {
             let origin = try LogOrigin(log: FileIdentity(log), own: FileIdentity(path), uses: uses)
             try JSONEncoder().encode(origin).write(to: URL(filePath: path))
         } catch {
-            throw LogStoreError(
-                .ioFailed,
-                "\(path) cannot be written: check the free space and the permissions",
-                cause: error
-            )
+            throw .unwritable(path, cause: error)
         }
     }
 

@@ -72,7 +72,16 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
     static func notALog(_ path: String, cause: (any Error)? = nil) -> LogStoreError {
         LogStoreError(
             .notALog,
-            "\(path) is not a Holdfast log: set data-directory to this controller's own directory, or bootstrap a new one",
+            "\(path) is not a Holdfast log: set data-directory to this controller's own directory. If the file is damaged, "
+                + damagedControllerRemedy,
+            cause: cause
+        )
+    }
+
+    static func unwritable(_ path: String, cause: (any Error)? = nil) -> LogStoreError {
+        LogStoreError(
+            .ioFailed,
+            "\(path) cannot be written: check the disk, its free space and the permissions",
             cause: cause
         )
     }

@@ -67,7 +67,12 @@ final class SQLiteConnection {
     deinit { try? self.close() }
 
     /// Closes the file. After this, all other methods throw.
+    ///
+    /// If this connection has changed nothing, the files stay as they are. SQLite would otherwise delete a damaged WAL.
     func close() throws {
+        if let handle {
+            try self.check(holdfast_sqlite_checkpoint_on_close(handle, sqlite3_total_changes64(handle) > 0 ? 1 : 0))
+        }
         for statement in exchange(&self.statements, with: [:]).values { sqlite3_finalize(statement) }
         try self.check(sqlite3_close(self.handle.take()))
     }

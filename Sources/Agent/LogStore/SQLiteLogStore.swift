@@ -12,10 +12,10 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     // The lock guards the connection, which is the only property that is not `Sendable`.
     private let connection: Locked<SQLiteConnection>
     private let isInUse = Atomic(false)
-    /// The index after the last entry, or 0 if the latest write was not a successful append.
-    private let nextIndex = Atomic<LogIndex>(0)
+    /// `nil` while a new log is being created.
+    private let commits: CommitCountFile?
 
-    private init(path: String, serverID: ServerID, isNew: Bool) throws {
+    private init(path: String, clusterID: String, serverID: ServerID, isNew: Bool) throws {
         let connection = try SQLiteConnection(path: path)
         // Do not allow other processes to read or write the log. SQLite then also needs no file for shared memory.
         try connection.execute("PRAGMA locking_mode = EXCLUSIVE")
@@ -36,8 +36,21 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         try connection.execute(
             "PRAGMA wal_autocheckpoint = \(checkpointBytes / pageSize); PRAGMA journal_size_limit = 67108864"
         )
+        let database = LogDatabase(database: connection, path: path)
+        self.commits = isNew ? nil : try Self.verify(database, clusterID: clusterID, serverID: serverID)
         self.path = path
         self.connection = Locked(connection)
+    }
+
+    /// Checks an existing log, and opens its count. A log that has none yet gets one.
+    private static func verify(_ log: LogDatabase, clusterID: String, serverID: ServerID) throws -> CommitCountFile {
+        try log.verify(clusterID: clusterID, serverID: serverID)
+        let isCounted = try log.hasTable("commits")
+        if !isCounted, !LogFile.exists(CommitCountFile.path(of: log.path)) { try CommitCountFile.create(of: log.path) }
+        let commits = try CommitCountFile(of: log.path)
+        try log.verify(commits: commits.initialCount)
+        try log.database.execute("PRAGMA journal_mode = WAL")
+        return commits
     }
 
     /// Creates the log of one controller of a new cluster; see `DurableState.bootstrap`. Without a configuration, the log is
@@ -62,7 +75,8 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         let unfinished = path + ".new"
         do {
             try LogFile.remove(unfinished)
-            let store = try SQLiteLogStore(path: unfinished, serverID: serverID, isNew: true)
+            try LogFile.remove(CommitCountFile.path(of: path))
+            let store = try SQLiteLogStore(path: unfinished, clusterID: clusterID, serverID: serverID, isNew: true)
             try store.inTransaction { database throws in
                 let start = configuration.map { DurableState.bootstrap($0, machineState: machineState) } ?? .empty
                 try database.bootstrap(clusterID: clusterID, serverID: serverID, start: start)
@@ -74,8 +88,8 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         }
     }
 
-    /// Opens the log of a controller. If the log belongs to another controller or cluster, throws and does not change
-    /// it.
+    /// Opens the log of a controller. If the log has lost data, or belongs to another controller or cluster, throws
+    /// and does not change it.
     package static func open(
         path: String,
         clusterID: String,
@@ -83,28 +97,29 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     ) throws(LogStoreError) -> SQLiteLogStore {
         try LogFile.requireDirectory(of: path)
         try LogFile.requireReadableAndWritable(path)
+        // SQLite would delete the WAL of an empty file.
+        guard !LogFile.isEmpty(path) else { throw .notALog(path) }
         do {
-            let store = try SQLiteLogStore(path: path, serverID: serverID, isNew: false)
-            try store.perform { database throws in
-                try database.verify(clusterID: clusterID, serverID: serverID)
-                try database.database.execute("PRAGMA journal_mode = WAL")
-            }
-            return store
+            return try SQLiteLogStore(path: path, clusterID: clusterID, serverID: serverID, isNew: false)
         } catch {
             throw .translating(error, path: path)
         }
     }
 
-    /// Records that a controller begins to use this file; see `LogOrigin`. Throws if the file was overwritten with an older copy.
-    package func beginUse() throws(LogStoreError) {
-        try self.countUse()
+    /// Records that a controller begins to use this file; see `LogOrigin`. Throws if the file was overwritten with an older copy,
+    /// or was used with another model.
+    package func beginUse(model: String) throws(LogStoreError) {
+        try self.countUse(model: model)
         self.isInUse.store(true, ordering: .relaxed)
     }
 
-    private func countUse() throws(LogStoreError) {
+    private func countUse(model: String? = nil) throws(LogStoreError) {
         let expected = try LogOrigin.load(of: self.path)?.uses ?? 0
         var uses: UInt64 = 0
-        try self.inTransaction { database throws in uses = try database.countUse(after: expected) }
+        try self.inTransaction { database throws in
+            if let model { try database.require(model: model) }
+            uses = try database.countUse(after: expected)
+        }
         // On a full disk, the previous origin stays valid.
         do { try LogOrigin.save(of: self.path, uses: uses) } catch { if expected == 0 { throw error } }
     }
@@ -113,6 +128,7 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     package func close() throws(LogStoreError) {
         // After this, a copy that was made while the controller was running is recognized as older.
         if self.isInUse.exchange(false, ordering: .relaxed) { try? self.countUse() }
+        self.commits?.flush()
         try self.perform { try $0.database.close() }
     }
 
@@ -130,35 +146,31 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     }
 
     package func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws(LogStoreError) {
-        try self.inTransaction { database throws in try database.save(term: term, vote: votedFor) }
+        try self.inTransaction(isVote: true) { database throws in try database.save(term: term, vote: votedFor) }
     }
 
     package func write(_ writes: [LogWrite]) throws(LogStoreError) {
-        try self.change { database throws in
-            let next = self.nextIndex.exchange(0, ordering: .relaxed)
-            if writes.count == 1, case .append(next, let entries) = writes[0], entries.count == 1, next > 0 {
-                // This is the usual write. It needs no checks, and a single statement needs no explicit transaction.
-                try database.insert(entries, at: next)
-            } else {
-                try database.database.inTransaction { for write in writes { try database.write(write) } }
-            }
-            guard case .append(let index, let entries) = writes.last else { return }
-            self.nextIndex.store(index + LogIndex(entries.count), ordering: .relaxed)
-        }
+        try self.inTransaction { database throws in for write in writes { try database.write(write) } }
     }
 
-    private func inTransaction(_ body: (LogDatabase) throws -> Void) throws(LogStoreError) {
-        try self.change { database throws in try database.database.inTransaction { try body(database) } }
-    }
-
-    /// Calls `body`, and calls it once more if the disk is full.
-    private func change(_ body: (LogDatabase) throws -> Void) throws(LogStoreError) {
+    /// Commits and counts the changes that `body` makes. Tries once more if the disk is full.
+    private func inTransaction(isVote: Bool = false, _ body: (LogDatabase) throws -> Void) throws(LogStoreError) {
         try self.perform { database throws in
-            do { try body(database) } catch let error as SQLiteError where error.code == SQLITE_FULL {
+            var count: UInt64 = 0
+            func change() throws {
+                guard self.commits != nil else { return try body(database) }
+                if try !database.hasTable("commits") { try database.createCommitCount() }
+                try body(database)
+                count = try database.countCommit()
+            }
+            do { try database.database.inTransaction(change) } catch let error as SQLiteError
+                where error.code == SQLITE_FULL
+            {
                 // Each change needs new space at the end of the WAL, until a checkpoint lets SQLite reuse that file.
                 try database.database.execute("PRAGMA wal_checkpoint(RESTART)")
-                try body(database)
+                try database.database.inTransaction(change)
             }
+            try self.commits?.record(count, isUrgent: isVote)
         }
     }
 

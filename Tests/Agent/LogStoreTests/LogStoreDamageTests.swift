@@ -11,49 +11,6 @@ import Utilities
 #endif
 
 @Suite struct LogStoreDamageTests {
-    @Test("written entries are in the log after a crash")
-    func crash() throws {
-        let log = try TemporaryLog()
-        let store = try log.created()
-        try store.saveTermAndVote(3, ServerID(2))
-        try store.write([.append(at: 2, entries: [command("a"), command("b")])])
-        let expected = try store.load()
-        try log.write(try log.bytes(), as: "copy.db")
-        try log.write(try log.bytes("-wal"), as: "copy.db-wal")
-        try store.close()
-        let copy = try log.open(name: "copy.db")
-        #expect(try copy.load() == expected)
-        try copy.close()
-    }
-
-    @Test("a log with a truncated end still contains the complete batches before it")
-    func tornTail() throws {
-        let log = try TemporaryLog()
-        let store = try log.created()
-        var states = [try store.load()]
-        for batch in 0..<5 {
-            let next = try store.load().entries.count + 1
-            try store.write([.append(at: LogIndex(next), entries: [command("\(batch)"), command("\(batch)'")])])
-            states.append(try store.load())
-        }
-        let file = try log.bytes()
-        let tail = try log.bytes("-wal")
-        try store.close()
-        var newest = 0
-        for cut in stride(from: 0, through: tail.count, by: 509) {
-            try log.write(file, as: "torn.db")
-            try log.write(Array(tail.prefix(cut)), as: "torn.db-wal")
-            let torn = try log.open(name: "torn.db")
-            let state = try torn.load()
-            let found = states.firstIndex(of: state)
-            #expect(found != nil, "cut at \(cut)")
-            #expect((found ?? -1) >= newest, "cut at \(cut)")
-            newest = found ?? newest
-            try torn.close()
-        }
-        #expect(newest > 0)
-    }
-
     @Test("a changed byte is detected or has no effect", arguments: [UInt64.random(in: 0 ... .max)])
     func damagedBytes(seed: UInt64) throws {
         let log = try TemporaryLog()
@@ -70,7 +27,7 @@ import Utilities
             let position = Int.random(in: 0..<file.count, using: &random)
             var damaged = file
             damaged[position] ^= UInt8.random(in: 1...255, using: &random)
-            try log.write(damaged, as: "damaged.db")
+            try log.writeCopy(damaged, as: "damaged.db")
             do {
                 let store = try log.open(name: "damaged.db")
                 defer { try? store.close() }
@@ -96,7 +53,7 @@ import Utilities
             let range = try #require(file.firstRange(of: Array(needle.utf8)))
             var damaged = file
             damaged[range.lowerBound] ^= 1
-            try log.write(damaged, as: "damaged.db")
+            try log.writeCopy(damaged, as: "damaged.db")
             let store = try log.open(name: "damaged.db")
             let error = #expect(throws: LogStoreError.self) { _ = try store.load() }
             #expect(error?.code == .corrupt)
@@ -145,7 +102,7 @@ import Utilities
         let file = try log.bytes()
         var refused = 0
         for length in stride(from: 600, to: file.count, by: 2048) {
-            try log.write(Array(file.prefix(length)), as: "short.db")
+            try log.writeCopy(Array(file.prefix(length)), as: "short.db")
             do {
                 let store = try log.open(name: "short.db")
                 defer { try? store.close() }

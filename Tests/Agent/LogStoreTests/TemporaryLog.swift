@@ -52,6 +52,13 @@ final class TemporaryLog: Sendable {
         [UInt8](try Data(contentsOf: URL(filePath: self.path + suffix)))
     }
 
+    /// Replaces the log `name` with a database that has no WAL, and the count of the original log.
+    func writeCopy(_ bytes: [UInt8], as name: String) throws {
+        try self.write(bytes, as: name)
+        try self.write([], as: name + "-wal")
+        try self.write(self.bytes(".count"), as: name + ".count")
+    }
+
     func write(_ bytes: [UInt8], as name: String) throws {
         try Data(bytes).write(to: URL(filePath: "\(self.directory)/\(name)"))
     }

@@ -241,7 +241,9 @@ extension TestCluster {
         try cluster.succeed("cluster", "transfer", "1")
         _ = cluster.terminate(3)
         _ = try cluster.claim("before", holder: "a")
-        let files = ["raft.db", "raft.db-wal"].map { URL(filePath: "\(cluster.dataDirectory(2))/\($0)") }
+        let files = ["raft.db.count", "raft.db", "raft.db-wal"].map {
+            URL(filePath: "\(cluster.dataDirectory(2))/\($0)")
+        }
         let copies = try files.map { try Data(contentsOf: $0) }
         _ = try cluster.claim("after", holder: "a")
         cluster.kill9(2)
