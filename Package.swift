@@ -210,7 +210,8 @@ let package = Package(
         library(
             "Sources/Agent/HoldfastAgent",
             [
-                "AgentServices", "APIServerManifold", "ClusterIdentity", "DataDirectoryManifold", "DependencyEngine",
+                "AgentServices", "APIServerManifold", "ClusterIdentity", "Consensus", "DataDirectoryManifold",
+                "DependencyEngine",
                 "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
                 "HoldfastClient",
                 "HoldfastResources", "Holding", "IdentityManifold", "LeaderFlagManifold", "LeaseManagerManifold",

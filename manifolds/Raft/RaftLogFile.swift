@@ -1,8 +1,8 @@
 package import ClusterIdentity
-import Consensus
+package import Consensus
 import Glibc
 package import HoldfastResources
-import LogStore
+package import LogStore
 
 /// The Raft log in a controller's data directory.
 package enum RaftLogFile {
@@ -27,7 +27,7 @@ package enum RaftLogFile {
     }
 
     /// Opens the log and reads it. Creates an empty one at the first start after 'holdfast cluster join'. Blocks the calling thread.
-    static func open(in directory: DataDirectory, _ identity: ControllerIdentity) throws -> (
+    package static func open(in directory: DataDirectory, _ identity: ControllerIdentity) throws -> (
         SQLiteLogStore, DurableState
     ) {
         let (path, id, marker) = (directory.raftLog, ServerID(identity.id), directory.file("joining"))

@@ -72,7 +72,7 @@ package struct IdentityFiles: Sendable, Hashable {
         )
     }
 
-    func readDescription() throws(IdentityError) -> ClusterDescription {
+    package func readDescription() throws(IdentityError) -> ClusterDescription {
         let cluster: ClusterDescription
         do {
             cluster = try JSONDecoder().decode(

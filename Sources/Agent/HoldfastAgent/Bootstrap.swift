@@ -2,7 +2,6 @@ package import ClusterIdentity
 import FoundationEssentials
 import HoldfastResources
 import Leases
-import LogStore
 import RPC
 import RaftManifold
 import Utilities
@@ -134,9 +133,4 @@ package struct Bootstrap: Sendable {
             throw ConfigurationError("cannot create \(path): choose a directory with write permission")
         }
     }
-}
-
-extension AgentConfiguration {
-    /// Accepts a data directory that was moved while its controller was stopped.
-    package func adoptDataDirectory() throws { try LogOrigin.adopt(DataDirectory(path: self.dataDirectory).raftLog) }
 }

@@ -19,7 +19,7 @@ struct Holdfastd: AsyncParsableCommand {
         version: programVersion,
         subcommands: [
             RunCommand.self, CheckCommand.self, BootstrapCommand.self, RestoreCommand.self, AdoptCommand.self,
-            ManifoldsCommand.self, PluginStampCommand.self,
+            SalvageCommand.self, ManifoldsCommand.self, PluginStampCommand.self,
         ]
     )
 
@@ -59,15 +59,21 @@ struct CheckCommand: ParsableCommand {
         commandName: "check",
         abstract: "Check a configuration file, for example before a reload.",
         discussion:
-            "Exit status: 0 if the file is valid, 78 otherwise. Plugins check their own settings when they read them."
+            "Exit status: 0 if everything is valid, 78 otherwise. Plugins check their own settings when they read them."
     )
 
     @Option(help: "The agent's configuration, a JSON file.")
     var config: String
 
+    @Flag(help: "Also verify the data directory, without changing it. The controller must be stopped.")
+    var data = false
+
     func run() throws {
-        do { _ = try AgentConfiguration.load(path: self.config) } catch {
-            AgentProcess.printError(error.description)
+        do {
+            let configuration = try AgentConfiguration.load(path: self.config)
+            if self.data { print(try configuration.checkData()) }
+        } catch {
+            AgentProcess.printError("\(error)")
             throw ExitCode(EX_CONFIG)
         }
     }
@@ -107,7 +113,7 @@ struct RestoreCommand: ParsableCommand {
             """
     )
 
-    @Argument(help: "The file from 'holdfast backup' or 'holdfast cluster recover'.")
+    @Argument(help: "The file from 'holdfast backup', 'holdfast cluster recover' or 'holdfastd salvage'.")
     var file: String
 
     @Flag(help: "Confirm that the old controllers and all holders are stopped.")
@@ -127,6 +133,31 @@ struct RestoreCommand: ParsableCommand {
         AgentProcess.printError(
             "restored \(self.file) to \(self.cluster.directory). Start its controllers, and give all clients the new \"ca-certificate\""
         )
+    }
+}
+
+struct SalvageCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "salvage",
+        abstract: "Write a backup from what a damaged data directory still contains.",
+        discussion: """
+            Use this if no intact controller is left, and pass the backup to 'holdfastd restore'. The directory is not changed. If a \
+            majority is intact, use 'holdfast cluster replace' instead. If a minority is, use 'holdfast cluster recover'.
+            """
+    )
+
+    @Argument(help: "The backup to write. It must not exist yet.")
+    var file: String
+
+    @Option(help: "The configuration of the stopped controller, a JSON file.")
+    var config: String
+
+    func run() throws {
+        umask(0o077)
+        do { print(try AgentConfiguration.load(path: self.config).salvageData(to: self.file)) } catch {
+            AgentProcess.printError("\(error)")
+            throw ExitCode(1)
+        }
     }
 }
 

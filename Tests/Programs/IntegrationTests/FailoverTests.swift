@@ -87,4 +87,35 @@ import Testing
         #expect(granted.outcome == "applied")
         await client.close()
     }
+
+    @Test("guarantee 1: a controller with a damaged log does not start, and its earlier leases can be salvaged")
+    func damagedLog() async throws {
+        try await Shell.with { shell in
+            let check = "holdfastd check --config 1/holdfastd.json"
+            try await shell.expect(
+                """
+                for name in early-lease late-lease; do holdfast lease claim $name --holder a --for 1h; done
+                \(check) --data 2>&1 | grep 'stop its controller'
+                """
+            )
+            shell.cluster.kill9(1)
+            try await shell.expect(
+                """
+                \(check) --data | grep 'leases: 2'
+                offset=$(grep -abom 1 late-lease 1/data/raft.db-wal | sed 's/:.*//;q')
+                printf X | dd of=1/data/raft.db-wal bs=1 seek=$offset conv=notrunc
+                find 1/data -type f | xargs sha256sum >before
+                \(check)
+                \(check) --data 2>&1 | grep '1/data/raft.db-wal'
+                holdfastd salvage backup --config 1/holdfastd.json | grep 'leases: 1'
+                fails holdfastd salvage backup --config 1/holdfastd.json
+                find 1/data -type f | xargs sha256sum | cmp - before
+                holdfastd restore backup --yes --directory new --controller 1=\(shell.cluster.controllers[0].address)
+                holdfastd check --data --config new/1/holdfastd.json | grep 'leases: 1'
+                """
+            )
+            try shell.cluster.start(1)
+            #expect(shell.cluster.waitForEnd(1) == 78 && shell.cluster.log(1).contains("holdfastd salvage"))
+        }
+    }
 }

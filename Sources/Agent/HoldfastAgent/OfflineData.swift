@@ -1,0 +1,123 @@
+import ClusterIdentity
+import Consensus
+import FoundationEssentials
+import Glibc
+import HoldfastResources
+import Leases
+import LogStore
+import RaftManifold
+import Utilities
+
+// Commands for the data directory of a stopped controller. They block the calling thread.
+
+extension AgentConfiguration {
+    /// Accepts a data directory that was moved while its controller was stopped.
+    package func adoptDataDirectory() throws { try LogOrigin.adopt(DataDirectory(path: self.dataDirectory).raftLog) }
+
+    /// Makes the checks of a start and applies all entries, without changing the directory. Returns a summary.
+    package func checkData() throws -> String {
+        try self.withCopy { copy in
+            try LogOrigin.check(DataDirectory(path: self.dataDirectory).raftLog)
+            let identity = try IdentityFiles(directory: copy.file("identity")).load()
+            _ = try StartHistory(path: copy.file("starts.json"))
+            let (store, log) = try RaftLogFile.open(in: copy, identity)
+            try store.close()
+            do {
+                var state = try log.snapshot.map { try LeaseState(decoding: $0.data) } ?? LeaseState()
+                for (index, entry) in zip(log.firstIndex..., log.entries)
+                where index > log.snapshot?.index ?? 0 && entry.kind == .command {
+                    _ = try state.apply(entry: entry.payload, answering: false)
+                }
+                return "\(self.dataDirectory) is intact (last entry: \(log.lastIndex), leases: \(state.count))"
+            } catch {
+                throw ConfigurationError("\(copy.raftLog) cannot be decoded (\(error)): \(damagedControllerRemedy)")
+            }
+        }
+    }
+
+    /// Writes a new backup file from the readable parts of the log, without changing the directory. Returns a summary.
+    package func salvageData(to file: String) throws -> String {
+        try self.withCopy { copy in
+            let remains = try? LogRemains(path: copy.raftLog)
+            let cluster = try? IdentityFiles(directory: copy.file("identity")).readDescription()
+            let snapshot = try? remains?.snapshot.map { try LeaseState(decoding: $0.data) }
+            var state = snapshot ?? LeaseState()
+            let applied = (remains?.entries ?? []).count {
+                $0.kind == .command && (try? state.apply(entry: $0.payload, answering: false)) != nil
+            }
+            let models = [remains?.model, cluster?.model].compactMap { $0 }.filter { UUID(uuidString: $0) != nil }
+            // Either record of the model can be damaged, so prefer one that the leases use.
+            guard let model = models.first(where: { !state.list(model: $0, limit: 1).isEmpty }) ?? models.first,
+                snapshot != nil || applied > 0
+            else {
+                throw ConfigurationError(
+                    "nothing can be read from \(copy.raftLog): try another controller, restore a backup, or bootstrap a new cluster"
+                )
+            }
+            let header = BackupHeader(model: model, seconds: UInt64(max(Date().timeIntervalSince1970, 0)))
+            do {
+                try Data(header.line.utf8 + state.encodedSnapshot()).write(
+                    to: URL(filePath: file),
+                    options: .withoutOverwriting
+                )
+            } catch {
+                throw ConfigurationError(
+                    "cannot write \(file): name a file that does not exist yet, in a writable directory"
+                )
+            }
+            return """
+                wrote \(file) from \(snapshot == nil ? "no" : "the") snapshot and \(applied) log entries \
+                (leases: \(state.count), global time: \(state.globalTime.milliseconds) ms). \
+                It can lack leases, pins and changes of accounts. Continue with 'holdfastd restore'
+                """
+        }
+    }
+
+    /// Calls `body` with a temporary copy of the directory, because opening the log or the identity can change their files.
+    private func withCopy(_ body: (DataDirectory) throws -> String) throws -> String {
+        let (original, files) = (DataDirectory(path: self.dataDirectory), FileManager.default)
+        let lock = open(original.file("lock"), O_RDONLY | O_CLOEXEC)
+        defer { if lock >= 0 { close(lock) } }
+        guard lock < 0 || flock(lock, LOCK_SH | LOCK_NB) == 0 else {
+            throw ConfigurationError("\(original.path) is in use: stop its controller first")
+        }
+        let copy = DataDirectory(path: files.temporaryDirectory.appending(path: "holdfast-\(UUID())").path)
+        defer { try? files.removeItem(atPath: copy.path) }
+        do {
+            for folder in ["", "identity/", "identity/replacements/"]
+            where folder.isEmpty || files.fileExists(atPath: original.file(folder)) {
+                try files.createDirectory(
+                    atPath: copy.file(folder),
+                    withIntermediateDirectories: false,
+                    attributes: [.posixPermissions: 0o700]
+                )
+                for name in try files.contentsOfDirectory(atPath: original.file(folder)).map({ folder + $0 }) {
+                    var status = stat()
+                    guard stat(original.file(name), &status) == 0, status.st_mode & S_IFMT == S_IFREG else { continue }
+                    try Self.copy(original.file(name), size: status.st_size, to: copy.file(name))
+                }
+            }
+        } catch {
+            throw ConfigurationError(
+                "cannot copy \(original.path) to \(copy.path): check that you can read it, or set TMPDIR to a directory with more space"
+            )
+        }
+        do { return try body(copy) } catch {
+            throw ConfigurationError("\(error)".replacing(copy.path, with: original.path))
+        }
+    }
+
+    /// Copies a file, with zeros in place of the blocks that the disk cannot read.
+    private static func copy(_ path: String, size: Int, to target: String) throws {
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw CocoaError(.fileReadNoPermission) }
+        defer { close(descriptor) }
+        var data = Data(capacity: size)
+        while data.count < size {
+            var block = [UInt8](repeating: 0, count: min(size - data.count, 4_096))
+            _ = pread(descriptor, &block, block.count, data.count)
+            data += block
+        }
+        try data.write(to: URL(filePath: target))
+    }
+}
