@@ -158,3 +158,17 @@ tests:
       - expr: count by (job) (ALERTS{alertname="HoldfastRaftWorkaround",alertstate="firing"})
         eval_time: 30m
         exp_samples: *bad
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_raft_digest{job="holdfast-bad",instance="1"}', values: '1x60'}
+      - {series: 'holdfast_raft_digest{job="holdfast-bad",instance="2"}', values: '2x60'}
+      - {series: 'holdfast_raft_digest{job="holdfast-good",instance="1"}', values: '1x60'}
+      - {series: 'holdfast_raft_digest{job="holdfast-good",instance="2"}', values: '2x60'}
+      - {series: 'holdfast_raft_digest_index{job="holdfast-bad",instance="1"}', values: '7x60'}
+      - {series: 'holdfast_raft_digest_index{job="holdfast-bad",instance="2"}', values: '7x60'}
+      - {series: 'holdfast_raft_digest_index{job="holdfast-good",instance="1"}', values: '1x60'}
+      - {series: 'holdfast_raft_digest_index{job="holdfast-good",instance="2"}', values: '2x60'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HoldfastReplicasDiffer",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: *bad

@@ -64,6 +64,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "1 % of the writes to the disk take more than 250 ms."}
+      - alert: HoldfastReplicasDiffer
+        expr: count by (job) (count_values by (job) ("value", holdfast_raft_digest)) > count by (job) (count_values by (job) ("value", holdfast_raft_digest_index))
+        labels: {severity: critical}
+        annotations: {summary: "Controllers have different states after the same log entry."}
       - alert: HoldfastDiskLow
         expr: holdfast_disk_available_bytes < 512 * 2^20
         for: 1m

@@ -24,6 +24,8 @@ enum RaftMetrics {
             build.gauge("term", "The current term.") { $0.status.term },
             build.gauge("commit_index", "The index of the last committed entry.") { $0.status.commitIndex },
             build.gauge("applied_index", "The index of the last applied entry.") { $0.status.appliedIndex },
+            build.gauge("digest", "The latest hash of the lease state, or 0.") { UInt64($0.digest?.value ?? 0) },
+            build.gauge("digest_index", "The log entry to which that hash belongs.") { $0.digest?.index ?? 0 },
             build.counter("leader_changes", "Changes of the leader or its term.") { $0.leaderChanges },
             build.family("peer_contact_seconds", .gauge, "The time since the last message from a peer.") {
                 $0.peerSilence.sorted { $0.key < $1.key }.map { MetricSample(["peer": "\($0.key)"], real: $0.value) }

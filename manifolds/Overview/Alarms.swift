@@ -4,6 +4,8 @@ import Utilities
 
 /// A problem that an operator should solve.
 struct Alarm: Sendable {
+    static let replicasDiffer = "HoldfastReplicasDiffer"
+
     /// The name under which docs/operations.md explains this kind of problem, such as `HoldfastDiskLow`.
     var alert: String
     var controller: UInt64?
@@ -128,6 +130,22 @@ extension ClusterView {
                     text:
                         "A certificate of controller \(id) \(expiry < report.date ? "has expired" : "expires within 30 days").",
                     remedy: "Run 'holdfast cluster certificates', and check the clock."
+                )
+            )
+        }
+        // Other versions may encode the same state differently.
+        let digests = self.controllers.compactMap { self.report(of: $0) }
+            .filter { $0.version == report.version && $0.digest?.index == report.digest?.index }.map(\.digest)
+        // Blame each controller that is not part of a majority with the same digest.
+        if let digest = report.digest, digests.count(where: { $0 == digest }) * 2 <= digests.count {
+            alarms.append(
+                Alarm(
+                    alert: Alarm.replicasDiffer,
+                    isCritical: true,
+                    text:
+                        "The state of controller \(id) differs from that of another controller after log entry \(digest.index).",
+                    remedy:
+                        "If the others agree, stop it and run 'holdfast cluster replace \(id)'. Keep its directory for a bug report."
                 )
             )
         }

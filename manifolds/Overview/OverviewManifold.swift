@@ -2,6 +2,7 @@ import ClusterIdentity
 package import DependencyEngine
 import FoundationEssentials
 import HoldfastResources
+import Logging
 import PeerLink
 import RPC
 import Utilities
@@ -81,7 +82,11 @@ struct OverviewWorker: Worker, ClusterOverview {
             async let _ = self.receiveMessages()
             var view = ClusterView(id: self.identity.id, now: .sinceBoot())
             while true {
+                let known = view.alarms.map(\.key)
                 await self.update(&view)
+                for alarm in view.alarms where alarm.alert == Alarm.replicasDiffer && !known.contains(alarm.key) {
+                    context.logger.critical("\(alarm.text) \(alarm.remedy)", metadata: ["event": "replicas-differ"])
+                }
                 self.view.setter.set(view)
                 try await context.clock.sleep(for: .seconds(1))
             }

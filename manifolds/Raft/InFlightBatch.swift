@@ -12,9 +12,8 @@ struct InFlightBatch {
 
     /// Sends the results of the applied log entry to the callers.
     ///
-    /// - Parameter results: one result for each operation, or `nil` if the entry could not be decoded. Such an entry
-    ///   changes nothing on any controller, so the operations are rejected.
-    func reply(_ results: [OperationResult]?, index: LogIndex) {
+    /// - Parameter results: one result for each operation.
+    func reply(_ results: [OperationResult], index: LogIndex) {
         var batcher = ReplyBatcher()
         var position = 0
         for submission in self.submissions {
@@ -25,7 +24,7 @@ struct InFlightBatch {
             let needsHolders = submission.address.needsHolders
             var operations = needsHolders ? submission.operations.makeIterator() : nil
             batcher.reply(to: submission) {
-                guard var result = results?[position] else { return .rejected(Rejection(.tryAgain)) }
+                var result = results[position]
                 position += 1
                 if let operation = operations?.next() { result = result.completed(with: operation) }
                 return .applied(result, index: index)

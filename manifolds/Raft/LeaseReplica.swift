@@ -72,16 +72,18 @@ final class LeaseReplica: Sendable {
 struct LeaseMachine: ReplicatedStateMachine {
     struct Output: Sendable {
         /// One result for each operation. Empty if no client of this controller waits for the results.
-        ///
-        /// `nil` if the log entry cannot be decoded. The other controllers cannot decode it either, so it changes
-        /// nothing on any controller.
-        var results: [OperationResult]?
+        var results: [OperationResult] = []
         var events: [LeaseEvent]
         /// The global time before the log entry was applied.
         var timeBefore: GlobalTime
         /// The global time after the log entry was applied.
         var timeAfter: GlobalTime
+        /// The state after the first entry of each `digestInterval`. All replicas choose the same entries.
+        var stateToCompare: FrozenState?
     }
+
+    /// In milliseconds of global time.
+    private static let digestInterval: UInt64 = 60_000
 
     let replica: LeaseReplica
 
@@ -94,10 +96,19 @@ struct LeaseMachine: ReplicatedStateMachine {
         let timeBefore = self.replica.globalTime
         do {
             let (results, events) = try self.replica.apply(payload, answering: needsResults)
-            return Output(results: results, events: events, timeBefore: timeBefore, timeAfter: self.replica.globalTime)
+            var output = Output(
+                results: results,
+                events: events,
+                timeBefore: timeBefore,
+                timeAfter: self.replica.globalTime
+            )
+            if output.timeAfter.milliseconds / Self.digestInterval > timeBefore.milliseconds / Self.digestInterval {
+                output.stateToCompare = self.frozen
+            }
+            return output
         } catch {
             try Self.throwIfFromOtherVersion(error)
-            return Output(results: nil, events: [], timeBefore: timeBefore, timeAfter: timeBefore)
+            throw UnknownFormat("\(error); \(damagedControllerRemedy)")
         }
     }
 

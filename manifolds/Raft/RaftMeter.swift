@@ -137,6 +137,8 @@ final class RaftMeter: Sendable {
         }
     }
 
+    func computed(_ digest: StateDigest) { self.state.withLock { $0.statistics.digest = digest } }
+
     func measured(lag: [UInt64: UInt64]) { self.state.withLock { $0.statistics.peerLag = lag } }
 
     private static func lag(of time: GlobalTime, behind clock: ClockBase, now: Uptime) -> Double {

@@ -143,7 +143,7 @@ struct RaftAdministrator: RaftAdministration {
             var snapshot = state.encodedSnapshot()
             if !entries.isEmpty {
                 var latest = try LeaseState(decoding: snapshot)
-                // As on every controller, an entry that cannot be decoded changes nothing.
+                // Skip entries that cannot be decoded, so that the others can still be recovered.
                 for entry in entries where entry.kind == .command {
                     _ = try? latest.apply(entry: entry.payload, answering: false)
                 }

@@ -4,6 +4,7 @@ import HoldfastResources
 import Leases
 import Logging
 import NIOCore
+import NIOPosix
 import Synchronization
 import Utilities
 
@@ -88,15 +89,23 @@ extension RaftShell {
     /// - Parameter tag: the tag with which this controller has proposed the entry. `nil` if another controller has
     ///   proposed it, or this one in an earlier term.
     func applied(_ index: LogIndex, _ tag: UInt64?, _ output: LeaseMachine.Output) {
-        if output.results == nil {
-            self.parts.logger.error("skipped a log entry that cannot be decoded", metadata: ["index": "\(index)"])
-        }
+        if let state = output.stateToCompare { self.computeDigest(of: state, at: index) }
         self.parts.events.publish(LeaseEvents(index: index, events: output.events, gap: false))
         self.waiters.applied(index)
         let now = Uptime.sinceBoot()
         let batch = tag.flatMap { self.takeInFlight($0) }
         self.parts.meter.applied(output, after: batch.map { now - $0.proposedAt }, now: now)
         batch?.reply(output.results, index: index)
+    }
+
+    /// Computes a digest on the thread for snapshots, unless the previous one is unfinished, as during a replay of the log.
+    private func computeDigest(of state: FrozenState, at index: LogIndex) {
+        guard !self.isClosed, !exchange(&self.isComputingDigest, with: true) else { return }
+        self.parts.snapshots.runIfActive(eventLoop: self.parts.eventLoop) { state.digest }.assumeIsolated().whenSuccess
+        {
+            self.isComputingDigest = false
+            self.parts.meter.computed(StateDigest(index: index, value: UInt32(truncatingIfNeeded: $0)))
+        }
     }
 
     /// Replies to the callers of a batch that could not be proposed, or whose outcome is unknown.

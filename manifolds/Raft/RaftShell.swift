@@ -72,6 +72,7 @@ final class RaftShell {
     var members: ClusterConfiguration?
     /// The callers that wait for a change of the members, by tag.
     var memberChanges: [UInt64: (MemberChangeFailure?) -> Void] = [:]
+    var isComputingDigest = false
     var lag = LagReports()
 
     /// The actions that are not performed yet. While a term and vote are being written to the disk, all later actions

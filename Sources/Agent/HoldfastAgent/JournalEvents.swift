@@ -41,6 +41,7 @@ package enum JournalEvents {
         "controller-behind": "e6343c2c8c1e4eeaba02cc58e83c1d36",
         "controller-caught-up": "97fcd6b987e24e46a80301407d419601",
         "controller-lost-entries": "aca49210274d4690834a5a6ab1554e8f",
+        "replicas-differ": "b75032600e5d42e099f1b479c04151a6",
         "certificate-changed": "6210aeefafee403aa3b673c8b23933e7",
         "identity-invalid": "541aab3e3d2a4bb082c1fa217dd3620b",
     ]

@@ -61,6 +61,16 @@ package struct RaftStatistics: Sendable, Hashable {
     package var peerSilence: [UInt64: Double] = [:]
     /// On the leader, how many committed entries each other controller lacks. The keys are controller ids.
     package var peerLag: [UInt64: UInt64] = [:]
+    /// The latest digest of the lease state, or `nil` before the first one.
+    package var digest: StateDigest?
 
     package init(status: RaftStatus) { self.status = status }
+}
+
+/// A hash of the lease state after the log entry at `index`. It must be the same on all controllers.
+package struct StateDigest: Sendable, Hashable, Codable {
+    package var index: UInt64
+    package var value: UInt32
+
+    package init(index: UInt64, value: UInt32) { (self.index, self.value) = (index, value) }
 }

@@ -11,13 +11,9 @@ package protocol ReplicatedStateMachine: Sendable {
 
     /// Applies a command.
     ///
-    /// If the command is damaged, this method must change nothing and report the damage in its output. It must not
-    /// throw an error in this case. All controllers have the same damaged command in their logs, so the error would
-    /// stop the whole cluster.
-    ///
     /// - Parameter needsResults: whether clients of this controller wait for the results. If not, the output does not
     ///   need to contain them.
-    /// - Throws: `UnknownFormat` if the command has a format that only another release can read. The node then halts,
+    /// - Throws: `UnknownFormat` if the command cannot be decoded. The node then halts,
     ///   because it must not skip a command that other controllers can apply.
     mutating func apply(_ payload: [UInt8], needsResults: Bool) throws(UnknownFormat) -> Output
     /// Decodes a snapshot without changing the current state. Throws `UnknownFormat` if only another release can read
@@ -27,7 +23,7 @@ package protocol ReplicatedStateMachine: Sendable {
     mutating func restore(_ state: Restored)
 }
 
-/// Thrown if data has a format that only another release of the program can read.
+/// Thrown if this release cannot read data, for example because another release has written it.
 package struct UnknownFormat: Error, Hashable, Sendable, CustomStringConvertible {
     /// What is wrong, and what an operator can do about it.
     package var description: String

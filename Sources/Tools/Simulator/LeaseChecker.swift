@@ -109,7 +109,7 @@ struct LeaseChecker {
         _ output: SimulatedLeaseMachine.Output,
         now: UInt64
     ) throws(Violation) {
-        guard !output.isMalformed, output.results.count == batch.operations.count else {
+        guard output.results.count == batch.operations.count else {
             throw Violation("a batch of \(batch.operations.count) operations had \(output.results.count) results")
         }
         self.globalTime = max(self.globalTime, batch.clock)

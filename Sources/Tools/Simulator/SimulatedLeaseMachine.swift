@@ -9,8 +9,6 @@ package struct SimulatedLeaseMachine: ReplicatedStateMachine {
         package var events: [LeaseEvent]
         /// The global time after the entry.
         package var globalTime: GlobalTime
-        /// Whether the entry could not be read.
-        package var isMalformed = false
     }
 
     package private(set) var state = LeaseState()
@@ -26,8 +24,7 @@ package struct SimulatedLeaseMachine: ReplicatedStateMachine {
             let (results, events) = try self.applySabotaged(payload)
             return Output(results: results, events: events, globalTime: self.state.globalTime)
         } catch {
-            if error.code == .unknownVersion || error.code == .unknownTag { throw UnknownFormat("\(error)") }
-            return Output(results: [], events: [], globalTime: self.state.globalTime, isMalformed: true)
+            throw UnknownFormat("\(error)")
         }
     }
 

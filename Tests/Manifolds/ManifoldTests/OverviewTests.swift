@@ -1,5 +1,6 @@
 import ClusterIdentity
 import DependencyEngine
+import HoldfastResources
 import RPC
 import Testing
 import Utilities
@@ -119,5 +120,14 @@ import Utilities
     func percentiles() {
         let activity = Activity(latencies: [50, 0, 50])
         #expect([25, 100].map(activity.latency) == [0.000_5, 0.005] && Activity().latency(percentile: 50) == nil)
+    }
+
+    @Test("a controller whose digest differs at the same index causes an alarm", arguments: [7, 8] as [UInt64])
+    func digests(index: UInt64) {
+        var cluster = Cluster()
+        for id: UInt64 in [1, 2] { cluster.reports[id]?.digest = StateDigest(index: 7, value: 1) }
+        cluster.reports[3]?.digest = StateDigest(index: index, value: 2)
+        cluster.run(seconds: 1)
+        #expect(cluster.view.alarms.map(\.controller) == (index == 7 ? [3] : []))
     }
 }

@@ -49,4 +49,18 @@ import Utilities
         _ = try replica.apply(self.entry(3, at: 20_000, .extend(key("b"), holder: "y", milliseconds: 60_000)))
         #expect(replica.read { $0.extensionSlack.sum } == 60)
     }
+
+    @Test("replicas compute a digest after the first entry of each minute, which shows whether their leases differ")
+    func digests() throws {
+        func digests(holder: Holder) throws -> [UInt64?] {
+            let machine = LeaseMachine(replica: LeaseReplica())
+            return try [59_999, 60_000, 60_001].map { (clock: UInt64) in
+                let entry = self.entry(clock, at: clock, .claim(key("a"), holder: holder, milliseconds: 30_000))
+                return try machine.apply(entry, needsResults: false).stateToCompare?.digest
+            }
+        }
+        let first = try digests(holder: "x")
+        #expect(first.map { $0 != nil } == [false, true, false])
+        #expect(try digests(holder: "x") == first && digests(holder: "y") != first)
+    }
 }

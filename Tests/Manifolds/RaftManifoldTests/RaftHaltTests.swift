@@ -45,12 +45,12 @@ import Testing
         #expect("\(cause)".contains("another release wrote it"))
     }
 
-    @Test("an entry that is invalid in every version is skipped")
+    @Test("an entry that cannot be decoded is never skipped")
     func malformedEntry() throws {
         let machine = LeaseMachine(replica: LeaseReplica())
-        #expect(try machine.apply([], needsResults: true).results == nil)
+        #expect(throws: UnknownFormat.self) { try machine.apply([], needsResults: true) }
         var batch = LeaseBatch(clock: GlobalTime(milliseconds: 5), operations: []).encoded()
-        #expect(try machine.apply(batch + [0], needsResults: true).results == nil)
+        #expect(throws: UnknownFormat.self) { try machine.apply(batch + [0], needsResults: true) }
         #expect(machine.replica.globalTime == .zero)
         batch[2] = 99
         #expect(throws: UnknownFormat.self) { try machine.apply(batch, needsResults: true) }
@@ -66,7 +66,7 @@ import Testing
         )
         let entry = LeaseBatch(clock: GlobalTime(milliseconds: 5), operations: [claim]).encoded()
         let (leader, follower) = (LeaseMachine(replica: LeaseReplica()), LeaseMachine(replica: LeaseReplica()))
-        #expect(try leader.apply(entry, needsResults: true).results?.count == 1)
+        #expect(try leader.apply(entry, needsResults: true).results.count == 1)
         let output = try follower.apply(entry, needsResults: false)
         #expect(output.results == [])
         #expect(output.events.count == 1)

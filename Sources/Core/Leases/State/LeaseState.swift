@@ -284,6 +284,13 @@ package struct FrozenState: Sendable {
 
     /// Encodes the whole state as a snapshot; see `LeaseState.encodedSnapshot`.
     package func encodedSnapshot() -> [UInt8] { self.state.encodedSnapshot() }
+
+    /// A hash of the state without its history, which does not affect who holds a lease.
+    package var digest: UInt64 {
+        var state = self.state
+        state.history = LeaseHistory()
+        return state.digest
+    }
 }
 
 /// How much of the replicated state one account uses.
