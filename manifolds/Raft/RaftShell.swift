@@ -181,7 +181,7 @@ final class RaftShell {
         switch completion {
         case .saved:
             self.isSaving = false
-            self.perform()
+            self.handle(.voteSaved)
         case .written(let ticket): self.handle(.written(ticket))
         case .loaded(let message, let peer):
             guard !self.isClosed else { return }

@@ -230,6 +230,7 @@ package struct RaftWorker: ReportingWorker {
         // A controller does not vote until all others have connected, because they may report that its disk is an old copy. It waits
         // for at most one election time-out.
         let latest = Uptime.sinceBoot() + self.options.electionTimeout
+        self.links.onStoppedPeer { [mailbox] peer in mailbox.post { $0.handle(.peerStopped(ServerID(peer))) } }
         network.receive { [mailbox, links] messages, peer in
             let mayVote = .sinceBoot() >= latest || links.peers.allSatisfy(links.isConnected)
             let accepted = mayVote ? messages : messages.filter { if case .requestVote = $0 { false } else { true } }

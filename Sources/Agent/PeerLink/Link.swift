@@ -1,6 +1,7 @@
 import ClusterIdentity
 import Logging
 import NIOCore
+import RPC
 import Utilities
 
 /// The link to one other controller. It manages the connection, the queued messages and the attempts to connect.
@@ -24,6 +25,9 @@ final class Link: Sendable {
         /// The last failure that was logged. If the same failure happens again, it is logged at a lower level.
         var loggedFailure = ""
         var isClosed = false
+        /// How many more quick attempts may find out whether the other controller's process has ended. The first one can
+        /// arrive before the kernel has closed the port of that process.
+        var probes = 0
         /// The number of connections that were opened so far.
         var connections: UInt64 = 0
     }
@@ -81,7 +85,14 @@ final class Link: Sendable {
         }
         guard mayConnect else { return }
         self.dial(self.controller, self.eventLoop) { self.addHandlers(to: $0, isInitiator: true) }
-            .whenFailure { self.ended(nil, "cannot connect to another controller: \($0)") }
+            .whenFailure { error in
+                if (error as? RPCConnectError)?.isPortClosed == true,
+                    self.state.withLock({ exchange(&$0.probes, with: 0) > 0 })
+                {
+                    self.receivers.stoppedPeer.withLock { $0 }(self.controller.id)
+                }
+                self.ended(nil, "cannot connect to another controller: \(error)")
+            }
     }
 
     /// Prepares a new channel: adds the handlers that exchange messages with the other controller. `isInitiator` must
@@ -103,6 +114,7 @@ final class Link: Sendable {
             let dropped = older == nil ? [] : state.outbox.disconnect()
             state.channel = channel
             state.connections += 1
+            state.probes = 0
             state.isWriting = true
             state.isConnecting = false
             state.backoff.reset()
@@ -127,11 +139,13 @@ final class Link: Sendable {
             guard state.channel.map({ $0 === channel }) ?? state.isConnecting else { return ([], nil) }
             let isRelevant = state.channel != nil || self.hasLargerID
             let isNew = reason != state.loggedFailure
+            state.probes = state.channel != nil ? 3 : max(state.probes - 1, 0)
             state.channel = nil
             state.isConnecting = false
             state.loggedFailure = reason
-            if self.hasLargerID, !state.isClosed {
-                state.retry = self.eventLoop.scheduleTask(in: TimeAmount(state.backoff.next())) { self.connect() }
+            if self.hasLargerID || state.probes > 0, !state.isClosed {
+                let delay = state.probes > 0 ? .milliseconds(10) : state.backoff.next()
+                state.retry = self.eventLoop.scheduleTask(in: TimeAmount(delay)) { self.connect() }
             }
             return (state.outbox.disconnect(), isRelevant && isNew && !state.isClosed ? .warning : .debug)
         }

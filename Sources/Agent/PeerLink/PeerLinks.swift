@@ -133,6 +133,12 @@ package final class PeerLinks: Sendable {
     /// Passes the messages of `stream` to `receiver` from now on. If `receiver` is `nil`, the messages are dropped.
     package func receive(_ stream: PeerStream, _ receiver: Receiver?) { self.receivers.set(receiver, for: stream) }
 
+    /// From now on, calls `handler` when a controller refuses a connection just after its previous one was closed. Its process
+    /// has then probably ended. `handler` receives the controller's id, and must not block.
+    package func onStoppedPeer(_ handler: @escaping @Sendable (UInt64) -> Void) {
+        self.receivers.stoppedPeer.withLock { $0 = handler }
+    }
+
     /// Sends a message to another controller, without blocking.
     ///
     /// - Returns: true if the message was queued. It can still be lost. False if it was dropped, for example because
@@ -172,6 +178,7 @@ package final class PeerLinks: Sendable {
 
 /// The receivers of all streams. Thread-safe.
 final class PeerReceivers: Sendable {
+    let stoppedPeer = Locked<@Sendable (UInt64) -> Void> { _ in }
     private let receivers = Locked(
         [PeerLinks.Receiver?](repeating: nil, count: PeerStream.allCases.count)
     )
@@ -190,7 +197,7 @@ extension ControllerIdentity {
     func dialPeer(
         _ controller: ClusterController,
         _ eventLoop: any EventLoop,
-        timeout: Duration = .seconds(2),
+        timeout: Duration = .seconds(4),
         _ configure: @escaping @Sendable (any Channel) -> EventLoopFuture<Void>
     ) -> EventLoopFuture<any Channel> {
         let address: HostAndPort

@@ -25,6 +25,8 @@ extension Node {
         }
         if isLeader, self.leadership == nil {
             self.leadership = (self.core.term, self.log.lastIndex)
+            // The first replies to the new leader take as long as the votes did.
+            self.election.voteDuration = now - (self.election.voteSavedAt ?? now)
             // A node that is about to stop can still be elected. It rejects all proposals, so it must not remain the
             // leader.
             if self.isDraining { self.transferLeadership(to: nil, now: now) }
@@ -46,7 +48,8 @@ extension Node {
             return
         }
         guard self.leadershipTransfer == nil else { return }
-        self.leadershipTransfer = LeadershipTransfer(target: target, deadline: now + self.options.transferTimeout)
+        let timeout = self.options.transferTimeout + self.electionTimeout - self.options.core.electionTimeout
+        self.leadershipTransfer = LeadershipTransfer(target: target, deadline: now + timeout)
     }
 
     /// Continues the current transfer of leadership, if there is one. Starts it in `RaftCore` as soon as a suitable

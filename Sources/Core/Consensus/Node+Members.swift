@@ -154,7 +154,7 @@ extension Node {
 
     /// Whether `server` is this node, or has sent a message within the last election timeout.
     func isReachable(_ server: ServerID, now: Milliseconds) -> Bool {
-        server == self.server.id || self.contacts[server].map { $0 + self.options.core.electionTimeout > now } ?? false
+        server == self.server.id || self.contacts[server].map { $0 + self.electionTimeout > now } ?? false
     }
 
     /// Returns a message that commits the previous configuration, if `append` begins with a new one. A leader appends a

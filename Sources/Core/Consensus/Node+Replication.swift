@@ -8,6 +8,7 @@ extension Node {
         let isRemoved = peer.rawValue <= applied.lastID && applied[peer] == nil
         guard peer != self.server.id, !isRemoved else { return }
         self.contacts[peer] = now
+        guard !self.handleElectionMessage(message, from: peer, now: now) else { return }
         let server = Server(id: peer, address: "")
         switch message {
         case .appendEntriesResult(let result):
@@ -108,7 +109,10 @@ extension Node {
 
     /// Carries out an update of `RaftCore`, in the order in which `RaftCoreUpdate` lists its fields.
     mutating func carryOut(_ update: RaftCoreUpdate, now: Milliseconds) {
-        if let saved = update.termAndVote { self.actions.append(.saveTermAndVote(saved.term, saved.votedFor)) }
+        if let saved = update.termAndVote {
+            self.election.unsavedVotes.append(now)
+            self.actions.append(.saveTermAndVote(saved.term, saved.votedFor))
+        }
         if let new = update.entries { self.append(new) }
         if let snapshot = update.installSnapshot {
             guard let state = self.restored(from: snapshot) else { return }
@@ -203,8 +207,9 @@ extension Node {
             self.send(InstallSnapshot(term: append.term, snapshot: snapshot), to: peer, now: now)
         case .appendEntries(let append): self.send(append, to: peer)
         case .installSnapshot(let install): self.send(install, to: peer, now: now)
-        case .requestVote, .requestVoteResult, .appendEntriesResult, .timeoutNow:
-            self.actions.append(.send(message, to: peer))
+        case .requestVote(let request): self.send(request, to: peer)
+        case .requestVoteResult(let result): self.send(result, to: peer)
+        case .appendEntriesResult, .timeoutNow: self.actions.append(.send(message, to: peer))
         }
     }
 

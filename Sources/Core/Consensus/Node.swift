@@ -21,6 +21,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     package internal(set) var rejectedEvents: UInt64 = 0
 
     var core: RaftCore
+    var election: ElectionState
     var writes = PendingWrites()
     /// The commands that this node has added to the log as the leader, but has not applied yet. `index` is the position
     /// of the command in the log, and `tag` is the tag of the event `propose`. The elements are ordered by index.
@@ -93,6 +94,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         self.machine = machine
         self.sizeInSnapshot = machine.size
         self.period = (now + options.quietPeriod, 0)
+        self.election = ElectionState(workingTerm: state.term)
         self.log = NodeLog(state)
         self.appliedIndex = state.snapshot?.index ?? 0
         self.dropsObsoleteLog = state.firstIndex != start.firstIndex
@@ -130,7 +132,9 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     ) -> [Action] {
         guard !self.isHalted else { return [] }
         switch event {
-        case .timeout: if now >= self.core.deadline { self.step(.timeout, now: now) }
+        case .timeout: self.runTimer(now: now)
+        case .voteSaved: self.voteSaved(now: now)
+        case .peerStopped(let peer): self.peerStopped(peer, now: now)
         case .received(let message, let from):
             self.received(message, from: from, now: now)
             if case .write(let write, let ticket) = self.actions.first, beginWrite(write, ticket) {
@@ -168,7 +172,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// The time at which the driver must pass the event `timeout` to `handle`. It can change with every event.
     package var deadline: Milliseconds {
         if self.isHalted { return .max }
-        return min(self.leadershipTransfer?.deadline ?? .max, self.core.deadline)
+        return min(self.leadershipTransfer?.deadline ?? .max, self.election.early?.next ?? .max, self.core.deadline)
     }
 
     package var workaroundCounts: WorkaroundCounts { self.core.workaroundCounts }
@@ -216,6 +220,7 @@ extension Node {
     /// reports a changed status. Then returns all actions for this event.
     private mutating func finish(now: Milliseconds) -> [Action] {
         if !self.isHalted {
+            self.adaptElections(now: now)
             self.continueLeadershipTransfer(now: now)
             self.promoteStandby(now: now)
             self.requestSnapshot(now: now)

@@ -8,6 +8,10 @@ package enum NodeEvent: Sendable {
     case received(Message, from: ServerID)
     /// The write with this number, and all writes before it, are on the disk.
     case written(WriteTicket)
+    /// The oldest unfinished `saveTermAndVote` is on the disk.
+    case voteSaved
+    /// The connection to this peer was closed, and its host refuses new ones. So its process has probably ended.
+    case peerStopped(ServerID)
     /// A write to the disk has failed. The node halts, because the contents of the disk are now unknown.
     case writeFailed(String)
     /// Append a command to the log. The driver chooses the tag. The node later returns exactly one action with the same
@@ -46,7 +50,7 @@ package struct WriteTicket: Hashable, Comparable, Sendable {
 /// earlier actions still wait for the disk.
 package enum NodeAction<Output: Sendable>: Sendable {
     /// Write the term and the vote to the disk, and wait for the end of this write before you begin the next action. If
-    /// the write fails, drop the waiting actions and pass the event `writeFailed`.
+    /// the write fails, drop the waiting actions and pass the event `writeFailed`. Otherwise pass `voteSaved`.
     case saveTermAndVote(Term, ServerID?)
     /// Write this change to the disk, after all earlier ones. Begin the next action without waiting for the write. When
     /// the write is finished, pass the event `written`.
@@ -199,7 +203,7 @@ package struct NodeOptions: Sendable {
     package var trailingBytes: Int
     /// After a period of this length with few new entries, the node takes a snapshot if that frees much memory.
     package var quietPeriod: Milliseconds = 4_000
-    /// The time limit for a transfer of leadership.
+    /// The time limit for a transfer of leadership. It grows by as much as `Node.electionTimeout` does.
     package var transferTimeout: Milliseconds
     /// How long the node waits for a peer's acknowledgement after a snapshot was sent completely. After this time, it
     /// can send the snapshot again.

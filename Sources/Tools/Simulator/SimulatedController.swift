@@ -45,6 +45,10 @@ final class SimulatedController {
 
     // The disk
     var isDiskBusy = false
+    /// The disk completes no write before this time.
+    var hungUntil: UInt64 = 0
+    /// When the write of the latest vote ends. Messages and other writes wait until then.
+    var savingUntil: UInt64 = 0
     /// The longest time that a write can take, in milliseconds.
     var diskLatency: UInt64 = 2
     /// The probability that a write fails, in thousandths.

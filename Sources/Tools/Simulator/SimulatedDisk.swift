@@ -91,7 +91,19 @@ extension Simulation {
         } else if self.random.chance(permille: controller.diskFailure) {
             try self.failDisk(controller)
         }
-        return controller.isUp
+        guard controller.isUp else { return false }
+        controller.savingUntil = self.endOfWrite(controller)
+        self.queue.schedule(
+            .node(controller.index, startCount: controller.startCount, .voteSaved),
+            at: controller.savingUntil
+        )
+        return true
+    }
+
+    /// Returns a random time for the end of a write that is requested now.
+    private func endOfWrite(_ controller: SimulatedController) -> UInt64 {
+        max(self.now, controller.hungUntil, controller.savingUntil) + self.slowness.write
+            + self.random.pick(0...controller.diskLatency)
     }
 
     func write(_ write: LogWrite, _ ticket: WriteTicket, _ controller: SimulatedController) throws(Violation) {
@@ -104,7 +116,10 @@ extension Simulation {
         }
         controller.disk.queue(write, ticket)
         if self.options.sabotage == .reportEarly {
-            self.queue.schedule(.written(controller.index, startCount: controller.startCount, ticket), at: self.now)
+            self.queue.schedule(
+                .node(controller.index, startCount: controller.startCount, .written(ticket)),
+                at: self.now
+            )
         }
         self.startSync(controller)
     }
@@ -114,7 +129,7 @@ extension Simulation {
         guard !controller.isDiskBusy, controller.disk.pendingCount > 0 else { return }
         controller.isDiskBusy = true
         let count = 1 + self.random.below(controller.disk.pendingCount)
-        let done = self.now + self.random.pick(0...controller.diskLatency)
+        let done = self.endOfWrite(controller)
         self.queue.schedule(.diskDone(controller.index, startCount: controller.startCount, count: count), at: done)
     }
 
@@ -129,7 +144,10 @@ extension Simulation {
             try self.drive(controller, .written(ticket))
         } else {
             let reported = self.now + self.random.pick(0...controller.diskLatency)
-            self.queue.schedule(.written(controller.index, startCount: controller.startCount, ticket), at: reported)
+            self.queue.schedule(
+                .node(controller.index, startCount: controller.startCount, .written(ticket)),
+                at: reported
+            )
         }
     }
 
@@ -154,6 +172,14 @@ extension Simulation {
             controller.disk.saveTermAndVote(controller.disk.durable.term, nil)
         }
         controller.isDiskBusy = false
+        controller.savingUntil = 0
+        // Peers notice the end of a process, but not a power cut.
+        for peer in self.controllers where self.random.chance(permille: 500) {
+            self.queue.schedule(
+                .node(peer.index, startCount: peer.startCount, .peerStopped(controller.server.id)),
+                at: self.arrival()
+            )
+        }
         controller.isFailing = false
         controller.isStopping = false
         controller.inFlight = [:]

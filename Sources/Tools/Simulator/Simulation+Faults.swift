@@ -37,6 +37,16 @@ struct FaultProfile {
     }
 }
 
+/// Delays that affect all controllers and last longer than other faults, in milliseconds.
+package struct Slowness: Sendable {
+    /// Added to each write to a disk.
+    var write: UInt64
+    /// Added to each Raft message.
+    var link: UInt64
+
+    package init(write: UInt64 = 0, link: UInt64 = 0) { (self.write, self.link) = (write, link) }
+}
+
 extension Simulation {
     /// Chooses new faults at random, and sometimes crashes controllers or transfers leadership.
     func changeFaults() throws(Violation) {
@@ -51,6 +61,7 @@ extension Simulation {
                 self.faults.durationPercent = self.random.choose([100, 150, 400])
             }
         }
+        self.chooseLastingFaults()
         try self.chooseCrashes()
         try self.chooseTransfer()
         self.queue.schedule(.changeFaults, at: self.now + self.random.pick(200...2500))
@@ -87,6 +98,20 @@ extension Simulation {
         }
     }
 
+    private func chooseLastingFaults() {
+        switch self.random.below(100) {
+        case 0..<4:
+            self.report.totals[.slowPeriods] += 1
+            self.slowness = self.random.choose([Slowness(write: 400), Slowness(write: 1_000), Slowness(link: 300)])
+        case 4..<20: self.slowness = Slowness()
+        case 20..<28:
+            self.report.totals[.hungDisks] += 1
+            let controller = self.random.choose(self.controllers + [self.leader].compactMap { $0 })
+            controller.hungUntil = min(self.now + self.random.pick(1_000...20_000), self.healAt)
+        default: break
+        }
+    }
+
     private func chooseCrashes() throws(Violation) {
         switch self.random.below(100) {
         case 0..<5: for controller in self.controllers { try self.crash(controller) }
@@ -113,6 +138,7 @@ extension Simulation {
 
     /// Ends all faults.
     func heal() {
+        self.slowness = Slowness()
         self.faults = FaultProfile(controllers: self.controllers.count)
         for controller in self.controllers {
             controller.diskLatency = 2

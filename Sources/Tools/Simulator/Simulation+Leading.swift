@@ -122,7 +122,11 @@ extension Simulation {
             let state = controller.node?.machine.state, self.leader === controller
         else { return }
         let lag = state.globalTime.milliseconds(until: clock.globalTime(at: self.reading(controller)))
-        guard lag <= 2 * self.tickInterval + 500 else { throw Violation("the lease clock lags by \(lag) ms") }
+        let commitTime = self.options.slowness.write + 2 * self.options.slowness.link
+        let slowCommits = 2 * UInt64(self.maximumInFlightEntries + 1) * commitTime
+        guard lag <= 2 * self.tickInterval + 500 + slowCommits else {
+            throw Violation("the lease clock lags by \(lag) ms")
+        }
     }
 
     private func scheduleTick(_ controller: SimulatedController) {

@@ -18,7 +18,8 @@ extension Simulation {
             return
         }
         let message = try self.encodedAndDecoded(message)
-        let arrival = self.arrival()
+        let delay = max(controller.savingUntil, self.now) - self.now + self.slowness.link
+        let arrival = self.arrival() + delay
         self.queue.schedule(.deliver(message, from: controller.index, to: to), at: arrival)
         if isSnapshot {
             self.queue.schedule(
@@ -27,7 +28,7 @@ extension Simulation {
             )
         }
         if self.random.chance(permille: self.faults.duplication) {
-            self.queue.schedule(.deliver(message, from: controller.index, to: to), at: self.arrival())
+            self.queue.schedule(.deliver(message, from: controller.index, to: to), at: self.arrival() + delay)
         }
     }
 

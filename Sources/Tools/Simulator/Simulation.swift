@@ -20,7 +20,7 @@ package final class Simulation {
         case timer(Int, startCount: Int)
         case deliver(Message, from: Int, to: Int)
         case diskDone(Int, startCount: Int, count: Int)
-        case written(Int, startCount: Int, WriteTicket)
+        case node(Int, startCount: Int, NodeEvent)
         case encoded(Int, startCount: Int, LogIndex, [UInt8])
         case snapshotEnded(Int, startCount: Int, to: Int, delivered: Bool)
         case tick(Int, startCount: Int)
@@ -78,6 +78,7 @@ package final class Simulation {
     /// The largest token that a program has used for each lease.
     var usedTokens: [LeaseKey: UInt64] = [:]
     var faults: FaultProfile
+    var slowness: Slowness
     var consensus = ConsensusChecker()
     var leases = LeaseChecker()
     /// For each log entry that contains a `LeaseBatch`, the output of the first controller that has applied it. All
@@ -95,6 +96,7 @@ package final class Simulation {
 
     package init(_ options: SimulationOptions) {
         self.options = options
+        self.slowness = options.slowness
         var random = SeededGenerator(seed: options.seed)
         let count = options.controllers ?? random.choose([1, 3, 3, 3, 5, 5])
         self.configuration = ClusterConfiguration(
@@ -102,7 +104,7 @@ package final class Simulation {
         )
         self.members = self.configuration
         var core = RaftCoreOptions(seed: 0)
-        core.preVote = !random.chance(permille: 150)
+        core.preVote = !random.chance(permille: 150) || options.isCalm
         core.snapshotTrailing = random.choose([0, 0, 2, 8, 50])
         core.inFlightEntries = random.choose([1, 8, 32, 256, 1024])
         core.workarounds = options.workarounds
@@ -180,7 +182,7 @@ package final class Simulation {
         if self.options.runsPrograms { self.startPrograms() }
         if !self.options.isCalm { self.queue.schedule(.changeFaults, at: self.random.pick(500...2000)) }
         if self.options.changesMembers { self.queue.schedule(.changeMembers, at: 1_000) }
-        self.queue.schedule(.heal, at: self.healAt)
+        self.queue.schedule(.heal, at: self.options.isCalm ? self.quietAt : self.healAt)
         while let (time, event) = self.queue.next(until: self.endAt) {
             self.now = time
             self.report.totals[.steps] += 1
@@ -198,8 +200,8 @@ package final class Simulation {
             try self.deliver(message, from: self.controllers[from], to: self.controllers[to])
         case .diskDone(let index, let startCount, let count):
             if let controller = self.running(index, startCount) { try self.diskDone(controller, count: count) }
-        case .written(let index, let startCount, let ticket):
-            if let controller = self.running(index, startCount) { try self.drive(controller, .written(ticket)) }
+        case .node(let index, let startCount, let event):
+            if let controller = self.running(index, startCount) { try self.drive(controller, event) }
         case .encoded(let index, let startCount, let at, let data):
             if let controller = self.running(index, startCount) {
                 try self.drive(controller, .snapshotEncoded(index: at, data: data))

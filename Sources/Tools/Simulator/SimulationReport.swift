@@ -17,6 +17,8 @@ package struct SimulationOptions: Sendable {
     package var runsPrograms: Bool
     /// Whether an operator adds, removes and upgrades controllers, and replaces those that lose their disks.
     package var changesMembers = false
+    /// The delays with which the run begins. A calm run keeps them until its clients stop.
+    package var slowness = Slowness()
 
     package init(
         seed: UInt64,
@@ -112,6 +114,8 @@ package struct SimulationTotals: Sendable, Hashable {
         case tornWrites = "torn writes"
         case tornVotes = "torn votes"
         case diskFailures = "disk failures"
+        case hungDisks = "hung disks"
+        case slowPeriods = "periods with slow disks or links"
         case partitions, snapshots, installs, transfers, grants, expiries, revokes
         case grantsToCandidates = "grants to candidates"
         case sessionEnds = "ends of sessions"

@@ -174,7 +174,7 @@ extension MemberChangeFailure? {
         cluster.handle(3, self.append(self.members([1, 2, 3, 4]), after: 1))
         cluster.handle(3, self.append(self.members([1, 2, 3]), after: 2))
         cluster.handle(3, self.append(Entry(term: 3, kind: .barrier, payload: []), after: 2))
-        cluster.advance(1_000)
+        cluster.advance(2_000)
         var asked: Set<UInt64> = []
         for case (3, let peer, .requestVote) in cluster.sent { asked.insert(peer) }
         #expect(asked == (isOff ? [1, 2, 4, 5] : [1, 2, 4]))

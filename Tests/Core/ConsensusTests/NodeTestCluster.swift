@@ -45,6 +45,7 @@ final class TestController {
     var isDiskWorking = true
     /// Whether a snapshot is encoded immediately when the node requests it. If `false`, it is never encoded.
     var isEncoding = true
+    var unsavedVotes = 0
 
     init(_ server: Server, _ start: DurableState, _ options: NodeOptions) throws {
         self.disk = SimulatedDisk(start)
@@ -143,6 +144,9 @@ final class NodeTestCluster {
         while isBusy {
             isBusy = false
             for index in self.controllers.indices where self.controllers[index].isDiskWorking {
+                for _ in 0..<exchange(&self.controllers[index].unsavedVotes, with: 0) {
+                    self.handle(index + 1, .voteSaved)
+                }
                 guard let ticket = try? self.controllers[index].disk.sync(.max) else { continue }
                 isBusy = true
                 self.handle(index + 1, .written(ticket))
@@ -171,7 +175,9 @@ final class NodeTestCluster {
         controller.actions += actions
         for action in actions {
             switch action {
-            case .saveTermAndVote(let term, let vote): controller.disk.saveTermAndVote(term, vote)
+            case .saveTermAndVote(let term, let vote):
+                controller.disk.saveTermAndVote(term, vote)
+                controller.unsavedVotes += 1
             case .write(let write, let ticket): controller.disk.queue(write, ticket)
             case .send(let message, let to):
                 self.sent.append((UInt64(index + 1), to.rawValue, message))

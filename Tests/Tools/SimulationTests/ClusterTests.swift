@@ -64,4 +64,17 @@ import Testing
             #expect(totals[counter] > 0, "no \(counter.rawValue) in twenty runs")
         }
     }
+
+    @Test(
+        "a cluster with slow disks or links elects a leader and keeps it",
+        arguments: [Slowness(write: 1_000), Slowness(link: 300)],
+        1...3 as ClosedRange<UInt64>
+    )
+    func slow(slowness: Slowness, seed: UInt64) {
+        var options = SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 40, isCalm: true)
+        options.slowness = slowness
+        let report = Simulation.run(options)
+        #expect(report.violation == nil)
+        #expect(report.totals[.elections] == 1 && report.totals[.commits] > 25)
+    }
 }

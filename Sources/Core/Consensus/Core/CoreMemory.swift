@@ -74,6 +74,28 @@ struct CoreHandle: ~Copyable {
     /// Makes a follower forget its leader. libraft has no function for this.
     func forgetLeader() { if self.role == .follower { self.core.pointee.follower_state.current_leader.id = 0 } }
 
+    func setElectionTimeout(_ timeout: Milliseconds) {
+        if self.core.pointee.election_timeout != timeout {
+            raft_set_election_timeout(self.core, UInt32(clamping: timeout))
+        }
+    }
+
+    /// Makes the election timer fire later, but no later than if it were restarted now.
+    func delayElectionTimer(by delay: Milliseconds, now: Milliseconds) {
+        self.core.pointee.election_timer_start = min(self.core.pointee.election_timer_start + delay, now)
+    }
+
+    /// Makes the next `timeout` start an election, which also restarts the timer.
+    func expireElectionTimer() {
+        if self.role == .follower { self.core.pointee.follower_state.randomized_election_timeout = 0 }
+        if self.role == .candidate { self.core.pointee.candidate_state.randomized_election_timeout = 0 }
+    }
+
+    var isInPreVote: Bool { self.role == .candidate && self.core.pointee.candidate_state.in_pre_vote }
+
+    /// Makes a candidate's next election begin with a pre-vote. libraft would use one only for the first.
+    func returnToPreVote() { if self.role == .candidate { self.core.pointee.candidate_state.in_pre_vote = true } }
+
     var role: Role {
         switch raft_state(self.core) {
         case RAFT_FOLLOWER: .follower

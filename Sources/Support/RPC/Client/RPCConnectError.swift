@@ -32,6 +32,8 @@ package struct RPCConnectError: Error, Sendable, CustomStringConvertible {
     package var message: String
     /// The original error, if there is one.
     package var cause: (any Error)?
+    /// Whether the host has answered that no process listens at the port.
+    package private(set) var isPortClosed = false
 
     package init(_ code: Code, _ message: String, cause: (any Error)? = nil) {
         self.code = code
@@ -69,6 +71,7 @@ package struct RPCConnectError: Error, Sendable, CustomStringConvertible {
             }
         case let error as IOError where error.errnoCode == ECONNREFUSED:
             self.init(.unreachable, "\(address) refuses connections: is the controller running?", cause: cause)
+            self.isPortClosed = true
         case let error as IOError where error.errnoCode == ECONNRESET || error.errnoCode == EPIPE:
             self.init(.protocolViolation, "\(address) closed the connection", cause: cause)
         case is IOError: self.init(.unreachable, "cannot reach \(address): \(cause)", cause: cause)

@@ -1,0 +1,143 @@
+// When a node starts an election. These rules affect only how soon a cluster has a leader, and no guarantee depends on them.
+
+/// Measures the time from appending an entry to learning of its commit. On leaders and followers alike, that is about one round
+/// trip plus one write of the disks that form a majority.
+struct CommitLatency {
+    private var pending: (index: LogIndex, since: Milliseconds)?
+    private var samples: [Milliseconds] = []
+
+    /// The shortest of the last three times, so that one slow commit has no effect.
+    var usual: Milliseconds { self.samples.count < 3 ? 0 : self.samples.min() ?? 0 }
+
+    /// The longest recent time, including that of an entry which is not committed yet.
+    func longest(now: Milliseconds) -> Milliseconds {
+        max(self.samples.max() ?? 0, self.pending.map { now - $0.since } ?? 0)
+    }
+
+    /// Call this after each event. Returns true if a measured entry has been committed.
+    mutating func update(lastIndex: LogIndex, commitIndex: LogIndex, hasLeader: Bool, now: Milliseconds) -> Bool {
+        if !hasLeader || lastIndex < self.pending?.index ?? 0 { self.pending = nil }
+        defer { if hasLeader, self.pending == nil, lastIndex > commitIndex { self.pending = (lastIndex, now) } }
+        guard let pending = self.pending, commitIndex >= pending.index else { return false }
+        self.samples = self.samples.suffix(2) + [now - pending.since]
+        self.pending = nil
+        return true
+    }
+}
+
+struct ElectionState {
+    /// The limit for the adapted time-out. A node waits for one to two times the time-out.
+    static let longestTimeout: Milliseconds = 4_000
+
+    var latency = CommitLatency()
+    /// The last term in which this node saw a commit. Each later term before the current one is a failed election.
+    var workingTerm: Term
+    /// When each unfinished write of the term and vote began.
+    var unsavedVotes: [Milliseconds] = []
+    /// When the last such write ended.
+    var voteSavedAt: Milliseconds?
+    /// How long that write took, or how long a new leader then waited for the votes. Zero after a commit.
+    var voteDuration: Milliseconds = 0
+    /// After the leader's process has ended: when to start the next pre-vote, and when to stop trying.
+    var early: (next: Milliseconds, end: Milliseconds)?
+    /// Whether the leader has asked for the current election. Voters then do not protect that leader.
+    var isRequested = false
+    /// Whether this node has given up its current pre-vote in favour of another candidate.
+    var hasWithdrawn = false
+}
+
+extension Node {
+    /// The configured election time-out, or a longer one while commits are slow or after failed elections.
+    package var electionTimeout: Milliseconds {
+        let (configured, state) = (self.options.core.electionTimeout, self.election)
+        // Without pre-votes, a partition alone would raise the term.
+        let terms = self.options.core.preVote ? self.core.term - state.workingTerm : 0
+        let doubled = configured << (min(max(terms, 1), 10) - 1)
+        let needed = max(doubled, 3 * state.latency.usual, 2 * state.voteDuration)
+        return max(configured, min(needed, ElectionState.longestTimeout))
+    }
+
+    /// Updates the measurements and the time-out. Call this after each event.
+    mutating func adaptElections(now: Milliseconds) {
+        let hasLeader = self.status.leader != nil
+        if self.election.latency.update(
+            lastIndex: self.core.lastIndex,
+            commitIndex: self.core.commitIndex,
+            hasLeader: hasLeader,
+            now: now
+        ) {
+            (self.election.workingTerm, self.election.voteDuration) = (self.core.term, 0)
+        }
+        if hasLeader || !self.election.unsavedVotes.isEmpty { self.election.early = nil }
+        if self.core.role != .candidate { (self.election.isRequested, self.election.hasWithdrawn) = (false, false) }
+        // Repeating an ordinary pre-vote does no harm, because late answers still count.
+        let isRepeatable = self.core.handle.isInPreVote && !self.election.isRequested
+        self.core.handle.setElectionTimeout(isRepeatable ? self.options.core.electionTimeout : self.electionTimeout)
+    }
+
+    mutating func runTimer(now: Milliseconds) {
+        if let early = self.election.early, now >= early.next {
+            self.election.early = now < early.end ? (now + self.electionTimeout / 4, early.end) : nil
+            self.core.handle.expireElectionTimer()
+        }
+        guard now >= self.core.deadline else { return }
+        guard self.core.role == .leader || self.election.unsavedVotes.isEmpty else {
+            return self.core.handle.delayElectionTimer(by: self.options.core.heartbeatInterval, now: now)
+        }
+        if self.options.core.preVote { self.core.handle.returnToPreVote() }
+        (self.election.isRequested, self.election.hasWithdrawn) = (false, false)
+        self.step(.timeout, now: now)
+    }
+
+    /// Adds the duration of the write to the election timer, because the messages that waited for the vote are sent only now.
+    mutating func voteSaved(now: Milliseconds) {
+        guard !self.election.unsavedVotes.isEmpty else { return }
+        self.election.voteSavedAt = now
+        self.election.voteDuration = now - self.election.unsavedVotes.removeFirst()
+        if self.core.role != .leader { self.core.handle.delayElectionTimer(by: self.election.voteDuration, now: now) }
+    }
+
+    /// If `peer` was the leader, forgets it and schedules pre-votes. The followers begin in the order of their ids.
+    mutating func peerStopped(_ peer: ServerID, now: Milliseconds) {
+        guard self.options.core.preVote, self.core.role == .follower, self.core.leader == peer else { return }
+        self.core.handle.forgetLeader()
+        let own = self.server.id.rawValue
+        let position = self.configuration.voters.count { $0.id != peer && $0.id.rawValue <= own }
+        self.election.early = (now + self.electionTimeout / 16 * Milliseconds(position), now + self.electionTimeout)
+    }
+
+    /// Handles the messages for which this file's rules differ from libraft's. Returns false for all others.
+    mutating func handleElectionMessage(_ message: Message, from peer: ServerID, now: Milliseconds) -> Bool {
+        switch message {
+        case .timeoutNow(let request) where self.options.core.preVote:
+            // libraft would skip the pre-vote. If this node were cut off now, its higher term would later depose the leader.
+            guard self.core.role == .follower, self.core.leader == peer, request.term == self.core.term,
+                request.lastIndex == self.core.lastIndex
+            else { return true }
+            self.election.isRequested = true
+            self.core.handle.expireElectionTimer()
+            self.step(.timeout, now: now)
+            return true
+        // The leader's heartbeats must not end the pre-vote that it has asked for. New entries show that it has given up.
+        case .appendEntries(let append):
+            return self.election.isRequested && append.term == self.core.term && self.core.handle.isInPreVote
+                && append.previousIndex + LogIndex(append.count) <= self.core.lastIndex
+        case .requestVoteResult(let result): return result.preVote && result.voteGranted && self.election.hasWithdrawn
+        default: return false
+        }
+    }
+
+    mutating func send(_ request: RequestVote, to peer: ServerID) {
+        var request = request
+        if self.election.isRequested { request.disruptLeader = true }
+        self.actions.append(.send(.requestVote(request), to: peer))
+    }
+
+    /// Sends a vote. If two pre-votes overlap, the candidate with the larger id withdraws, so that they do not split the votes.
+    mutating func send(_ result: RequestVoteResult, to peer: ServerID) {
+        if result.preVote, result.voteGranted, peer.rawValue < self.server.id.rawValue, !self.election.isRequested {
+            self.election.hasWithdrawn = true
+        }
+        self.actions.append(.send(.requestVoteResult(result), to: peer))
+    }
+}
