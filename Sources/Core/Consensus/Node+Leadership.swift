@@ -21,6 +21,7 @@ extension Node {
             self.leadership = nil
             self.snapshotTransfers.removeAll()
             self.forgetfulPeers = [:]
+            self.sentIndexes = [:]
             self.failProposals()
         }
         if isLeader, self.leadership == nil {

@@ -12,7 +12,11 @@ extension Node {
         let server = Server(id: peer, address: "")
         switch message {
         case .appendEntriesResult(let result):
-            if result.rejectedIndex == 0 { self.snapshotTransfers.acknowledged(by: peer, upTo: result.lastIndex) }
+            if result.rejectedIndex == 0 {
+                self.snapshotTransfers.acknowledged(by: peer, upTo: result.lastIndex)
+            } else {
+                self.sentIndexes[peer] = nil
+            }
             self.checkForLostEntries(result, from: peer, now: now)
         case .appendEntries(let append):
             if let heartbeat = self.heartbeatThatSettlesChange(before: append) {
@@ -215,9 +219,18 @@ extension Node {
 
     /// `RaftCore` sets only the position and the number of the entries. This method reads the entries from the log and
     /// sends them, in several messages if they do not fit into one.
+    ///
+    /// libraft repeats unacknowledged entries with each heartbeat. This method leaves out those that were sent before. If they were
+    /// lost, the peer rejects the message, and the next one contains them again.
     private mutating func send(_ append: AppendEntries, to peer: ServerID) {
         var message = append
-        var remaining = append.count
+        let last = append.previousIndex + LogIndex(append.count)
+        let sent = min(self.sentIndexes[peer] ?? 0, last)
+        if sent > append.previousIndex, let term = self.log.term(at: sent) {
+            (message.previousIndex, message.previousTerm) = (sent, term)
+        }
+        var remaining = Int(last - message.previousIndex)
+        if remaining > 0 { self.sentIndexes[peer] = last }
         repeat {
             var entries: [Entry] = []
             var bytes = 0

@@ -27,6 +27,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// of the command in the log, and `tag` is the tag of the event `propose`. The elements are ordered by index.
     var proposals: Deque<(index: LogIndex, tag: UInt64)> = []
     var snapshotTransfers = SnapshotTransfers()
+    /// The last entry that this leader has sent to each peer since that peer's last rejection.
+    var sentIndexes: [ServerID: LogIndex] = [:]
     var leadershipTransfer: LeadershipTransfer?
     /// The time at which the last message from each peer arrived.
     var contacts: [ServerID: Milliseconds] = [:]

@@ -75,4 +75,16 @@ import Testing
         self.work(for: 9_000)
         #expect(self[self.followers[0]].node.electionTimeout == 400)
     }
+
+    @Test("the leader sends each entry only once to a follower that stores nothing")
+    func noRepetition() {
+        let follower = self.followers[0]
+        self[follower].isDiskWorking = false
+        self.cluster.isCut = { from, _ in from == follower }
+        self.cluster.sent = []
+        self.work(for: 3_000)
+        var entries = 0
+        for case (_, UInt64(follower), .appendEntries(let append)) in self.cluster.sent { entries += append.count }
+        #expect(entries == 30)
+    }
 }
