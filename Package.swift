@@ -59,7 +59,7 @@ func library(_ path: String, _ dependencies: [Target.Dependency] = []) -> Target
 func manifold(_ folder: String, _ dependencies: [Target.Dependency] = []) -> Target {
     .target(
         name: "\(folder)Manifold",
-        dependencies: ["HoldfastResources", "DependencyEngine", "Utilities", logging] + dependencies,
+        dependencies: ["HoldfastResources", "Consensus", "DependencyEngine", "Utilities", logging] + dependencies,
         path: "manifolds/\(folder)",
         swiftSettings: settings
     )
@@ -193,7 +193,7 @@ let package = Package(
         library(
             "Sources/Agent/HoldfastResources",
             [
-                "ClusterIdentity", "DependencyEngine", "LeaseQueue", "Leases", "PeerLink", heap, nioCore,
+                "ClusterIdentity", "Consensus", "DependencyEngine", "LeaseQueue", "Leases", "PeerLink", heap, nioCore,
             ]
         ),
         .target(
@@ -230,7 +230,7 @@ let package = Package(
         manifold("PeerLinks", ["ClusterIdentity", "PeerLink"]),
         manifold(
             "Raft",
-            ["ClusterIdentity", "Consensus", "Leases", "LogStore", "PeerLink", nioCore, nioPosix]
+            ["ClusterIdentity", "Leases", "LogStore", "PeerLink", nioCore, nioPosix]
         ),
         manifold("LeaderFlag"),
         manifold("GlobalClockUpdater", ["Leases"]),

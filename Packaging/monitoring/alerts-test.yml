@@ -172,3 +172,11 @@ tests:
       - expr: count by (job) (ALERTS{alertname="HoldfastReplicasDiffer",alertstate="firing"})
         eval_time: 30m
         exp_samples: *bad
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_raft_disk_stalled{job="holdfast-bad",instance="1"}', values: '1x60'}
+      - {series: 'holdfast_raft_disk_stalled{job="holdfast-good",instance="1"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HoldfastDiskStalled",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: *bad

@@ -68,6 +68,10 @@ groups:
         expr: count by (job) (count_values by (job) ("value", holdfast_raft_digest)) > count by (job) (count_values by (job) ("value", holdfast_raft_digest_index))
         labels: {severity: critical}
         annotations: {summary: "Controllers have different states after the same log entry."}
+      - alert: HoldfastDiskStalled
+        expr: holdfast_raft_disk_stalled == 1
+        labels: {severity: critical}
+        annotations: {summary: "The disk does not complete writes in time, so the controller cannot serve."}
       - alert: HoldfastDiskLow
         expr: holdfast_disk_available_bytes < 512 * 2^20
         for: 1m

@@ -1,4 +1,5 @@
 import ClusterIdentity
+import Consensus
 import Dashboard
 import DependencyEngine
 import HoldfastResources
@@ -115,12 +116,16 @@ struct APIRouter: Sendable {
         return .detach(protocolName: PeerLinks.protocolName) { channel, _ in acceptor(channel, peer) }
     }
 
-    /// The response to a health check. The check succeeds while Raft runs and has a leader, unless the API server is
-    /// stopping.
+    /// The response to a health check. The check succeeds while Raft has a leader and can serve, unless the API server
+    /// is stopping.
     private var health: HTTPResponse {
         guard self.services.gate.isOpen else { return HTTPResponse(.serviceUnavailable, "stopping") }
         guard let raft = self.services.raft.current else { return HTTPResponse(.serviceUnavailable, "starting") }
-        guard raft.status.leader != nil else { return HTTPResponse(.serviceUnavailable, "no leader") }
+        let status = raft.status
+        if !status.health.canServe, status.health != .isolated, let problem = status.health.problem {
+            return HTTPResponse(.serviceUnavailable, problem)
+        }
+        guard status.leader != nil else { return HTTPResponse(.serviceUnavailable, "no leader") }
         return HTTPResponse(.ok, "running")
     }
 }

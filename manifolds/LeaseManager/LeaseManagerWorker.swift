@@ -1,3 +1,4 @@
+import Consensus
 package import DependencyEngine
 package import HoldfastResources
 import Leases
@@ -110,8 +111,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
         self.startSessionCalls()
         self.startExtensions()
         self.reads.close()
-        self.waiters.close()
-        self.watchers.close()
+        self.waiters.endAll(because: .stopping)
+        self.watchers.endAll(because: .stopping)
         self.timers.close()
     }
 
@@ -168,10 +169,24 @@ final class LeaseManagerWorker: Worker, LeaseService {
         self.reads.expire(now: now)
         self.retryIndexedReads()
         self.waiters.removeAbandoned()
+        self.redirectClients()
         let requests = self.eventRequests.load(ordering: .sequentiallyConsistent)
         let isQuiet = self.waiters.count == 0 && self.watchers.count == 0
         self.quietRequests.store(isQuiet ? requests : .max, ordering: .sequentiallyConsistent)
         for key in self.waiters.takeUnconfirmedKeys() { self.askLeaderWhetherFree(key) }
+    }
+
+    /// If this controller cannot serve, ends the calls of its clients with `tryAgain`, so that they use another controller.
+    private func redirectClients() {
+        // A leader keeps serving until it has a successor, because the other controllers depend on it too.
+        guard let status = self.routing.raft.current?.status, !status.health.canServe, status.role != .leader else {
+            return
+        }
+        self.waiters.endAll(because: .tryAgain)
+        self.watchers.endAll(because: .tryAgain)
+        // Operations wait for an election until their time-out, because the whole cluster may lack a leader.
+        guard status.health != .isolated else { return }
+        for call in self.calls.all { call.finish(.tryAgain) }
     }
 
     // MARK: Operations

@@ -105,11 +105,11 @@ final class LeaseWaiters: Sendable {
 
     func removeAbandoned() { self.change { $0.queue.removeAbandoned() } }
 
-    /// Sends an error to all waiting clients, and rejects later ones.
-    func close() {
+    /// Sends an error to all waiting clients. With the reason `stopping`, also rejects later ones.
+    func endAll(because reason: Rejection.Reason) {
         self.change { state in
-            state.isClosed = true
-            return state.queue.removeAll()
+            if reason == .stopping { state.isClosed = true }
+            return state.queue.removeAll(because: reason)
         }
     }
 

@@ -202,15 +202,15 @@ final class LeaseWatchers: Sendable {
         return answers
     }
 
-    /// Sends an error to all clients that watch for changes, and rejects later ones.
-    func close() {
+    /// Sends an error to all watching clients. With the reason `stopping`, also rejects later ones.
+    func endAll(because reason: Rejection.Reason) {
         let watches = self.state.withLock { state in
-            state.isClosed = true
+            if reason == .stopping { state.isClosed = true }
             state.count = 0
             defer { state.watches = [:] }
             return state.watches.values.flatMap(\.values)
         }
-        for watch in watches { watch.completion(.failure(LeaseServiceError(Rejection(.stopping)))) }
+        for watch in watches { watch.completion(.failure(LeaseServiceError(Rejection(reason)))) }
     }
 }
 

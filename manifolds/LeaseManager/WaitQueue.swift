@@ -195,14 +195,14 @@ struct WaitQueue: Sendable {
     }
 
     /// Removes all clients, because the lease manager stops.
-    mutating func removeAll() -> [Delivery] {
+    mutating func removeAll(because reason: Rejection.Reason) -> [Delivery] {
         defer {
             self.queues = [:]
             self.tokens = [:]
             self.count = 0
         }
         return self.queues.values.flatMap { $0.waiters }.compactMap(\.completion).map {
-            Delivery(completion: $0, result: .failure(LeaseServiceError(Rejection(.stopping))))
+            Delivery(completion: $0, result: .failure(LeaseServiceError(Rejection(reason))))
         }
     }
 }

@@ -1,3 +1,4 @@
+import Consensus
 import HoldfastResources
 import Leases
 import Prometheus
@@ -26,6 +27,9 @@ enum RaftMetrics {
             build.gauge("applied_index", "The index of the last applied entry.") { $0.status.appliedIndex },
             build.gauge("digest", "The latest hash of the lease state, or 0.") { UInt64($0.digest?.value ?? 0) },
             build.gauge("digest_index", "The log entry to which that hash belongs.") { $0.digest?.index ?? 0 },
+            build.gauge("disk_stalled", "1 if this controller cannot serve because of its disk.") {
+                $0.status.health == .diskStalled ? 1 : 0
+            },
             build.counter("leader_changes", "Changes of the leader or its term.") { $0.leaderChanges },
             build.family("peer_contact_seconds", .gauge, "The time since the last message from a peer.") {
                 $0.peerSilence.sorted { $0.key < $1.key }.map { MetricSample(["peer": "\($0.key)"], real: $0.value) }

@@ -1,3 +1,4 @@
+import Consensus
 import DependencyEngine
 import HoldfastResources
 import Utilities
@@ -71,7 +72,7 @@ extension ClusterView {
                     alert: "HoldfastFrequentElections",
                     text: "There were \(elections) elections in the last ten minutes.",
                     remedy:
-                        "Check the network, the disks and the processor load. On slow networks, raise raft.election-timeout-ms."
+                        "Check the network, the disks and the processor load."
                 )
             )
         }
@@ -150,7 +151,26 @@ extension ClusterView {
             )
         }
         alarms += report.problems.map { Alarm($0, of: id) }
-        guard self.leader != nil, report.term != nil else { return alarms }
+        let health = report.health.flatMap(NodeHealth.init)
+        if health == .diskSlow {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastDiskSlow",
+                    text: "The disk of controller \(id) is slow.",
+                    remedy: "Move other programs or the data directory to another disk."
+                )
+            )
+        } else if health == .diskStalled {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastDiskStalled",
+                    isCritical: true,
+                    text: "The disk of controller \(id) does not complete writes in time, so it cannot serve.",
+                    remedy: "Check the disk and 'journalctl -k' on its host. It serves again when its writes complete."
+                )
+            )
+        }
+        guard self.leader != nil, report.term != nil, health != .diskStalled else { return alarms }
         if report.leader == nil {
             alarms.append(
                 Alarm(
@@ -160,12 +180,12 @@ extension ClusterView {
                         "Check the firewall between the controllers, and run 'holdfast logs peer-links' on its host."
                 )
             )
-        } else if report.clockLag ?? 0 > 5 {
+        } else if report.clockLag ?? 0 > 5 || health == .behind {
             alarms.append(
                 Alarm(
                     alert: "HoldfastClockLag",
                     text:
-                        "Controller \(id) has applied no new log entry for more than 5 seconds. On the leader, this makes leases expire late.",
+                        "Controller \(id) is more than 5 seconds behind. On the leader, this makes leases expire late.",
                     remedy:
                         "Check the worker global-clock-updater on the leader. If only one controller is affected, check its disk and network."
                 )

@@ -1,3 +1,4 @@
+import Consensus
 import DependencyEngine
 import HoldfastResources
 import Leases
@@ -23,6 +24,8 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var lags: [UInt64: UInt64] = [:]
     /// See `RaftStatistics.clockLagSeconds`.
     var clockLag: Double?
+    /// The raw value of a `NodeHealth`. Later versions may send other values.
+    var health: String?
     var digest: StateDigest?
     var availableBytes: UInt64?
     /// In seconds since 1970.
@@ -35,7 +38,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
         (self.role, self.term, self.leader) = (raft.status.role.rawValue, raft.status.term, raft.status.leader?.id)
         self.leases = NamespaceKind.allCases.reduce(0) { $0 + Int(raft.heldLeases[$1]) }
         (self.lags, self.clockLag) = (raft.peerLag, raft.clockLagSeconds)
-        self.digest = raft.digest
+        (self.health, self.digest) = (raft.status.health.rawValue, raft.digest)
     }
 
     /// Records the workers that are parked or failing. Waiting workers are left out, because some always wait on a follower.

@@ -184,6 +184,7 @@ extension RaftShell {
             self.workaroundCounts = self.node.workaroundCounts
             self.parts.meter.coreReported(rejectedEvents: self.rejectedEvents, workaroundCounts: self.workaroundCounts)
         }
+        if self.node.health != self.health { self.healthChanged() }
         let (commitIndex, appliedIndex) = (self.node.status.commitIndex, self.node.status.appliedIndex)
         guard
             !self.isPublished || commitIndex != self.visibleStatus.commitIndex
@@ -196,8 +197,25 @@ extension RaftShell {
         if status.role == .follower, self.node.configuration[self.visibleStatus.id]?.isVoter != true {
             status.role = .standby
         }
+        status.health = self.health
         status.accountsVersion = self.node.machine.replica.accountsVersion.load(ordering: .acquiring)
         self.parts.status.publish(status)
+    }
+
+    private func healthChanged() {
+        let previous = exchange(&self.health, with: self.node.health)
+        self.isPublished = false
+        if !self.health.canServe, let problem = self.health.problem {
+            self.parts.logger.warning(
+                "this controller cannot serve clients: \(problem)",
+                metadata: ["event": "cannot-serve"]
+            )
+        } else if !previous.canServe {
+            self.parts.logger.notice("this controller serves clients again", metadata: ["event": "serving-again"])
+        }
+        if self.health == .diskSlow, previous == .healthy {
+            self.parts.logger.warning("writes to the disk are slow", metadata: ["event": "disk-slow"])
+        }
     }
 
     private var otherLeader: Leader? {

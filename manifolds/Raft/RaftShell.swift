@@ -72,6 +72,8 @@ final class RaftShell {
     var members: ClusterConfiguration?
     /// The callers that wait for a change of the members, by tag.
     var memberChanges: [UInt64: (MemberChangeFailure?) -> Void] = [:]
+    /// The health that other workers have last received.
+    var health = NodeHealth.healthy
     var isComputingDigest = false
     var lag = LagReports()
 
@@ -228,11 +230,22 @@ final class RaftShell {
             // Proposing a batch can add new actions, which the next iteration performs.
             self.proposeNextBatch()
         } while !self.isSaving && !self.actions.isEmpty
+        if self.isSaving, self.node.health == .diskStalled, self.node.status.role != .leader { self.performReports() }
         self.isPerforming = false
         self.node.releaseMemory()
         self.publishMembers()
         self.publishStatus()
         self.armTimer()
+    }
+
+    /// Performs the waiting actions that neither write nor send anything. A leader whose disk hangs can then still step down.
+    private func performReports() {
+        for action in exchange(&self.actions, with: []) {
+            switch action {
+            case .saveTermAndVote, .write, .send: self.actions.append(action)
+            default: self.perform(action)
+            }
+        }
     }
 
     private func perform(_ action: NodeAction<LeaseMachine.Output>) {

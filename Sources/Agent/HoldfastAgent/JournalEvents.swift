@@ -42,6 +42,9 @@ package enum JournalEvents {
         "controller-caught-up": "97fcd6b987e24e46a80301407d419601",
         "controller-lost-entries": "aca49210274d4690834a5a6ab1554e8f",
         "replicas-differ": "b75032600e5d42e099f1b479c04151a6",
+        "cannot-serve": "3860e012aced401e841bc5dd09e6334c",
+        "serving-again": "b73dd07027854d7e9d03b380c322082e",
+        "disk-slow": "83f088336be04b169aa58745f05a4975",
         "certificate-changed": "6210aeefafee403aa3b673c8b23933e7",
         "identity-invalid": "541aab3e3d2a4bb082c1fa217dd3620b",
     ]

@@ -1,3 +1,4 @@
+package import Consensus
 package import Leases
 package import Utilities
 
@@ -20,6 +21,8 @@ package struct RaftStatus: Sendable, Hashable {
     package var isServing: Bool
     /// The `AccountTable.version` in this controller's replica.
     package var accountsVersion: UInt64 = 0
+    /// Whether this controller can serve clients, and why not.
+    package var health = NodeHealth.healthy
 
     package init(
         id: UInt64,

@@ -26,7 +26,7 @@ public struct ControllerStatus: Sendable, Hashable {
     public var clusterID: String?
     /// The controller's version.
     public var version: String?
-    /// The reason why the controller did not answer.
+    /// Why the controller did not answer, or the problem that it reports, such as a slow disk.
     public var problem: String?
     /// The ids of all controllers of the cluster, by address.
     var memberIDs: [String: UInt64] = [:]
@@ -51,6 +51,7 @@ public struct ControllerStatus: Sendable, Hashable {
         self.leaderAddress = response["leader"]?["address"]?.string
         self.clusterID = response["cluster-id"]?.string
         self.hasChangedMembers = response["last-id"] != nil
+        self.problem = response["problem"]?.string
         self.version = response["version"]?.string
         for member in response["controllers"]?.array ?? [] {
             if let address = member["address"]?.string { self.memberIDs[address] = number(member["id"]) }
@@ -135,7 +136,7 @@ extension LeaseClient {
         if let address = statuses.leader?.address ?? statuses.compactMap(\.leaderAddress).first {
             return try await self.connector.connect(to: address)
         }
-        let problem = statuses.compactMap(\.problem).first.map { ": \($0)" } ?? ""
+        let problem = statuses.first { !$0.isReachable }?.problem.map { ": \($0)" } ?? ""
         throw LeaseClientError(.unreachable, "the cluster has no leader at the moment\(problem)")
     }
 }

@@ -6,7 +6,7 @@ extension Node {
     mutating func received(_ message: Message, from peer: ServerID, now: Milliseconds) {
         let applied = self.appliedConfiguration
         let isRemoved = peer.rawValue <= applied.lastID && applied[peer] == nil
-        guard peer != self.server.id, !isRemoved else { return }
+        guard peer != self.server.id, !isRemoved, !self.ignoresMessages else { return }
         self.contacts[peer] = now
         guard !self.handleElectionMessage(message, from: peer, now: now) else { return }
         let server = Server(id: peer, address: "")
@@ -19,6 +19,7 @@ extension Node {
             }
             self.checkForLostEntries(result, from: peer, now: now)
         case .appendEntries(let append):
+            if self.healthState.missing == nil { self.healthState.missing = (append.leaderCommit, now) }
             if let heartbeat = self.heartbeatThatSettlesChange(before: append) {
                 self.step(.receive(.appendEntries(heartbeat), from: server), now: now)
             }
@@ -117,13 +118,13 @@ extension Node {
             self.election.unsavedVotes.append(now)
             self.actions.append(.saveTermAndVote(saved.term, saved.votedFor))
         }
-        if let new = update.entries { self.append(new) }
+        if let new = update.entries { self.append(new, now: now) }
         if let snapshot = update.installSnapshot {
             guard let state = self.restored(from: snapshot) else { return }
             self.encoding = nil
             self.installing = (snapshot, state)
             self.log.install(snapshot)
-            self.actions.append(.write(.install(snapshot), self.writes.install(snapshot.index)))
+            self.actions.append(.write(.install(snapshot), self.writes.install(snapshot.index, now: now)))
         }
         for outgoing in update.messages { self.send(outgoing.message, to: outgoing.to, now: now) }
         self.updateLeadership(now: now)
@@ -146,7 +147,7 @@ extension Node {
         }
     }
 
-    private mutating func append(_ new: RaftCoreUpdate.NewEntries) {
+    private mutating func append(_ new: RaftCoreUpdate.NewEntries, now: Milliseconds) {
         guard new.at > self.appliedIndex else {
             self.halt(
                 "The leader's log contradicts entry \(new.at), but entries up to \(self.appliedIndex) are applied here"
@@ -158,7 +159,7 @@ extension Node {
             return
         }
         self.log.append(at: new.at, new.entries)
-        let ticket = self.writes.append(at: new.at, last: self.log.lastIndex)
+        let ticket = self.writes.append(at: new.at, last: self.log.lastIndex, now: now)
         self.actions.append(.write(.append(at: new.at, entries: new.entries), ticket))
     }
 

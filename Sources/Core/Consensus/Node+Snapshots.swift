@@ -69,7 +69,7 @@ extension Node {
             // Keep all entries that `RaftCore` keeps. It can ask the node to send them to a peer.
             let first = max(self.log.firstIndex, index - LogIndex(trailing) + 1)
             self.log.compact(snapshot, keepingFrom: first)
-            self.actions.append(.write(.compact(snapshot, keepingFrom: first), self.writes.addUnreported()))
+            self.actions.append(.write(.compact(snapshot, keepingFrom: first), self.writes.addUnreported(now: now)))
             self.carryOut(update, now: now)
         } catch {
             // If `RaftCore` has rejected the snapshot, nothing has changed. The node will request a newer snapshot

@@ -19,7 +19,9 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// The number of events that `RaftCore` has rejected, not counting proposals. For example, it rejects invalid
     /// messages from peers.
     package internal(set) var rejectedEvents: UInt64 = 0
+    package internal(set) var health = NodeHealth.healthy
 
+    var healthState = HealthState()
     var core: RaftCore
     var election: ElectionState
     var writes = PendingWrites()
@@ -115,7 +117,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// Starts the node and returns its first actions. Call this once, before `handle`.
     package mutating func start(now: Milliseconds) -> [Action] {
         if self.dropsObsoleteLog, let snapshot = self.log.snapshot {
-            self.actions.append(.write(.install(snapshot), self.writes.addUnreported()))
+            self.actions.append(.write(.install(snapshot), self.writes.addUnreported(now: now)))
         }
         self.carryOut(self.core.startUpdate, now: now)
         self.applyCommitted(now: now)
@@ -223,6 +225,7 @@ extension Node {
     private mutating func finish(now: Milliseconds) -> [Action] {
         if !self.isHalted {
             self.adaptElections(now: now)
+            self.checkHealth(now: now)
             self.continueLeadershipTransfer(now: now)
             self.promoteStandby(now: now)
             self.requestSnapshot(now: now)

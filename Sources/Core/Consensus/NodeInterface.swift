@@ -46,8 +46,9 @@ package struct WriteTicket: Hashable, Comparable, Sendable {
 /// An action that a `Node` returns. The code that owns the node, its driver, must carry out all actions. It must begin
 /// them in the order in which they were returned.
 ///
-/// The only exception is `takeSnapshot`. The driver must copy the state before it passes the next event, even if
-/// earlier actions still wait for the disk.
+/// One exception is `takeSnapshot`. The driver must copy the state before it passes the next event, even if
+/// earlier actions still wait for the disk. While `Node.health` is `diskStalled`, the driver may also report results and a lost
+/// leadership without waiting for a vote.
 package enum NodeAction<Output: Sendable>: Sendable {
     /// Write the term and the vote to the disk, and wait for the end of this write before you begin the next action. If
     /// the write fails, drop the waiting actions and pass the event `writeFailed`. Otherwise pass `voteSaved`.

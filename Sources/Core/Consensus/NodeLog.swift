@@ -112,30 +112,33 @@ struct PendingWrites {
 
     /// The writes in the order of their tickets. `report` is nil if the node must not report the write to `RaftCore`,
     /// for example because some of its entries have been removed from the log in the meantime.
-    private var writes: Deque<(ticket: WriteTicket, report: Report?)> = []
+    private var writes: Deque<(ticket: WriteTicket, start: Milliseconds, report: Report?)> = []
     private var lastTicket = WriteTicket(0)
+
+    /// When the oldest unfinished write was requested.
+    var oldestStart: Milliseconds? { self.writes.first?.start }
 
     /// Adds a write that removes the entries from `index` on and appends entries up to the index `last`.
     ///
     /// If an earlier write contains entries that are removed now, the node no longer reports that write to `RaftCore`.
-    mutating func append(at index: LogIndex, last: LogIndex) -> WriteTicket {
+    mutating func append(at index: LogIndex, last: LogIndex, now: Milliseconds) -> WriteTicket {
         for position in self.writes.indices.reversed() {
             guard case .entries(let end) = self.writes[position].report else { continue }
             guard end >= index else { break }
             self.writes[position].report = nil
         }
-        return self.add(.entries(last))
+        return self.add(.entries(last), now: now)
     }
 
     /// Adds a write that replaces the log by a snapshot. The node does not report earlier writes to `RaftCore` any
     /// more.
-    mutating func install(_ index: LogIndex) -> WriteTicket {
+    mutating func install(_ index: LogIndex, now: Milliseconds) -> WriteTicket {
         for position in self.writes.indices { self.writes[position].report = nil }
-        return self.add(.snapshot(index))
+        return self.add(.snapshot(index), now: now)
     }
 
     /// Adds a write that the node does not report to `RaftCore`.
-    mutating func addUnreported() -> WriteTicket { self.add(nil) }
+    mutating func addUnreported(now: Milliseconds) -> WriteTicket { self.add(nil, now: now) }
 
     /// Removes the writes up to `ticket`, which are now on the disk. Returns what the node must report to `RaftCore`.
     /// Instead of several reports of entries in a row, it returns only the last one.
@@ -150,9 +153,9 @@ struct PendingWrites {
         return reports
     }
 
-    private mutating func add(_ report: Report?) -> WriteTicket {
+    private mutating func add(_ report: Report?, now: Milliseconds) -> WriteTicket {
         self.lastTicket.rawValue += 1
-        self.writes.append((self.lastTicket, report))
+        self.writes.append((self.lastTicket, now, report))
         return self.lastTicket
     }
 }

@@ -31,7 +31,9 @@ struct StatusCommand: ClusterCommand {
         }
         let rows = zip(statuses, roles).map { status, role -> [String] in
             func text(_ number: UInt64?) -> String { number.map { "\($0)" } ?? "-" }
-            let reachable = status.isReachable ? "yes" : "no: \(status.problem ?? "no answer")"
+            let reachable =
+                status.isReachable
+                ? status.problem.map { "yes, but \($0)" } ?? "yes" : "no: \(status.problem ?? "no answer")"
             return [
                 text(status.id), status.address, role, text(status.term), text(status.commitIndex),
                 text(behind(status)), status.version ?? "-", reachable,

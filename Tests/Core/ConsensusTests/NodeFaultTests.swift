@@ -87,4 +87,44 @@ import Testing
         for case (_, UInt64(follower), .appendEntries(let append)) in self.cluster.sent { entries += append.count }
         #expect(entries == 30)
     }
+
+    @Test("a leader whose disk hangs hands over after two seconds, and recovers with its disk")
+    func hungLeader() {
+        self[self.leader].isDiskWorking = false
+        self.work(for: 1_900)
+        #expect(self.leaders == [self.leader])
+        self.work(for: 400)
+        #expect(
+            self[self.leader].node.health == .diskStalled && self.leaders.count == 1 && self.leaders != [self.leader]
+        )
+        self[self.leader].isDiskWorking = true
+        self.work(for: 3_500)
+        #expect(self[self.leader].node.health == .healthy)
+    }
+
+    @Test("if all disks are slow, the leader stays and all controllers serve")
+    func allSlow() {
+        for _ in 0..<5 {
+            for id in 1...3 { self[id].isDiskWorking = false }
+            self.work(for: 3_000)
+            for id in self.followers + [self.leader] {
+                #expect(self[id].node.health == .diskSlow)
+                self[id].isDiskWorking = true
+                self.cluster.advance(60)
+            }
+        }
+        #expect(self.leaders == [self.leader] && self[self.leader].node.electionTimeout == 4_000)
+        self.work(for: 300)
+        #expect(self[self.leader].node.electionTimeout == 400)
+    }
+
+    @Test("a follower reports why it cannot serve", arguments: [NodeHealth.diskStalled, .behind, .isolated])
+    func follower(health: NodeHealth) {
+        let follower = self.followers[0]
+        if health == .diskStalled { self[follower].isDiskWorking = false } else { self.isolate(follower) }
+        self.work(for: 300)
+        if health == .behind { self.cluster.isCut = { from, _ in from == follower } }
+        self.work(for: 7_500)
+        #expect(self[follower].node.health == health && self[self.leader].node.health == .healthy)
+    }
 }

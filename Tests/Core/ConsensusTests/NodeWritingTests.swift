@@ -25,9 +25,9 @@ import Testing
     @Test("of several durable writes, only the last is reported")
     func coalesced() {
         var writes = PendingWrites()
-        let first = writes.append(at: 2, last: 3)
-        let second = writes.append(at: 4, last: 4)
-        let third = writes.append(at: 5, last: 9)
+        let first = writes.append(at: 2, last: 3, now: 0)
+        let second = writes.append(at: 4, last: 4, now: 0)
+        let third = writes.append(at: 5, last: 9, now: 0)
         #expect(first < second)
         self.expect(writes.remove(upTo: second), [.entries(4)])
         self.expect(writes.remove(upTo: second), [])
@@ -37,10 +37,10 @@ import Testing
     @Test("a write is not reported if some of its entries have been removed since")
     func truncated() {
         var writes = PendingWrites()
-        let kept = writes.append(at: 2, last: 3)
-        let cut = writes.append(at: 4, last: 6)
-        let cutToo = writes.append(at: 7, last: 8)
-        let new = writes.append(at: 5, last: 5)
+        let kept = writes.append(at: 2, last: 3, now: 0)
+        let cut = writes.append(at: 4, last: 6, now: 0)
+        let cutToo = writes.append(at: 7, last: 8, now: 0)
+        let new = writes.append(at: 5, last: 5, now: 0)
         self.expect(writes.remove(upTo: kept), [.entries(3)])
         self.expect(writes.remove(upTo: cut), [])
         self.expect(writes.remove(upTo: cutToo), [])
@@ -50,10 +50,10 @@ import Testing
     @Test("writes before an installed snapshot are not reported")
     func installed() {
         var writes = PendingWrites()
-        _ = writes.append(at: 2, last: 30)
-        _ = writes.install(20)
-        _ = writes.addUnreported()
-        let last = writes.append(at: 21, last: 22)
+        _ = writes.append(at: 2, last: 30, now: 0)
+        _ = writes.install(20, now: 0)
+        _ = writes.addUnreported(now: 0)
+        let last = writes.append(at: 21, last: 22, now: 0)
         self.expect(writes.remove(upTo: last), [.snapshot(20), .entries(22)])
     }
 

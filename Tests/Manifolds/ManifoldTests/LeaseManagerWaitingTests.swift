@@ -1,3 +1,4 @@
+import Consensus
 import HoldfastResources
 import Leases
 import TestSupport
@@ -25,6 +26,22 @@ import Utilities
         func append(_ number: Int, _ result: Result<Bool, LeaseServiceError>) {
             self.box.withLock { $0.append((number, try? result.get())) }
         }
+    }
+
+    @Test(
+        "a follower ends its waits if it cannot serve",
+        arguments: [NodeHealth.diskSlow, .diskStalled, .behind, .isolated]
+    )
+    func unhealthy(health: NodeHealth) async throws {
+        let test = try await self.withHeldLease()
+        let (ends, outcomes) = (self.wait(test), test.performing(claim("other"), id: 1))
+        var status = test.raft.status
+        status.health = health
+        test.raft.set(status)
+        try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
+        #expect(ends.all == (health == .diskSlow ? [] : [nil]))
+        #expect(outcomes.count == (health == .diskStalled || health == .behind ? 1 : 0))
+        try await test.stop()
     }
 
     @discardableResult
@@ -270,7 +287,7 @@ import Utilities
                 queue.expire(now: now).deliver()
             }
         }
-        queue.removeAll().deliver()
+        queue.removeAll(because: .stopping).deliver()
         let all = results.withLock { $0 }
         #expect(all.values.reduce(0) { $0 + $1.count } == count, "seed \(seed)")
         #expect(Set(all.values.flatMap { $0 }).count == count, "seed \(seed)")

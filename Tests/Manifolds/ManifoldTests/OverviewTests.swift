@@ -56,6 +56,8 @@ import Utilities
         #expect(self.alarms { $0.date = -11 } == ["The clock of controller 3 is 11 seconds behind the others."])
         #expect(self.alarms { $0.certificateExpiry = -1 } == ["A certificate of controller 3 has expired."])
         #expect(self.alarms { $0.leader = nil } == ["Controller 3 runs, but has no leader."])
+        #expect(self.alarms { $0.health = "disk-slow" } == ["The disk of controller 3 is slow."])
+        #expect(self.alarms { ($0.health, $0.leader) = ("disk-stalled", nil) }.map { $0.contains("disk") } == [true])
         #expect(self.alarms { $0.clockLag = 6 }.count == 1)
         #expect(self.alarms { $0.totals.rejectedCritical = 1 } == ["The cluster is overloaded and rejects operations."])
     }

@@ -1,4 +1,5 @@
 import ClusterIdentity
+import Consensus
 import DependencyEngine
 import HoldfastResources
 import NIOCore
@@ -67,6 +68,7 @@ extension APIServices {
             ),
             "cluster-id": .string(identity.clusterID), "version": .string(self.version),
         ]
+        answer["problem"] = status?.health.problem.map(JSONValue.string)
         answer["last-id"] = identity.members.current.lastID.map { .int(Int64(clamping: $0)) }
         if let leader = status?.leader { answer["leader"] = Self.controller(leader.id, leader.address) }
         return .object(answer)

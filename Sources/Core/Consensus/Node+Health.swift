@@ -1,0 +1,92 @@
+/// Whether a controller can serve clients, and why not.
+package enum NodeHealth: String, Sendable {
+    case healthy
+    /// Writes take long, but the other controllers are no faster. The controller still serves.
+    case diskSlow = "disk-slow"
+    /// A write takes much longer than the cluster needs for a commit.
+    case diskStalled = "disk-stalled"
+    /// The controller has not applied entries that were committed seconds ago.
+    case behind
+    /// The controller has had no leader for much longer than an election takes.
+    case isolated
+
+    package var canServe: Bool { self == .healthy || self == .diskSlow }
+
+    /// A description for operators, or `nil` if nothing is wrong.
+    package var problem: String? {
+        switch self {
+        case .healthy: nil
+        case .diskSlow: "its disk is slow"
+        case .diskStalled: "its disk does not complete writes in time"
+        case .behind: "it is behind the leader"
+        case .isolated: "it has no leader"
+        }
+    }
+}
+
+/// The observations from which a node derives its `NodeHealth`.
+struct HealthState {
+    static let slowWrite: Milliseconds = 500
+    /// If the others commit without this node, a write has stalled after this time plus four times the duration of a commit.
+    static let stalledWrite: Milliseconds = 2_000
+    /// A write has stalled after this time, however long commits take.
+    static let longestWrite: Milliseconds = 15_000
+    /// A disk keeps its state for this long after the last slow write, so that the state does not change with each write.
+    static let recovery: Milliseconds = 3_000
+    /// How long a node may be behind or without a leader, in addition to two election time-outs.
+    static let longestLag: Milliseconds = 5_000
+
+    var slowUntil: Milliseconds = 0
+    var stalledUntil: Milliseconds = 0
+    /// When the latest stalled write began. It counts as stalled until it ends.
+    var stalledStart: Milliseconds?
+    var leaderlessSince: Milliseconds?
+    /// An entry that the leader has reported as committed and that is not applied here, and the time of that report.
+    var missing: (index: LogIndex, since: Milliseconds)?
+    /// The earliest time for the next attempt to give up the leadership.
+    var nextResignation: Milliseconds = 0
+}
+
+extension Node {
+    /// Updates `health`, and makes a leader with a stalled disk resign. Call this after each event.
+    mutating func checkHealth(now: Milliseconds) {
+        var state = self.healthState
+        let start = min(self.writes.oldestStart ?? now, self.election.unsavedVotes.first ?? now)
+        let othersAreFaster =
+            self.core.commitIndex > self.core.persistedIndex
+            && now - start >= HealthState.stalledWrite + 4 * self.election.latency.longest(now: now)
+        let isStalled = othersAreFaster || now - start >= HealthState.longestWrite || start == state.stalledStart
+        if isStalled { (state.stalledStart, state.stalledUntil) = (start, now + HealthState.recovery) }
+        if now - start >= HealthState.slowWrite { state.slowUntil = now + HealthState.recovery }
+        if self.appliedIndex >= state.missing?.index ?? 0 { state.missing = nil }
+        state.leaderlessSince = self.status.leader == nil ? state.leaderlessSince ?? now : nil
+        let longestLag = HealthState.longestLag + 2 * self.electionTimeout
+        self.healthState = state
+        self.health =
+            if now < state.stalledUntil { .diskStalled } else if now - (state.leaderlessSince ?? now) > longestLag {
+                .isolated
+            } else if now - (state.missing?.since ?? now) > longestLag { .behind } else if now < state.slowUntil {
+                .diskSlow
+            } else { .healthy }
+        if isStalled { self.resign(now: now) }
+    }
+
+    /// Transfers the leadership if the other voters form a majority, and one of them has stored more than this node.
+    private mutating func resign(now: Milliseconds) {
+        guard self.core.role == .leader, now >= self.healthState.nextResignation else { return }
+        let voters = self.configuration.voters.map(\.id)
+        let others = voters.filter { $0 != self.server.id && self.isReachable($0, now: now) }
+        guard others.count > voters.count / 2,
+            others.contains(where: { self.matchIndex(of: $0) ?? 0 > self.core.persistedIndex })
+        else { return }
+        self.transferLeadership(to: nil, now: now)
+        // A transfer rejects proposals. If it fails, serve for a while before the next attempt.
+        self.healthState.nextResignation = (self.leadershipTransfer?.deadline ?? now) + HealthState.recovery
+    }
+
+    /// Whether the node ignores all messages, because its disk has stalled during a vote or a snapshot. Replies would pile up
+    /// behind the vote, or would make the leader send the snapshot again.
+    var ignoresMessages: Bool {
+        self.health == .diskStalled && (self.installing != nil || !self.election.unsavedVotes.isEmpty)
+    }
+}
