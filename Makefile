@@ -78,9 +78,10 @@ simulate: setup
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60 --programs
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 30 --members
 
-# Runs `holdfast lease run` with random faults, and checks that no two commands overlap.
+# Runs `holdfast lease run` with random faults, and checks that no two commands overlap. Then tests faulty disks and slow links.
 faults: build
 	Scripts/lease-run-faults --rounds $(ROUNDS)
+	Scripts/disk-faults
 
 test: setup
 	@Scripts/steps lint build-tests test-logic test-modules test-cluster

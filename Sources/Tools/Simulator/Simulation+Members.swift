@@ -47,6 +47,7 @@ extension Simulation {
         else { return }
         let controller = self.random.choose(running)
         try self.crash(controller)
+        if self.random.chance(permille: 300) { return self.damageLog(of: controller) }
         self.report.totals[.lostDisks] += 1
         // The other controllers reject a copy that lacks a start or a committed entry that they know of. The guarantees do not cover
         // a recent copy that lacks a vote or another entry, so such a disk counts as lost too.
@@ -57,6 +58,17 @@ extension Simulation {
         else { return controller.isGone = true }
         self.report.totals[.acceptedCopies] += 1
         controller.disk = SimulatedDisk(copy)
+    }
+
+    /// Removes the last entries from the disk of a crashed controller. The log store detects this, so the controller never starts
+    /// again, and the operator replaces it.
+    private func damageLog(of controller: SimulatedController) {
+        var damaged = controller.disk.durable
+        let lost = self.random.below(damaged.entries.count + 1)
+        damaged.entries.removeLast(lost)
+        controller.disk = SimulatedDisk(damaged)
+        controller.isGone = lost > 0 && self.options.sabotage != .ignoreDamage
+        self.report.totals[.damagedLogs] += 1
     }
 
     /// Whether a controller knows that `controller` has acknowledged a committed entry that is not on this disk.

@@ -43,6 +43,8 @@ package struct SimulationOptions: Sendable {
 package enum Sabotage: String, CaseIterable, Sendable {
     /// When a controller crashes, its disk loses its vote in the current term.
     case forgetVote = "forget-vote"
+    /// A controller starts although its log has lost entries.
+    case ignoreDamage = "ignore-damage"
     /// Each write is reported as finished as soon as it is queued.
     case reportEarly = "report-early"
     /// The clock from which a leader computes global time runs 20 % too fast.
@@ -134,6 +136,7 @@ package struct SimulationTotals: Sendable, Hashable {
         case killedPrograms = "killed programs"
         case frozenPrograms = "frozen programs"
         case memberChanges = "changes of members"
+        case damagedLogs = "damaged logs"
         case lostDisks = "lost disks"
         case acceptedCopies = "accepted copies of disks"
         case backups, upgrades, downgrades

@@ -9,6 +9,16 @@ import Testing
         #expect(violation.contains("voted twice") || violation.contains("both lead term"))
     }
 
+    @Test("a controller that starts with a damaged log is detected")
+    func ignoreDamage() {
+        let isDetected = (1...100 as ClosedRange<UInt64>).contains { seed in
+            var options = SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30, sabotage: .ignoreDamage)
+            options.changesMembers = true
+            return Simulation.run(options).violation != nil
+        }
+        #expect(isDetected)
+    }
+
     @Test("a write that is reported too early is detected")
     func reportEarly() throws {
         _ = try #require(self.caught(.reportEarly, controllers: 1))
