@@ -233,7 +233,7 @@ struct ControllerOperations: HoldingOperations {
             case .granted: CheckRequest(claim.lease, holder: claim.holder, instance: claim.instance)
             case .changed(let number): CheckRequest(claim.lease, token: number)
             }
-        return try await self.client.connector.connection().wait(for: expected, timeout: timeout)
+        return try await self.client.wait(for: expected, timeout: timeout)
     }
 
     func useAnotherController() async {

@@ -149,7 +149,7 @@ extension LeaseClient {
             let wait = min(deadline.map { $0 - .now } ?? Self.pollInterval, Self.pollInterval)
             guard wait > .zero else { return false }
             do {
-                if try await self.connector.connection().wait(for: expected, timeout: wait) { return true }
+                if try await self.wait(for: expected, timeout: wait) { return true }
             } catch let error as LeaseClientError where error.isTransient {
                 try await Task.sleep(for: min(error.retryAfter ?? .milliseconds(250), wait), clock: .continuous)
             }
@@ -166,14 +166,21 @@ extension LeaseClient {
             try await connection.callLeases(method, params, wait: wait)
         }
     }
-}
 
-extension ControllerConnection {
     /// Waits until a lease is free, has the holder of `request`, or has a larger token than `request`. Returns false if
-    /// `timeout` has passed before that.
+    /// `timeout` has passed before that. If the controller cannot serve, throws, and later calls use another one.
     func wait(for request: CheckRequest, timeout: Duration) async throws -> Bool {
-        let result = try await self.poll("Wait", ["leases": [request.json]], wait: timeout).results(count: 1)[0]
-        if let error = result["error"] { throw LeaseClientError(item: error) }
-        return result["outcome"]?.string == "free"
+        let connection = try await self.connector.connection()
+        do {
+            let result = try await connection.poll("Wait", ["leases": [request.json]], wait: timeout).results(count: 1)[
+                0
+            ]
+            if let error = result["error"] { throw LeaseClientError(item: error) }
+            return result["outcome"]?.string == "free"
+        } catch let error as LeaseClientError where error.isTransient {
+            // A delay shows that a limit was reached. The other waits on this connection can then continue.
+            if error.retryAfter == nil { await self.connector.stopUsing(connection) }
+            throw error
+        }
     }
 }
