@@ -68,6 +68,7 @@ struct ReferenceModel {
             )
         }
         if notAfter < self.now {
+            if case .resolve = operation.command { return .expired }
             guard self.now <= notAfter + 10_000 else { return .resolved(.forgotten) }
             if case .extend = operation.command { store(.expired) }
             return .expired

@@ -319,4 +319,12 @@ import Testing
         #expect(scene.apply(resolve, clock: 1_001).0 == .expired)
         #expect(scene.apply(claim, clock: 1_001).0 == granted("x", 1, 5_000))
     }
+
+    @Test("guarantee 3: a resolve that is itself very late expires, and does not report a stored result as forgotten")
+    func lateQuestion() {
+        var scene = Scene()
+        var question = scene.operation(.resolve(key("a"), OperationID(high: 9, low: 9), notAfter: at(30_000)))
+        question.notAfter = at(1_000)
+        #expect(scene.apply(question, clock: 20_000).0 == .expired)
+    }
 }

@@ -97,6 +97,8 @@ extension LeaseState {
     /// The result `expired` means that the operation will never be applied. But a copy of an extension can still arrive in the
     /// `covers` of a later one. So this method stores that the extension was never applied.
     private mutating func expire(_ operation: CurrentOperation, _ group: OperationGroup) -> OperationResult {
+        // As the result of a late `resolve`, `forgotten` would seem to describe the operation that it asks about.
+        guard operation.item.kind != .resolve else { return .expired }
         guard self.isStillStored(operation.item.notAfter) else { return .resolved(.forgotten) }
         guard operation.item.kind == .extend, !group.isOld else { return .expired }
         let ids = ([operation.item.id] + operation.covers).filter { self.results[$0] == nil }
