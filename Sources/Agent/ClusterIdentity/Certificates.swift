@@ -38,14 +38,17 @@ package struct Certificates: Sendable {
         let authorities: [Certificate]
         let certificate: Certificate
         let key: PrivateKey
+        var file = "ca.pem"
         do {
             authorities = try Certificate.all(in: authority)
+            file = "controller.pem"
             certificate = try Certificate(pem: controller.certificate)
+            file = "controller.key"
             key = try PrivateKey(pem: controller.privateKey)
         } catch {
             throw IdentityError(
                 .malformed,
-                "ca.pem, controller.pem or controller.key is not a valid PEM file: restore it from a backup",
+                "identity/\(file) is not a valid PEM file: restore only this file, or see 'After damage to a data directory' in operations.md",
                 cause: error
             )
         }

@@ -84,7 +84,7 @@ package struct IdentityFiles: Sendable, Hashable {
         } catch {
             throw IdentityError(
                 .malformed,
-                "\(self.description) is not a valid cluster description: restore it from a backup",
+                "\(self.description) is not a valid cluster description: restore only this file, or see 'After damage to a data directory' in operations.md",
                 cause: error
             )
         }
@@ -165,7 +165,7 @@ package struct IdentityFiles: Sendable, Hashable {
         guard FileManager.default.fileExists(atPath: path) else {
             throw IdentityError(
                 .missing,
-                "\(path) does not exist: restore only this file. If the whole directory is lost, see 'Replace a lost disk' in operations.md"
+                "\(path) does not exist: restore only this file, or see 'After damage to a data directory' in operations.md"
             )
         }
         guard let data = FileManager.default.contents(atPath: path), data.count <= Self.largestFile else {

@@ -63,7 +63,11 @@ package final class StartHistory: Sendable {
         if FileManager.default.fileExists(atPath: path) {
             let text = try IdentityFiles(directory: "").read(path)
             do { stored = try JSONDecoder().decode(Stored.self, from: Data(text.utf8)) } catch {
-                throw IdentityError(.malformed, "\(path) is damaged: run 'holdfast cluster replace ID'", cause: error)
+                throw IdentityError(
+                    .malformed,
+                    "\(path) is damaged: run 'holdfast cluster replace ID', or see 'After damage to a data directory' in operations.md",
+                    cause: error
+                )
             }
         }
         if let refusal = stored.refusal { throw IdentityError(.refused, refusal) }

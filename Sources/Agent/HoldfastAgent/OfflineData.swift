@@ -20,6 +20,14 @@ extension AgentConfiguration {
             try LogOrigin.check(DataDirectory(path: self.dataDirectory).raftLog)
             let identity = try IdentityFiles(directory: copy.file("identity")).load()
             _ = try StartHistory(path: copy.file("starts.json"))
+            let accounts = copy.file("accounts.json")
+            if let data = FileManager.default.contents(atPath: accounts),
+                (try? JSONDecoder().decode(AccountTable.self, from: data)) == nil
+            {
+                throw ConfigurationError(
+                    "\(accounts) is damaged: copy it from another controller. A single controller can do without it"
+                )
+            }
             let (store, log) = try RaftLogFile.open(in: copy, identity)
             try store.close()
             do {

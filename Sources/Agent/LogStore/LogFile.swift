@@ -32,7 +32,7 @@ enum LogFile {
         guard Self.exists(path) else {
             throw LogStoreError(
                 .missingFile,
-                "there is no log at \(path): correct data-directory, or run 'holdfast cluster replace ID' if the log is lost"
+                "there is no log at \(path): correct data-directory, or run 'holdfast cluster replace ID' if the log is lost. Without a majority, restore a backup"
             )
         }
         guard access(path, R_OK | W_OK) == 0, access(Self.directory(of: path), R_OK | W_OK | X_OK) == 0 else {

@@ -102,6 +102,9 @@ import Testing
             try await shell.expect(
                 """
                 \(check) --data | grep 'leases: 2'
+                echo '{' >1/data/accounts.json
+                \(check) --data 2>&1 | grep 'accounts.json is damaged'
+                rm 1/data/accounts.json
                 offset=$(grep -abom 1 late-lease 1/data/raft.db-wal | sed 's/:.*//;q')
                 printf X | dd of=1/data/raft.db-wal bs=1 seek=$offset conv=notrunc
                 find 1/data -type f | xargs sha256sum >before

@@ -136,7 +136,7 @@ final class AccountDirectory: Sendable {
         } catch {
             throw IdentityError(
                 .malformed,
-                "cannot read \(file): check its owner, or copy it from another controller",
+                "cannot read \(file): check its owner, or copy it from another controller. A single controller can do without it",
                 cause: error
             )
         }
