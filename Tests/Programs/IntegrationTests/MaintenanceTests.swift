@@ -42,11 +42,16 @@ extension TestCluster {
     }
 
     fileprivate func waitForVoters(_ ids: [Int64]) async throws {
-        try await eventually("the voters are \(ids)") {
-            let status = try JSONValue.parse(Array(self.holdfast("status", "--format", "json").output.utf8))
-            let members = status["controllers"]?.array ?? []
-            return members.map { $0["id"]?.int } == ids
-                && members.allSatisfy { $0["role"] == "leader" || $0["role"] == "follower" }
+        do {
+            try await eventually("the voters are \(ids)") {
+                let status = try JSONValue.parse(Array(self.holdfast("status", "--format", "json").output.utf8))
+                let members = status["controllers"]?.array ?? []
+                return members.map { $0["id"]?.int } == ids
+                    && members.allSatisfy { $0["role"] == "leader" || $0["role"] == "follower" }
+            }
+        } catch {
+            for id in ids { print("the log of controller \(id) ends with:", self.log(UInt64(id)).suffix(3_000)) }
+            throw error
         }
     }
 

@@ -213,12 +213,16 @@ final class TestCluster {
     }
 }
 
+/// The ports that tests have received. The kernel can offer one of them again while its controller is not running.
+private let assignedPorts = Locked<Set<Int>>([])
+
 /// Returns the numbers of free ports. `Bootstrap` writes the addresses of all controllers to files, so the ports must
 /// be known before the controllers start.
 func freePorts(_ count: Int) throws -> [Int] {
     var sockets: [Int32] = []
     defer { for socket in sockets { close(socket) } }
-    return try (0..<count).map { _ in
+    var ports: [Int] = []
+    while ports.count < count {
         let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         sockets.append(socket)
         var address = sockaddr_in()
@@ -233,6 +237,8 @@ func freePorts(_ count: Int) throws -> [Int] {
                 }
             }
         }
-        return Int(try #require(port))
+        let number = Int(try #require(port))
+        if assignedPorts.withLock({ $0.insert(number).inserted }) { ports.append(number) }
     }
+    return ports
 }
