@@ -33,7 +33,7 @@ struct PeerBenchmark {
         Work(name: "extensions", etcd: "extend:256", holdfast: .generator("--mix extend=1 --in-flight 256")),
         Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
         Work(name: "one-claim", etcd: "claim:1", holdfast: .generator("--mix claim=1 --in-flight 1"), isLatency: true),
-        // etcd answers these from memory. Holdfast collects and replicates them, so it needs more of them in flight.
+        // etcd answers heartbeats from memory. Holdfast replicates them in batches, so it needs more concurrent requests.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",

@@ -78,7 +78,7 @@ struct LeaseMachine: ReplicatedStateMachine {
         var timeBefore: GlobalTime
         /// The global time after the log entry was applied.
         var timeAfter: GlobalTime
-        /// The state after the first entry of each `digestInterval`. All replicas choose the same entries.
+        /// The state for the next digest. Every replica captures it at the same entry: the first of each `digestInterval`.
         var stateToCompare: FrozenState?
     }
 

@@ -98,7 +98,7 @@ extension RaftShell {
         batch?.reply(output.results, index: index)
     }
 
-    /// Computes a digest on the thread for snapshots, unless the previous one is unfinished, as during a replay of the log.
+    /// Computes the digest of `state` on the snapshot thread. Does nothing while an earlier digest is still being computed.
     private func computeDigest(of state: FrozenState, at index: LogIndex) {
         guard !self.isClosed, !exchange(&self.isComputingDigest, with: true) else { return }
         self.parts.snapshots.runIfActive(eventLoop: self.parts.eventLoop) { state.digest }.assumeIsolated().whenSuccess

@@ -4,7 +4,7 @@ import FoundationEssentials
 import Glibc
 import Utilities
 
-/// A second record of how many transactions a log has committed. Thread-safe. All functions block the calling thread.
+/// A file next to the log that counts the log's committed transactions. Thread-safe. All functions block the calling thread.
 ///
 /// SQLite treats the first damaged frame of its WAL as the end of that file, and reports no error. A log that has fewer
 /// transactions than this file says has lost data.

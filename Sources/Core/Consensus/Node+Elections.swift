@@ -6,10 +6,10 @@ struct CommitLatency {
     private var pending: (index: LogIndex, since: Milliseconds)?
     private var samples: [Milliseconds] = []
 
-    /// The shortest of the last three times, so that one slow commit has no effect.
+    /// The shortest of the last three commit latencies, so that one slow commit has no effect.
     var usual: Milliseconds { self.samples.count < 3 ? 0 : self.samples.min() ?? 0 }
 
-    /// The longest recent time, including that of an entry which is not committed yet.
+    /// The longest recent commit latency, including that of an entry which is not committed yet.
     func longest(now: Milliseconds) -> Milliseconds {
         max(self.samples.max() ?? 0, self.pending.map { now - $0.since } ?? 0)
     }
@@ -50,7 +50,7 @@ extension Node {
     /// The configured election time-out, or a longer one while commits are slow or after failed elections.
     package var electionTimeout: Milliseconds {
         let (configured, state) = (self.options.core.electionTimeout, self.election)
-        // Without pre-votes, a partition alone would raise the term.
+        // Count failed elections only if pre-votes are on. Otherwise, a partitioned node raises its term at each time-out.
         let terms = self.options.core.preVote ? self.core.term - state.workingTerm : 0
         let doubled = configured << (min(max(terms, 1), 10) - 1)
         let needed = max(doubled, 3 * state.latency.usual, 2 * state.voteDuration)
@@ -106,7 +106,7 @@ extension Node {
         self.election.early = (now + self.electionTimeout / 16 * Milliseconds(position), now + self.electionTimeout)
     }
 
-    /// Handles the messages for which this file's rules differ from libraft's. Returns false for all others.
+    /// Intercepts messages that affect a pre-vote. Returns true if the caller must not pass the message to libraft.
     mutating func handleElectionMessage(_ message: Message, from peer: ServerID, now: Milliseconds) -> Bool {
         switch message {
         case .timeoutNow(let request) where self.options.core.preVote:

@@ -27,7 +27,7 @@ package enum NodeHealth: String, Sendable {
 /// The observations from which a node derives its `NodeHealth`.
 struct HealthState {
     static let slowWrite: Milliseconds = 500
-    /// If the others commit without this node, a write has stalled after this time plus four times the duration of a commit.
+    /// While the other nodes keep committing, a write counts as stalled after this time plus four commit latencies.
     static let stalledWrite: Milliseconds = 2_000
     /// A write has stalled after this time, however long commits take.
     static let longestWrite: Milliseconds = 15_000

@@ -204,7 +204,7 @@ package struct NodeOptions: Sendable {
     package var trailingBytes: Int
     /// After a period of this length with few new entries, the node takes a snapshot if that frees much memory.
     package var quietPeriod: Milliseconds = 4_000
-    /// The time limit for a transfer of leadership. It grows by as much as `Node.electionTimeout` does.
+    /// The time limit for a transfer of leadership. The node adds any increase of its election time-out to this limit.
     package var transferTimeout: Milliseconds
     /// How long the node waits for a peer's acknowledgement after a snapshot was sent completely. After this time, it
     /// can send the snapshot again.
