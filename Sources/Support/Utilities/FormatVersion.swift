@@ -23,8 +23,8 @@ package struct FormatVersion: Sendable {
     package static let leaseSnapshot = FormatVersion(written: 4, readable: 3...5)
     /// A Raft message between two controllers.
     package static let raftMessage = FormatVersion(written: 1, readable: 1...1)
-    /// A lease request or response between two controllers.
-    package static let leaseMessage = FormatVersion(written: 2, readable: 2...2)
+    /// A lease request or response between two controllers. A request has version 3, with accounts, if its receiver can read that.
+    package static let leaseMessage = FormatVersion(written: 2, readable: 2...3)
     /// The controllers of a cluster, in the Raft log and in each snapshot. It has version 2 after the first change of the members.
     package static let clusterConfiguration = FormatVersion(written: 1, readable: 1...2)
 }
