@@ -1,41 +1,5 @@
 package import Leases
-
-/// The operations that one client sent in one request.
-package struct LeaseCall: Sendable {
-    /// The operations to perform. If the `notAfter` of an operation is zero, the lease manager sets it.
-    package var operations: [LeaseOperation]
-    /// How long the call may take. Values of more than one minute are shortened to one minute.
-    package var timeout: Duration
-    /// This token is cancelled when the client disconnects. Operations that still wait in a queue on this controller
-    /// are then dropped.
-    package var cancellation: CancellationToken?
-    /// Whether this is one part of a larger call. The lease manager sends parts immediately, and does not batch them.
-    package var isPart = false
-    /// Receives the operations and one outcome for each of them, in the same order. If the lease manager has set the
-    /// `notAfter` of an operation, the operation contains the new value. A grant may lack its holder; see
-    /// `OperationResult.completed(with:)`.
-    ///
-    /// Called exactly once, from any thread. Must not block.
-    package var completion: @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
-    /// Receives the operations and their outcomes about four times a second, so that the caller can answer some requests early.
-    ///
-    /// Set this only for `LeaseService.performTogether`. An outcome is `nil` until it is known. Both arrays are empty if the call has just ended.
-    ///
-    /// Called from any thread, possibly at the same time as `completion` or just after it. Must not block.
-    package var progress: (@Sendable ([LeaseOperation], [OperationOutcome?]) -> Void)?
-
-    package init(
-        operations: [LeaseOperation],
-        timeout: Duration,
-        cancellation: CancellationToken? = nil,
-        completion: @escaping @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
-    ) {
-        self.operations = operations
-        self.timeout = timeout
-        self.cancellation = cancellation
-        self.completion = completion
-    }
-}
+package import Utilities
 
 /// A lease that has a holder or a pin, as `LeaseService.check` and `LeaseService.list` return it.
 package struct LeaseRecord: Sendable, Hashable {
@@ -114,15 +78,6 @@ package protocol LeaseService: Sendable {
     ///
     /// An operation that is sent twice with the same id and time limit (`notAfter`) is applied only once.
     func perform(_ call: LeaseCall)
-
-    /// Performs the operations of separate requests as one call, which needs less processor time.
-    ///
-    /// There must be at least one operation. They must be all claims or all extensions. None may be critical or
-    /// extend a session.
-    ///
-    /// - Returns: false if the operations need separate calls, for example during an overload. The lease manager has then performed nothing
-    ///   and does not call `completion`. The caller must pass each operation to `perform` separately.
-    func performTogether(_ call: LeaseCall) -> Bool
 
     /// Returns the current holder of each lease, or `nil` for a free lease without pins. Linearizable: the result includes all
     /// changes that were complete before the call.

@@ -1,3 +1,4 @@
+package import Forwarding
 package import Leases
 
 /// Forwards operations from a follower to the leader. Thread-safe.
@@ -8,9 +9,6 @@ package protocol LeaseTransport: Sendable {
     /// certainly has no effect. If the leader may have proposed the operation but its result is missing, the outcome is
     /// `unknown`.
     func submit(_ submissions: [Submission], to leader: Leader)
-    /// Which operations the leader accepts at present, according to its latest response. If the leader has sent no
-    /// response within the last 250 ms, the value says that it accepts all operations.
-    var load: OperationLoad { get }
     var statistics: LeaseTransportStatistics { get }
 }
 

@@ -46,9 +46,13 @@ package struct Holder: Hashable, Sendable {
 
     /// Returns the user to which the name of a holder or of a pin's entity belongs. This is `alice` for `alice`, `user-alice`
     /// and `alice/backup`.
-    package static func owner(of name: some Collection<UInt8>) -> String {
+    package static func owner(of name: String.UTF8View) -> String {
+        String(decoding: Self.ownerBytes(of: name), as: UTF8.self)
+    }
+
+    static func ownerBytes<Name: Collection<UInt8>>(of name: Name) -> Name.SubSequence {
         let owner = name.prefix { $0 != UInt8(ascii: "/") && !Self.isSeparator($0) }
-        return String(decoding: owner.dropFirst(owner.starts(with: "user-".utf8) ? 5 : 0), as: UTF8.self)
+        return owner.dropFirst(owner.starts(with: "user-".utf8) ? 5 : 0)
     }
 
     /// Returns the bytes of a holder's `text` without the value.

@@ -67,12 +67,7 @@ extension LeaseKey {
     ///
     /// All sessions are in bucket 0, so that their extensions are the last ones to be rejected. Many leases can depend on one
     /// session.
-    package var sheddingBucket: UInt8 { self.sheddingBucket(stableHash: self.stableHash) }
-
-    /// Returns the shedding bucket. Use this if the `stableHash` of this key has already been computed.
-    package func sheddingBucket(stableHash: UInt64) -> UInt8 {
-        self.isSession ? 0 : UInt8(truncatingIfNeeded: stableHash >> 57)
-    }
+    package var sheddingBucket: UInt8 { self.isSession ? 0 : UInt8(truncatingIfNeeded: self.stableHash >> 57) }
 
     /// A hash that is the same in every process and on every machine.
     package var stableHash: UInt64 {

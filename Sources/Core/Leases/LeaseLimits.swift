@@ -26,7 +26,7 @@ package enum LeaseLimits {
     ///
     /// When this many results are stored, new operations are rejected. Claims are already rejected when three quarters
     /// of the space are in use, and extensions at fifteen sixteenths. This leaves space for more urgent operations.
-    /// Before that happens, the leader begins to wait between log entries; see `LeaseState.pause(after:)`.
+    /// Before that happens, the leader refuses operations of the accounts that use the most space.
     package static let storedResults = 1 << 22
     /// An operation is rejected if there is no space for its result. Then other operations can also be rejected for up
     /// to this time, in milliseconds, even if there is space again. `DeduplicationTable.reject` explains why.

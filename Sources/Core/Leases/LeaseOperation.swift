@@ -98,162 +98,70 @@ package indirect enum LeaseCommand: Hashable, Sendable {
 
 /// A lease command with the information that replicas need to apply it at most once.
 package struct LeaseOperation: Hashable, Sendable {
-    /// The command in one of two forms. Comparisons ignore the form.
-    enum Storage: Hashable, Sendable {
-        case plain(LeaseCommand)
-        case packed(PackedExtension)
-
-        var command: LeaseCommand {
-            switch self {
-            case .plain(let command): command
-            case .packed(let packed): packed.command
-            }
-        }
-
-        static func == (left: Self, right: Self) -> Bool { left.command == right.command }
-        func hash(into hasher: inout Hasher) { hasher.combine(self.command) }
-    }
-
     package var id: OperationID
     /// The last global time at which the operation can be applied. The result of the operation is stored until this
     /// time, and then for another `LeaseLimits.resolveWindowMilliseconds`.
     package var notAfter: GlobalTime
-    private(set) var storage: Storage
-    /// The command. For an extension of a bulk call, each read allocates memory until `unpack` is called; see `PackedExtension`.
-    package var command: LeaseCommand {
-        get { self.storage.command }
-        set {
-            self = Self(
-                id: self.id,
-                notAfter: self.notAfter,
-                command: newValue,
-                token: self.token,
-                covers: self.covers
-            )
-        }
-    }
+    package var command: LeaseCommand
     /// If this is set, the command has no effect unless the lease has this fencing token. So an extension or a revoke
     /// cannot affect a later tenure of the same holder.
     package var token: FencingToken?
 
-    // These properties are derived from `command`. They are stored, because other modules would copy the whole operation to
-    // call a getter.
-
-    package let kind: OperationKind
-    package let operationClass: OperationClass
-    /// Whether the operation is for a lease of the controllers themselves.
-    package let isSingularController: Bool
-    /// Whether the operation requests a lease with a time limit of its own, and not one that lasts as long as a session.
-    package let needsRenewal: Bool
-    let isSession: Bool
-    let commandBytes: Int32
-
-    /// The ids of other extensions that this extension replaces. It is said to *cover* them: only this extension is
-    /// applied, and its result is also stored under the ids of the others.
+    /// The ids of other extensions that get the result of this one. Only log entries of release 0.4 contain such ids.
     ///
     /// The covered extensions have the same lease and holder, and the same or an earlier `notAfter`. There are at most
-    /// `LeaseLimits.coveredOperations`. Only an extension can cover others.
-    package var covers: [OperationID] {
-        get { self.coveredIDs ?? [] }
-        set { self.coveredIDs = newValue.isEmpty ? nil : newValue }
-    }
-    /// `covers`, or `nil` if that is empty. Copying even an empty array takes time.
-    private(set) var coveredIDs: [OperationID]?
+    /// `LeaseLimits.coveredOperations`.
+    package var covers: [OperationID]
 
     package init(
         id: OperationID,
         notAfter: GlobalTime,
-        command: consuming LeaseCommand,
+        command: LeaseCommand,
         token: FencingToken? = nil,
         covers: [OperationID] = []
     ) {
-        let (summary, needsRenewal) = (Self.summary(of: command), (command.milliseconds ?? 0) > 0)
-        self.init(id: id, notAfter: notAfter, token: token, .plain(command), summary, needsRenewal: needsRenewal)
-        if !covers.isEmpty { self.coveredIDs = covers }
-    }
-
-    @inline(__always)
-    init(
-        id: OperationID,
-        notAfter: GlobalTime,
-        token: FencingToken?,
-        _ storage: Storage,
-        _ summary: Summary,
-        needsRenewal: Bool
-    ) {
         self.id = id
         self.notAfter = notAfter
+        self.command = command
         self.token = token
-        self.storage = storage
-        (self.kind, self.commandBytes, self.isSingularController, self.isSession) = summary
-        self.operationClass = self.isSingularController ? .critical : OperationClass(self.kind)
-        self.needsRenewal = needsRenewal
+        self.covers = covers
     }
 
-    /// Whether the operation shares memory with other extensions.
-    package var isPacked: Bool { if case .packed = self.storage { true } else { false } }
-
-    /// Gives the operation its own copy of the command, if it is packed.
-    package mutating func unpack() {
-        if case .packed(let packed) = self.storage { self.storage = .plain(packed.command) }
-    }
-
-    // Prefer `namespace`, `holder`, `milliseconds` and `leaseName` to `command`, which copies all texts of a packed extension.
-
-    package var namespace: String {
-        switch self.storage {
-        case .plain(let command): command.key.namespace
-        case .packed(let packed): packed.texts.group.namespace
+    package var kind: OperationKind {
+        switch self.command {
+        case .claim, .candidate: .claim
+        case .extend: .extend
+        case .revoke: .revoke
+        case .pin: .pin
+        case .unpin: .unpin
+        case .resolve: .resolve
+        case .account: .account
         }
     }
+
+    /// Whether the operation requests a lease with a time limit of its own, and not one that lasts as long as a session.
+    package var needsRenewal: Bool { (self.command.milliseconds ?? 0) > 0 }
 
     /// The holder that the command names, if any.
     package var holder: Holder? {
-        switch self.storage {
-        case .packed(let packed): Holder(text: packed.text(packed.holder))
-        case .plain(.claim(_, let holder, _)), .plain(.candidate(_, let holder, _, _, _)),
-            .plain(.extend(_, let holder, _)),
-            .plain(.revoke(_, let holder?, _)):
-            holder
-        case .plain: nil
+        switch self.command {
+        case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _): holder
+        case .revoke(_, let holder, _): holder
+        case .pin, .unpin, .resolve, .account: nil
         }
     }
 
-    /// See `LeaseCommand.milliseconds`.
-    var milliseconds: UInt64? {
-        switch self.storage {
-        case .plain(let command): command.milliseconds
-        case .packed(let packed): packed.milliseconds
-        }
-    }
-
-    package var leaseName: String {
-        switch self.storage {
-        case .plain(let command): command.key.name
-        case .packed(let packed): packed.text(packed.name)
-        }
-    }
-
-    typealias Summary = (kind: OperationKind, bytes: Int32, isSingularController: Bool, isSession: Bool)
-
-    static func summary(_ kind: OperationKind, _ key: borrowing LeaseKey, _ otherBytes: Int?) -> Summary {
-        let keyBytes = key.namespace.utf8.count + key.model.utf8.count + key.name.utf8.count
-        return (kind, Int32(clamping: 64 + keyBytes + (otherBytes ?? 0)), key.isSingularController, key.isSession)
-    }
-
-    /// Computes the properties that depend on the command. `@inline(never)` avoids reference counting for its strings.
-    @inline(never)
-    private static func summary(of command: LeaseCommand) -> Summary {
-        switch command {
-        case .claim(let key, let holder, _): return self.summary(.claim, key, holder.text.utf8.count)
-        case .candidate(let key, let holder, _, _, _): return self.summary(.claim, key, holder.text.utf8.count)
-        case .extend(let key, let holder, _): return self.summary(.extend, key, holder.text.utf8.count)
-        case .revoke(let key, let holder, _): return self.summary(.revoke, key, holder?.text.utf8.count)
-        case .pin(let key, let entity): return self.summary(.pin, key, entity.utf8.count)
-        case .unpin(let key, let entity): return self.summary(.unpin, key, entity?.utf8.count)
-        case .resolve(let key, _, _): return self.summary(.resolve, key, 32)
-        case .account(let key, let record): return self.summary(.account, key, record?.utf8.count)
-        }
+    /// The approximate size of the operation in memory, in bytes. It never needs more space in a log entry.
+    package var approximateBytes: Int {
+        let textBytes =
+            switch self.command {
+            case .pin(_, let text), .unpin(_, let text?), .account(_, let text?): text.utf8.count
+            case .resolve: 32
+            default: self.holder?.text.utf8.count ?? 0
+            }
+        let key = self.command.key
+        return 64 + key.namespace.utf8.count + key.model.utf8.count + key.name.utf8.count + textBytes + 16
+            * self.covers.count
     }
 }
 

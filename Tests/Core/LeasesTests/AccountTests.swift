@@ -53,8 +53,15 @@ import Utilities
         }
         scene.apply(.candidate(key("db3"), holder: "alice", milliseconds: 5_000, priority: 0, requestsHandover: false))
         scene.apply(.pin(key("db"), entity: "user-alice"))
-        let usage = scene.state.frozen.usage(of: ["alice", "bob"])
-        #expect(usage["alice"]?.leases == 4 && usage["alice"]?.pins == 1 && usage["bob"] == Usage())
+        #expect(scene.state.usage(of: "alice").leases == 4 && scene.state.usage(of: "alice").pins == 1)
+        #expect(scene.state.usage(of: "bob") == Usage())
+        // A repeated candidacy counts once, and a revoke takes effect immediately.
+        scene.apply(.candidate(key("db3"), holder: "alice", milliseconds: 5_000, priority: 0, requestsHandover: false))
+        scene.apply(.revoke(key("db0"), holder: "alice", force: false))
+        #expect(scene.state.usage(of: "alice").leases == 3)
+        scene.state.globalTime = scene.state.globalTime.advanced(byMilliseconds: 6_000)
+        scene.state.stopCountingEndedCandidacies()
+        #expect(scene.state.usage(of: "alice").leases == 2)
     }
 }
 

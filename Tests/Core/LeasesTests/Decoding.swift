@@ -4,11 +4,7 @@ extension [LeaseOperation] {
     /// Encodes these operations in the same way as in a batch, and appends the result to `bytes`.
     func encode(into bytes: inout [UInt8]) {
         var writer = OperationWriter()
-        writer.write(self[...], to: &bytes)
-    }
-
-    init(decoding bytes: [UInt8], from offset: Int, count: Int) throws(LeaseCodecError) {
-        self = try LeaseOperation.lists(decoding: bytes, from: offset, counts: [count])[0]
+        for operation in self { writer.write(operation, to: &bytes) }
     }
 }
 

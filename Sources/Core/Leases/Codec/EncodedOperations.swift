@@ -151,32 +151,6 @@ struct EncodedOperations {
 
     // MARK: Values
 
-    /// Returns the operations of some items. If there are many, the extensions share memory; see `PackedExtension`.
-    fileprivate func operations(_ items: ArraySlice<Item>) -> [LeaseOperation] {
-        guard items.count >= OperationListBuilder.fewestToPack else { return items.map(self.operation) }
-        var list = OperationListBuilder(capacity: items.count)
-        var group: Int?
-        for item in items {
-            guard item.kind == .extend, !item.hasCovers, let holder = item.holderOrEntity else {
-                list.append(self.operation(item))
-                continue
-            }
-            if item.group != group {
-                group = item.group
-                list.beginGroup(namespace: self.groups[item.group].namespace, model: self.groups[item.group].model)
-            }
-            list.appendExtension(
-                id: item.id,
-                notAfter: item.notAfter,
-                name: item.name.bytes(in: self.bytes),
-                holder: holder.bytes(in: self.bytes),
-                milliseconds: item.milliseconds,
-                token: item.token == 0 ? nil : FencingToken(item.token)
-            )
-        }
-        return list.take()
-    }
-
     func operation(_ item: Item) -> LeaseOperation {
         let group = self.groups[item.group]
         let key = LeaseKey(namespace: group.namespace, model: group.model, name: item.name.text(in: self.bytes))
@@ -228,20 +202,14 @@ extension EncodedOperations.Item {
     }
 }
 
-extension LeaseOperation {
-    /// Reads the operations that an `OperationWriter` has written, from `offset` to the end of `bytes`. Returns one list for each
-    /// element of `counts`, with that many operations. This does not check the limits for names and durations.
-    package static func lists(decoding bytes: [UInt8], from offset: Int, counts: [Int]) throws(LeaseCodecError)
-        -> [[LeaseOperation]]
-    {
-        try ByteReader.read(bytes, from: offset) { reader throws(LeaseCodecError) in
-            let encoded = try EncodedOperations(counts.reduce(0, +), from: &reader)
+extension [LeaseOperation] {
+    /// Reads the operations that an `OperationWriter` has written, from `offset` to the end of `bytes`. This does not check the limits
+    /// for names and durations.
+    package init(decoding bytes: [UInt8], from offset: Int, count: Int) throws(LeaseCodecError) {
+        self = try ByteReader.read(bytes, from: offset) { reader throws(LeaseCodecError) in
+            let encoded = try EncodedOperations(count, from: &reader)
             try reader.finish("operations")
-            var rest = encoded.items[...]
-            return counts.map { count in
-                defer { rest = rest.dropFirst(count) }
-                return encoded.operations(rest.prefix(count))
-            }
+            return encoded.items.map(encoded.operation)
         }
     }
 }

@@ -11,14 +11,22 @@ extension LeaseBatch {
 
     /// Encodes the batch as the payload of a log entry.
     package func encoded() -> [UInt8] {
-        var writer = LeaseBatchWriter(
-            clock: self.clock,
-            date: self.date,
-            durationPercent: self.durationPercent,
-            count: self.operations.count
-        )
-        writer.write(self.operations[...])
-        return writer.bytes
+        var bytes = [UInt8(ascii: "L"), UInt8(ascii: "B"), FormatVersion.logEntry.written]
+        bytes.reserveCapacity(64 + 96 * self.operations.count)
+        bytes.append(varint: self.clock.milliseconds)
+        bytes.append(varint: self.date)
+        bytes.append(varint: UInt64(self.durationPercent))
+        bytes.append(varint: UInt64(self.operations.count))
+        var writer = OperationWriter()
+        for operation in self.operations {
+            writer.write(operation, to: &bytes)
+            // Only entries that need a newer version get it, so that controllers of the previous release can read all others.
+            if operation.kind == .claim, operation.holder?.hasValue == true {
+                bytes[2] = max(bytes[2], EncodedBatch.versionWithValues)
+            }
+            if operation.kind == .account { bytes[2] = EncodedBatch.versionWithAccounts }
+        }
+        return bytes
     }
 
     /// Decodes the payload of a log entry.
@@ -30,42 +38,6 @@ extension LeaseBatch {
                 durationPercent: batch.durationPercent,
                 operations: batch.operations.items.map(batch.operations.operation)
             )
-        }
-    }
-}
-
-/// Writes the payload of a log entry, a few operations at a time.
-package struct LeaseBatchWriter {
-    /// The payload. It is complete after `write` has been called for all `count` operations.
-    package private(set) var bytes: [UInt8] = []
-    private var writer = OperationWriter()
-
-    package init(clock: GlobalTime, date: UInt64, durationPercent: Int, count: Int) {
-        self.bytes.reserveCapacity(64 + 96 * count)
-        self.bytes.append(UInt8(ascii: "L"))
-        self.bytes.append(UInt8(ascii: "B"))
-        self.bytes.append(FormatVersion.logEntry.written)
-        self.bytes.append(varint: clock.milliseconds)
-        self.bytes.append(varint: date)
-        self.bytes.append(varint: UInt64(durationPercent))
-        self.bytes.append(varint: UInt64(count))
-    }
-
-    package mutating func write(_ operations: ArraySlice<LeaseOperation>) {
-        self.writer.write(operations, to: &self.bytes)
-        for index in operations.indices where operations[index].kind != .extend {
-            self.raiseVersion(for: operations[index].command)
-        }
-    }
-
-    private mutating func raiseVersion(for command: LeaseCommand) {
-        switch command {
-        case .claim(_, let holder, _), .candidate(_, let holder, _, _, _):
-            // Only entries with a value get the newer version. So controllers of the previous release can read all
-            // entries until a client uses values.
-            if holder.hasValue { self.bytes[2] = max(self.bytes[2], EncodedBatch.versionWithValues) }
-        case .account: self.bytes[2] = EncodedBatch.versionWithAccounts
-        default: break
         }
     }
 }

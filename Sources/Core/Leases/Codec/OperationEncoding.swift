@@ -62,40 +62,10 @@ extension OperationID {
 package struct OperationWriter {
     private var previous = OperationEncoding.Previous()
     private var groups = NamespaceModelTable()
-    /// The buffer of the packed extension that was written last.
-    private var lastTexts: PackedExtension.Texts?
-    /// The number that `groups` has assigned to the namespace and model of `lastTexts`.
-    private var lastGroup = 0
 
     package init() {}
 
-    package mutating func write(_ operations: ArraySlice<LeaseOperation>, to bytes: inout [UInt8]) {
-        operations.withUnsafeBufferPointer { for index in $0.indices { self.write($0[index], to: &bytes) } }
-    }
-
-    @inline(__always)
-    private mutating func write(_ operation: LeaseOperation, to bytes: inout [UInt8]) {
-        // A holder with its instance can be too long to encode. Only `writeCommand` cuts it.
-        guard case .packed(let packed) = operation.storage, operation.coveredIDs == nil,
-            packed.holder.count <= [UInt8].longestText
-        else {
-            return self.writeCommand(of: operation, to: &bytes)
-        }
-        self.writeHeader(of: operation, .extend, duration: packed.milliseconds, to: &bytes)
-        if packed.texts === self.lastTexts {
-            bytes.append(varint: UInt64(self.lastGroup))
-        } else {
-            (self.lastTexts, self.lastGroup) = (packed.texts, self.writeGroup(of: packed.texts.group, to: &bytes))
-        }
-        packed.withBytes { name, holder in
-            bytes.append(text: name)
-            if let token = operation.token { bytes.append(varint: token.rawValue) }
-            bytes.append(text: holder)
-        }
-    }
-
-    @inline(never)
-    private mutating func writeCommand(of operation: LeaseOperation, to bytes: inout [UInt8]) {
+    package mutating func write(_ operation: LeaseOperation, to bytes: inout [UInt8]) {
         switch operation.command {
         case .claim(let key, let holder, let milliseconds):
             self.writeStart(of: operation, .claim, key, duration: milliseconds, to: &bytes)
@@ -103,7 +73,7 @@ package struct OperationWriter {
         case .extend(let key, let holder, let milliseconds):
             self.writeStart(of: operation, .extend, key, duration: milliseconds, to: &bytes)
             bytes.append(text: holder.text)
-            guard operation.coveredIDs != nil else { return }
+            guard !operation.covers.isEmpty else { return }
             bytes.append(UInt8(truncatingIfNeeded: min(operation.covers.count, LeaseLimits.coveredOperations)))
             for id in operation.covers.prefix(LeaseLimits.coveredOperations) { bytes.append(id) }
         case .candidate(let key, let holder, let milliseconds, let priority, let requestsHandover):
@@ -137,7 +107,7 @@ package struct OperationWriter {
         to bytes: inout [UInt8]
     ) {
         self.writeHeader(of: operation, kind, duration: duration, to: &bytes)
-        _ = self.writeGroup(of: key, to: &bytes)
+        self.writeGroup(of: key, to: &bytes)
         bytes.append(text: key.name)
         if let token = operation.token { bytes.append(varint: token.rawValue) }
     }
@@ -150,7 +120,7 @@ package struct OperationWriter {
         to bytes: inout [UInt8]
     ) {
         let notAfter = operation.notAfter.milliseconds
-        let hasCovers = operation.coveredIDs != nil && kind == .extend
+        let hasCovers = !operation.covers.isEmpty && kind == .extend
         let hasNextID = operation.id == self.previous.nextID
         let hasSameNotAfter = notAfter == self.previous.notAfter
         let hasSameDuration = duration != nil && duration == self.previous.duration
@@ -170,11 +140,10 @@ package struct OperationWriter {
         self.previous.duration = duration ?? self.previous.duration
     }
 
-    /// Writes the namespace and the model of a key, and returns their number.
-    private mutating func writeGroup(of key: LeaseKey, to bytes: inout [UInt8]) -> Int {
+    /// Writes the namespace and the model of a key.
+    private mutating func writeGroup(of key: LeaseKey, to bytes: inout [UInt8]) {
         if let number = self.groups.number(of: key) {
-            bytes.append(varint: UInt64(number))
-            return number
+            return bytes.append(varint: UInt64(number))
         }
         // Cut texts that are too long before looking up the number of this pair. Two different pairs can be the same
         // after the cut. If they had different numbers, the reader would find the same pair twice and reject the data.
@@ -185,6 +154,5 @@ package struct OperationWriter {
             bytes.append(text: group.namespace)
             bytes.append(text: group.model)
         }
-        return number
     }
 }

@@ -71,26 +71,6 @@ struct DeduplicationTable: Sendable {
         self.count + count <= priority.share(of: self.limit)
     }
 
-    /// Returns how long the leader must wait for each outcome that it adds, so that this table keeps space for extensions.
-    ///
-    /// Returns at most 0.1 ms, so that the leader still proposes critical operations when the table is full.
-    ///
-    /// - Parameter notAfter: the mean `notAfter` of the new operations. It must be 0 to
-    ///   `LeaseLimits.notAfterHorizonMilliseconds` later than global time.
-    func timePerOutcome(notAfter: UInt64) -> Duration {
-        // Reserve 1/64 of the table for operations that the leader has proposed but not applied yet.
-        var free = ResultPriority.extend.share(of: self.limit) - self.limit / 64 - self.count
-        var nanoseconds = 0
-        // For each interval until the new outcomes expire, divide the time until its end by the space that is free by then.
-        // Use the largest result, so that the table has space in all these intervals.
-        for index in 0...Int(Self.lastInterval(notAfter) - self.firstInterval) {
-            nanoseconds = max(nanoseconds, ((index + 1) << Self.intervalBits) * 1_000_000 / max(free, 1))
-            guard index < self.intervals.count, let last = self.intervals[index].last else { continue }
-            free += (self.intervals[index].count - 1) << Self.blockBits + self.blocks[last].count
-        }
-        return .nanoseconds(min(nanoseconds, 100_000))
-    }
-
     /// Records that an operation was rejected because the table is full.
     ///
     /// Its client is told that the operation will never be applied. But the table has no space to store its id, and a
@@ -247,9 +227,15 @@ struct DeduplicationTable: Sendable {
         var prolonged: [Int: [Entry]] = [:]
         for index in self.intervals.indices {
             entries.removeAll(keepingCapacity: true)
-            for entry in self.intervals[index].lazy.flatMap({ self.blocks[$0] }) {
-                let distance = self.distance(of: entry)
-                if distance > index { prolonged[distance, default: []].append(entry) } else { entries.append(entry) }
+            for block in self.intervals[index] {
+                for entry in self.blocks[block] {
+                    let distance = self.distance(of: entry)
+                    if distance > index {
+                        prolonged[distance, default: []].append(entry)
+                    } else {
+                        entries.append(entry)
+                    }
+                }
             }
             entries += prolonged.removeValue(forKey: index) ?? []
             entries.sort { $0.id < $1.id }

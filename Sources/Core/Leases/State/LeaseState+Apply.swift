@@ -26,6 +26,7 @@ extension LeaseState {
         var results: [OperationResult] = []
         if answering { results.reserveCapacity(all.count) }
         var events = self.advance(to: batch.clock, limit: batch.expiryLimit)
+        if !all.isEmpty { self.durationPercent = batch.durationPercent }
         var lookups: [LeaseLookup] = []
         for start in stride(from: 0, to: all.count, by: Self.lookupBatchSize) {
             let items = all[start..<min(start + Self.lookupBatchSize, all.count)]
@@ -73,6 +74,7 @@ extension LeaseState {
     private mutating func advance(to clock: GlobalTime, limit: Int) -> [LeaseEvent] {
         let previous = self.globalTime
         self.globalTime = max(self.globalTime, clock)
+        if previous.milliseconds / 1_000 < clock.milliseconds / 1_000 { self.stopCountingEndedCandidacies() }
         // A search takes long when there are many candidates, so make at most one in ten seconds.
         if self.table.candidates.count >= LeaseLimits.candidates,
             previous.milliseconds / 10_000 != self.globalTime.milliseconds / 10_000

@@ -2,7 +2,7 @@ import HeapModule
 package import Utilities
 
 /// All held leases, all pins, the accounts, and the results of recent operations. Every controller has a copy of this state. Two
-/// controllers that have applied the same log entries have the same state, except for `extensionSlack`.
+/// controllers that have applied the same log entries have the same state, except for `extensionSlack` and `durationPercent`.
 ///
 /// The state changes only when a log entry is applied. It never reads a clock. Copying the state is cheap, and the copy
 /// can be read on another thread.
@@ -36,6 +36,8 @@ package struct LeaseState: Sendable {
     /// Statistics about extensions: how much time was left when a lease was extended, in seconds. Each controller
     /// collects its own values, and snapshots do not contain them.
     package internal(set) var extensionSlack = Distribution(bounds: Distribution.leaseSeconds)
+    /// The `LeaseBatch.durationPercent` of the latest entry with operations, for `assess`. Snapshots do not contain it.
+    var durationPercent = 100
 
     /// Creates the state that a new cluster has before the first log entry. All fencing tokens of the cluster will be
     /// larger than `lastToken`.
@@ -65,27 +67,6 @@ extension LeaseState {
     /// The number of operations whose results are stored.
     package var storedResultCount: Int { self.results.count }
 
-    /// Returns how long the leader must wait after it has proposed these operations, or nil if it need not wait.
-    ///
-    /// The leader pauses only while more than half of the space for results is in use. This gives old results time to expire.
-    /// Otherwise a sustained high load would fill that space, and replicas would reject every extension for several seconds.
-    ///
-    /// A pause lasts at most 100 ms, because reads and critical operations must also wait for it.
-    /// The leader skips a pause that would be shorter than 1 ms, so it never pauses after a single operation.
-    package func pause(after batch: some Sequence<ArraySlice<LeaseOperation>>) -> Duration? {
-        guard self.results.count > self.results.limit / 2 else { return nil }
-        var (count, totalTimeLeft): (UInt64, UInt64) = (0, 0)
-        for operation in batch.joined() {
-            let results = UInt64(1 + (operation.coveredIDs?.count ?? 0))
-            let timeLeft = self.globalTime.milliseconds(until: operation.notAfter)
-            count += results
-            totalTimeLeft += results * min(timeLeft, LeaseLimits.notAfterHorizonMilliseconds)
-        }
-        let meanNotAfter = self.globalTime.advanced(byMilliseconds: totalTimeLeft / max(count, 1))
-        let pause = self.results.timePerOutcome(notAfter: meanNotAfter.milliseconds) * count
-        return pause < .milliseconds(1) ? nil : min(pause, .milliseconds(100))
-    }
-
     /// Returns the lease with this key, or nil if it is free.
     package func lease(_ key: LeaseKey) -> Lease? {
         guard let slot = self.table.slot(of: key), !self.hasEnded(slot) else { return nil }
@@ -95,19 +76,6 @@ extension LeaseState {
     /// Whether the lease in `slot` has ended with its session, but is still in the table.
     private func hasEnded(_ slot: Int) -> Bool {
         self.table.endedSession(of: slot) != nil && !self.table.leases[slot].isPinned
-    }
-
-    /// Returns the remaining time of the lease that `operation` extends, in milliseconds. Returns nil if the operation is not an
-    /// extension, or if its holder does not hold the lease.
-    package func remainingMilliseconds(ofLeaseExtendedBy operation: LeaseOperation) -> UInt64? {
-        operation.withExtension { name, group, holder in
-            let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
-            return self.table.slot(of: name, in: group, hash: hash).flatMap { self.remaining($0, heldBy: holder) }
-        }
-    }
-
-    private func remaining(_ slot: Int, heldBy holder: UnsafeRawBufferPointer) -> UInt64? {
-        self.table.isHeld(slot, by: holder) ? self.remaining(self.table.endTime(of: slot)) : nil
     }
 
     /// The number of candidates for a lease.
@@ -267,21 +235,6 @@ package struct FrozenState: Sendable {
         }
     }
 
-    /// Counts the leases, candidacies and pins of each of these owners; see `Holder.owner(of:)`. This method reads all leases.
-    package func usage(of owners: some Sequence<String>) -> [String: Usage] {
-        var usage = Dictionary(owners.map { ($0, Usage()) }) { first, _ in first }
-        let table = self.state.table
-        table.leases.forEach { _, lease in
-            guard lease.token != 0 else { return }
-            table.names.withTexts(at: lease.names) { usage[Holder.owner(of: $1)]?.leases += 1 }
-        }
-        for candidate in table.candidates.byLease.values.joined() {
-            usage[Holder.owner(of: candidate.holder.text.utf8)]?.leases += 1
-        }
-        for entity in table.pins.values.joined() { usage[Holder.owner(of: entity.utf8)]?.pins += 1 }
-        return usage
-    }
-
     /// Encodes the whole state as a snapshot; see `LeaseState.encodedSnapshot`.
     package func encodedSnapshot() -> [UInt8] { self.state.encodedSnapshot() }
 
@@ -291,15 +244,6 @@ package struct FrozenState: Sendable {
         state.history = LeaseHistory()
         return state.digest
     }
-}
-
-/// How much of the replicated state one account uses.
-package struct Usage: Sendable, Hashable {
-    /// Held leases and candidacies.
-    package var leases = 0
-    package var pins = 0
-
-    package init() {}
 }
 
 extension LeaseState {

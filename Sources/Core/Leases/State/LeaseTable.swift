@@ -81,6 +81,8 @@ struct LeaseTable: Sendable {
     /// The number of held leases. `leases` can have more elements, because it also contains free slots.
     private(set) var count = 0
     private(set) var countByNamespace = NamespaceCounts()
+    private(set) var leasesByOwner = OwnerCounts()
+    private(set) var pinsByOwner = OwnerCounts()
     /// The entities that pin each lease, sorted by their UTF-8 bytes. A lease can also be pinned while it is free. The
     /// pins then apply as soon as it has a holder.
     private(set) var pins: [LeaseKey: [String]] = [:]
@@ -272,6 +274,7 @@ struct LeaseTable: Sendable {
         self.sorted.insert(slot, at: self.position(of: name, in: group, number: lease.group))
         self.count += 1
         self.countByNamespace.add(group)
+        self.leasesByOwner.add(1, for: holder)
         if case .session(let session) = new.end {
             if self.sessions[session] == nil { self.setVersion(self.leases[session].token, ofSession: session) }
             self.sessions[session]?.add(slot, token: new.token, inSession: session, self.leases)
@@ -305,6 +308,7 @@ struct LeaseTable: Sendable {
                 hash
             )
         }
+        self.names.withTexts(at: lease.names) { self.leasesByOwner.add(-1, for: $1) }
         self.sorted.remove(at: position)
         self.names.remove(at: lease.names)
         self.groups.release(Int(lease.group))
@@ -433,6 +437,8 @@ struct LeaseTable: Sendable {
         let old = self.pins.removeValue(forKey: key) ?? []
         if !entities.isEmpty { self.pins[key] = entities }
         self.pinCount += entities.count - old.count
+        for entity in old { entity.withBytes { self.pinsByOwner.add(-1, for: $0) } }
+        for entity in entities { entity.withBytes { self.pinsByOwner.add(1, for: $0) } }
         if old.isEmpty != entities.isEmpty {
             if entities.isEmpty {
                 self.groups.release(self.groups.insert(key).number)
@@ -452,6 +458,7 @@ struct LeaseTable: Sendable {
     /// original would first have to duplicate them.
     mutating func dropIndexes() {
         self.slotsByKey = HashIndex()
+        self.leasesByOwner = OwnerCounts()
         self.expiries = ExpiryQueue()
         self.names.dropFreeCells()
     }

@@ -70,26 +70,63 @@ struct CandidateTable: Sendable {
     /// The number of candidates for all leases.
     private(set) var count = 0
 
+    /// Candidacies of one owner that end together.
+    struct Group: Hashable {
+        /// See `OwnerCounts.key`.
+        let owner: Int
+        /// The second of global time in which they end, unless they have a `session`.
+        let second: UInt64
+        let session: LeaseKey?
+    }
+
+    /// The size of each group that counts for quotas. Candidacies stay in `byLease` for some time after their end.
+    private(set) var groups: [Group: Int] = [:]
+    private(set) var byOwner = OwnerCounts()
+
+    mutating func stopCounting(_ group: Group) {
+        self.byOwner.add(-(self.groups.removeValue(forKey: group) ?? 0), to: group.owner)
+    }
+
+    private mutating func changeCount(by change: Int, for candidate: Candidate, _ key: LeaseKey) {
+        self.count += change
+        let session =
+            candidate.end == 0
+            ? LeaseKey(namespace: LeaseNamespace.session, model: key.model, name: candidate.holder.instance ?? "") : nil
+        let group = Group(
+            owner: candidate.holder.text.withBytes(OwnerCounts.key),
+            second: candidate.end / 1_000,
+            session: session
+        )
+        let size = (self.groups[group] ?? 0) + change
+        guard size >= 0 else { return }
+        self.groups[group] = size == 0 ? nil : size
+        self.byOwner.add(change, to: group.owner)
+    }
+
     /// Adds a candidate. If the holder is a candidate already, it keeps its place in the order. Returns false if there
     /// are too many candidates.
     mutating func add(_ candidate: Candidate, for key: LeaseKey) -> Bool {
         let all = self.byLease[key] ?? []
         if let index = all.firstIndex(where: { $0.holder == candidate.holder }) {
+            self.changeCount(by: -1, for: all[index], key)
+            self.changeCount(by: 1, for: candidate, key)
             self.byLease[key]?[index] = candidate
             return true
         }
         guard all.count < LeaseLimits.candidatesPerLease, self.count < LeaseLimits.candidates else { return false }
         self.byLease[key, default: []].append(candidate)
-        self.count += 1
+        self.changeCount(by: 1, for: candidate, key)
         return true
     }
 
     /// Removes the candidates for which `shouldRemove` returns true. Returns whether there were any.
     mutating func removeAll(for key: LeaseKey, where shouldRemove: (Candidate) -> Bool) -> Bool {
         guard let old = self.byLease[key] else { return false }
-        let new = old.filter { !shouldRemove($0) }
+        var new: [Candidate] = []
+        for candidate in old {
+            if shouldRemove(candidate) { self.changeCount(by: -1, for: candidate, key) } else { new.append(candidate) }
+        }
         self.byLease[key] = new.isEmpty ? nil : new
-        self.count -= old.count - new.count
         return new.count < old.count
     }
 }

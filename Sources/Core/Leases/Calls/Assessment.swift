@@ -1,0 +1,75 @@
+/// How urgent an operation is and what it costs, according to one replica. This affects only when the operation is proposed, and never its result.
+///
+/// An operation is *due* if it renews a lease after a quarter of its duration, revokes a held lease, or belongs to the controllers. Any
+/// other operation ranks as a claim, because a client can send any number of those.
+package struct Assessment: Sendable, Hashable {
+    package var operationClass: OperationClass
+    package var isDue = true
+    /// For a renewal by the current holder, the remaining time of the lease in milliseconds.
+    package var remainingMilliseconds: UInt64?
+    /// How much of a log entry's limit the operation uses, in bytes.
+    package var bytes: Int
+    /// The number of results that the replica stores.
+    package var storedResults = 0
+    /// How long the replicas would store the operation's result, in seconds.
+    package var resultSeconds = 0
+    package var isSession = false
+
+    package init(_ operationClass: OperationClass, bytes: Int) {
+        self.operationClass = operationClass
+        self.bytes = bytes
+    }
+
+    /// Assesses an operation by its kind alone. `nil` stands for a linearizable read.
+    package init(_ operation: LeaseOperation?) {
+        let operationClass = operation.map { $0.command.key.isSingularController ? .critical : OperationClass($0.kind) }
+        self.init(operationClass ?? .read, bytes: operation?.approximateBytes ?? 64)
+    }
+
+    /// The class with whose operations this one waits.
+    package var rank: OperationClass { self.isDue ? self.operationClass : .claim }
+
+    /// Sets `resultSeconds`. Call this again when the operation's `notAfter` has changed.
+    package mutating func setResultSeconds(of operation: LeaseOperation, now: GlobalTime) {
+        var notAfter = operation.notAfter
+        if case .resolve(_, _, let queried) = operation.command { notAfter = max(notAfter, queried) }
+        let timeLeft = min(now.milliseconds(until: notAfter), LeaseLimits.notAfterHorizonMilliseconds)
+        self.resultSeconds = Int(timeLeft + LeaseLimits.resolveWindowMilliseconds) / 1_000 + 1
+    }
+}
+
+extension LeaseState {
+    /// Assesses an operation, or a linearizable read if `operation` is `nil`.
+    package func assess(_ operation: LeaseOperation?) -> Assessment {
+        var assessment = Assessment(operation)
+        guard let operation, operation.kind != .account else { return assessment }
+        let key = operation.command.key
+        guard !key.isSingularController else { return assessment }
+        assessment.isDue = false
+        assessment.storedResults = self.results.count
+        assessment.setResultSeconds(of: operation, now: self.globalTime)
+
+        guard let slot = self.table.slot(of: key) else { return assessment }
+        let lease = self.table.leases[slot]
+        let isHolder = operation.holder?.text.withBytes { self.table.isHeld(slot, by: $0) } ?? true
+        if operation.kind == .revoke || operation.kind == .claim && !isHolder {
+            // Replicas may have to search all candidates. The extra size limits the time that they need for one log entry.
+            assessment.bytes += 8 * (self.table.candidates.byLease[key]?.count ?? 0)
+        }
+        guard isHolder, operation.token?.rawValue ?? lease.token == lease.token else { return assessment }
+        // An expired or repeated operation changes nothing, so its copies would stay due.
+        guard operation.notAfter == .zero || operation.notAfter >= self.globalTime, self.results[operation.id] == nil
+        else { return assessment }
+        assessment.isDue = operation.kind == .revoke
+        guard let requested = operation.command.milliseconds, requested > 0, !lease.isInSession, !lease.isRevoking
+        else { return assessment }
+
+        let remaining = self.remaining(lease.end)
+        (assessment.operationClass, assessment.remainingMilliseconds) = (.extend, remaining)
+        assessment.isSession = key.isSession
+        // With longer grants, holders renew while more time is left. Claims and sessions never get such grants.
+        let percent = operation.kind == .extend && !key.isSession ? self.durationPercent : 100
+        assessment.isDue = remaining * 400 / 3 / requested <= percent
+        return assessment
+    }
+}

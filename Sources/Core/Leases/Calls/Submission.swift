@@ -1,0 +1,55 @@
+package import Utilities
+
+/// One attempt to get an operation or a linearizable read into the leader's queue.
+package struct Submission: Sendable {
+    /// The operation to apply, or `nil` for a linearizable read.
+    ///
+    /// A read is not written to the log. Its outcome contains the index of a log entry. A controller can answer the
+    /// read as soon as it has applied this entry.
+    package let operation: LeaseOperation?
+    package let account: AccountID
+    package let assessment: Assessment
+    /// The submission is rejected if it is not proposed before this time.
+    package let deadline: Uptime
+    /// Once this is cancelled, the submission is dropped if it still waits on this controller.
+    package let cancellation: CancellationToken?
+    package let address: ReplyAddress
+
+    package init(
+        operation: LeaseOperation?,
+        account: AccountID = .controllers,
+        assessment: Assessment? = nil,
+        deadline: Uptime,
+        cancellation: CancellationToken? = nil,
+        address: ReplyAddress
+    ) {
+        self.operation = operation
+        self.account = account
+        self.assessment = assessment ?? Assessment(operation)
+        self.deadline = deadline
+        self.cancellation = cancellation
+        self.address = address
+    }
+
+    /// Creates a submission of the controller itself.
+    ///
+    /// - Parameter reply: called exactly once, from any thread. It must not block.
+    package init(
+        operation: LeaseOperation?,
+        assessment: Assessment? = nil,
+        deadline: Uptime,
+        cancellation: CancellationToken? = nil,
+        reply: @escaping @Sendable (OperationOutcome) -> Void
+    ) {
+        let address = ReplyAddress(ReplyReceiver { reply($0[0].outcome) }, index: 0)
+        self.init(
+            operation: operation,
+            assessment: assessment,
+            deadline: deadline,
+            cancellation: cancellation,
+            address: address
+        )
+    }
+
+    package var isCancelled: Bool { self.cancellation?.isCancelled ?? false }
+}
