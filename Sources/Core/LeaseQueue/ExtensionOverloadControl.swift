@@ -5,7 +5,7 @@
 /// all other leases keep their holders.
 ///
 /// To select the leases, a hash divides them into 128 buckets (`LeaseKey.sheddingBucket`). Extensions are accepted only
-/// if the number of the lease's bucket is below a limit.
+/// if the number of the lease's bucket is below a limit. This applies only to accounts that exceed their share.
 ///
 /// Holders whose leases were extended at the same time also send their next extensions at the same time. So the load
 /// has peaks. Between two peaks, all extensions are accepted, but the limit is kept for the next peak.
@@ -18,6 +18,8 @@ struct ExtensionOverloadControl: Sendable {
     /// interval lasts `ThroughputEstimate.observationInterval`, and a window lasts half as long.
     private struct Measurement: Sendable {
         var accepted = 0
+        /// An estimate that includes the extensions of rejected buckets, but not their repetitions.
+        var requested = 0.0
         var proposed = 0
         /// How many extensions could have been proposed in this time.
         var capacity = 0.0
@@ -88,16 +90,19 @@ struct ExtensionOverloadControl: Sendable {
     /// capacity, and the queued ones can be proposed in time. The queue can still contain many old extensions.
     var isRecovering: Bool { self.shareForClaims > 0.125 }
 
-    /// Call this when extensions are added to the queue, unless they were merged with older ones.
+    /// Call this when a due renewal is added to the queue.
     ///
     /// - Parameters:
     ///   - allowedWait: the time until the lease expires or the deadline of the extension passes, whichever is first.
     ///   - leaseLeft: the time until the lease expires, or nil if that is unknown.
-    mutating func extensionsQueued(_ count: Int, allowedWait: Double, leaseLeft: Double?) {
-        self.window.accepted += count
-        self.interval.accepted += count
-        Self.smooth(&self.allowedWait, max(allowedWait, 0), count: count)
-        if let leaseLeft { Self.smooth(&self.renewalInterval, max(leaseLeft, 0), count: count) }
+    ///   - isLimited: whether the bucket limit applies to the account.
+    mutating func extensionQueued(allowedWait: Double, leaseLeft: Double?, isLimited: Bool) {
+        let requested = isLimited ? Self.allBuckets / self.currentLimit : 1
+        self.window.requested += requested
+        self.interval.requested += requested
+        self.interval.accepted += 1
+        Self.smooth(&self.allowedWait, max(allowedWait, 0))
+        if let leaseLeft { Self.smooth(&self.renewalInterval, max(leaseLeft, 0)) }
     }
 
     /// Call this after each batch.
@@ -131,7 +136,7 @@ struct ExtensionOverloadControl: Sendable {
     /// - Returns: true if the caller must now reject the queued extensions whose bucket is `admittedBuckets` or higher.
     mutating func windowEnded() -> Bool {
         guard self.window.capacity > 0 else { return false }
-        self.currentDemand = self.demand(load: Double(self.window.accepted) / self.window.capacity)
+        self.currentDemand = self.window.requested / self.window.capacity
         self.window = Measurement()
         guard self.hasBucketLimit else {
             self.isPaused = false
@@ -162,7 +167,7 @@ struct ExtensionOverloadControl: Sendable {
         let interval = self.interval
         guard interval.capacity > 0 else { return false }
         let load = Double(interval.accepted) / interval.capacity
-        let demand = self.demand(load: load)
+        let demand = interval.requested / interval.capacity
         let weight = min(max(length / max(self.renewalInterval, 1e-9), 0.01), 1)
         self.averageLoad += weight * (load - self.averageLoad)
         self.averageDemand += weight * (demand - self.averageDemand)
@@ -221,17 +226,9 @@ struct ExtensionOverloadControl: Sendable {
 
     private mutating func raiseBucketLimit(to limit: Double) { self.bucketLimit = min(limit, Self.allBuckets) }
 
-    /// Estimates how many extensions all holders request, as a fraction of the capacity. `load` is the number of
-    /// accepted extensions, also as a fraction of the capacity. For example, if the extensions of half of the buckets
-    /// are accepted, the result is twice the load.
-    ///
-    /// The rejected extensions cannot be counted, because other controllers reject most of them without sending them to
-    /// the leader.
-    private func demand(load: Double) -> Double { load * Self.allBuckets / self.currentLimit }
-
     private var currentLimit: Double { self.isPaused ? Self.allBuckets : self.bucketLimit }
 
-    private static func smooth(_ average: inout Double, _ sample: Double, count: Int) {
-        average += (average == 0 ? 1 : Double(count) / Double(count + 99)) * (sample - average)
+    private static func smooth(_ average: inout Double, _ sample: Double) {
+        average += (average == 0 ? 1 : 0.01) * (sample - average)
     }
 }

@@ -1,23 +1,20 @@
-package import Leases
+import Leases
 
 /// The data that the caller stores with each queued operation. The queue returns it when the operation leaves the
 /// queue.
 @usableFromInline package protocol QueuedPayload: Sendable {
     /// Whether no client waits for the result any more. The operation is then rejected instead of proposed.
     var isCancelled: Bool { get }
-    /// Whether this operation and `other` extend the same lease for the same holder. The queue can then merge them.
-    func extendsSame(as other: Self) -> Bool
 }
 
-/// How many operations of each class, and how many bytes, the queue accepts.
+/// How many operations of each rank the queue accepts; see `Assessment.rank`. Accounts share each limit fairly.
 @usableFromInline package struct OperationLimits: Hashable, Sendable {
     package var critical = 16_384
     package var extensions = 65_536
-    package var claims = 8_192
+    package var claims = 32_768
     package var reads = 8_192
-    /// The maximum total size of all queued operations, in bytes. Extensions are already rejected when the total would
-    /// be more than seven eighths of this, and claims when it would be more than half.
-    package var bytes = 32 << 20
+    /// The space for results that accounts share. It is a little below the number at which replicas refuse all claims.
+    package var storedResults = LeaseLimits.storedResults / 64 * 47
 
     @usableFromInline package init() {}
 }
@@ -25,17 +22,16 @@ package import Leases
 /// The reason why the queue rejected an operation. The operation was not added to the log.
 @usableFromInline package struct QueueRejection: Error, Hashable, Sendable {
     package enum Reason: Int, CaseIterable, Sendable {
-        /// The queue has reached a limit for the number or size of operations.
+        /// The queue has reached a limit for the number of operations.
         case full
         /// The operation would have to wait too long in the queue.
         case late
-        /// The queue already contains too many claims of the same model. Some models are counted together; see
-        /// `ClaimQueue`.
+        /// The account already uses its share of the queue or of the stored results.
         case unfair
         /// There are too many extensions. So the extensions of some leases are rejected. This operation is for one of
         /// these leases.
         case shed
-        /// The claim was accepted, but then waited too long because the queue is overloaded.
+        /// An early renewal was accepted, but has then waited for a quarter of its lease's remaining time.
         case queuedTooLong
         case expired
         case cancelled
@@ -66,8 +62,6 @@ package import Leases
 
     @inlinable package var isEmpty: Bool { self.scheduler.count == 0 }
     @inlinable package var count: Int { self.scheduler.count }
-    /// The approximate size of all queued operations, in bytes. In log entries, they never need more space than this.
-    @inlinable package var bytes: Int { self.scheduler.bytes }
 
     /// Adds an operation to the queue. Throws a `QueueRejection` if the operation is not accepted. In both cases, other
     /// operations that are already queued can be rejected; see `takeRejected()`.
@@ -79,51 +73,30 @@ package import Leases
         self.scheduler.advance(to: now)
         if self.scheduler.shouldRejectCancelled(toAccept: operation) {
             let payloads = self.payloads
-            self.scheduler.rejectCancelled { payloads[Int($0)]?.isCancelled ?? false }
+            self.scheduler.rejectCancelled { payloads[$0]?.isCancelled ?? false }
         }
         self.collectRejected()
-        var older = self.scheduler.newestExtension(like: operation)
-        if let slot = older, self.payloads[Int(slot)]?.extendsSame(as: payload) != true { older = nil }
-        let slot = Int(try self.scheduler.accept(operation, mergingWith: older))
+        let slot = try self.scheduler.accept(operation)
         if slot == self.payloads.count { self.payloads.append(payload) } else { self.payloads[slot] = payload }
     }
 
-    /// Removes the operations for the next log entry from the queue and passes them to `receive`. Then does the same
-    /// with all queued reads.
+    /// Removes and returns the operations for the next log entry, followed by all queued reads.
     ///
-    /// The log entry gets up to `limit` operations with up to `byteLimit` bytes in total. Merged extensions are not
-    /// counted. The first operation is included even if it is larger than `byteLimit`.
+    /// The log entry gets up to `limit` operations with up to `byteLimit` bytes in total. The first operation is included even if it is
+    /// larger than `byteLimit`.
     ///
     /// Call this only when Raft can accept another log entry. The queue estimates its throughput from the time between two calls.
-    ///
-    /// - Parameter receive: called once for each operation to propose, and for each read. `merged` contains older
-    ///   extensions of the same lease by the same holder, newest first. They are not proposed, but get the same result.
-    @inlinable package mutating func nextBatch(
-        limit: Int,
-        byteLimit: Int,
-        now: Duration,
-        _ receive: (_ payload: consuming Payload, _ merged: [Payload]) -> Void
-    ) {
+    @inlinable package mutating func nextBatch(limit: Int, byteLimit: Int, now: Duration) -> [Payload] {
         do {
-            // The constant `payloads` must go out of scope before the loop below removes payloads from the array.
+            // The constant `payloads` must go out of scope before the code below removes payloads from the array.
             // Otherwise, Swift would copy the whole array.
             let payloads = self.payloads
             self.scheduler.nextBatch(limit: limit, byteLimit: byteLimit, now: now) {
-                payloads[Int($0)]?.isCancelled ?? false
+                payloads[$0]?.isCancelled ?? false
             }
         }
         self.collectRejected()
-        var index = 0
-        while index < self.scheduler.batch.count {
-            let payload = self.remove(self.scheduler.batch[index].slot)
-            index += 1
-            var merged: [Payload] = []
-            while index < self.scheduler.batch.count, self.scheduler.batch[index].isMerged {
-                if let older = self.remove(self.scheduler.batch[index].slot) { merged.append(older) }
-                index += 1
-            }
-            if let payload { receive(payload, merged) }
-        }
+        return self.scheduler.batch.compactMap { self.remove($0) }
     }
 
     /// Rejects the operations whose deadline has passed.
@@ -155,9 +128,9 @@ package import Leases
         self.scheduler.rejected.removeAll(keepingCapacity: true)
     }
 
-    @inlinable mutating func remove(_ slot: Int32) -> Payload? {
+    @inlinable mutating func remove(_ slot: Int) -> Payload? {
         self.scheduler.release(slot)
-        return self.payloads[Int(slot)].take()
+        return self.payloads[slot].take()
     }
 }
 
@@ -173,12 +146,7 @@ extension OperationQueue {
     /// and use it for the extensions in that batch.
     package var durationPercent: Int { self.scheduler.extensionControl.durationPercent }
 
-    /// Describes which operations the queue currently accepts. Other controllers use this to reject operations that the
-    /// queue would not accept, without sending them.
     package func load(now: Duration) -> OperationLoad { self.scheduler.load(now: now) }
-
-    /// Whether the extensions of some leases are rejected, or may be rejected soon.
-    package var mayShedExtensions: Bool { self.scheduler.extensionControl.mayShed }
 
     package var statistics: OperationStatistics {
         var statistics = self.scheduler.statistics

@@ -1,10 +1,10 @@
+import Fairness
 import Leases
 import Utilities
 
 // Selects the operations for the next log entry.
 extension OperationScheduler {
-    /// The current size of a batch to which operations are being added, and its limits. Extensions that were merged
-    /// into a newer one are not counted.
+    /// The current size of a batch to which operations are being added, and its limits.
     struct BatchSize {
         let limit: Int
         let byteLimit: Int
@@ -16,13 +16,13 @@ extension OperationScheduler {
         ///
         /// The first operation of a batch always fits, even if it is larger than `byteLimit`.
         func fits(_ operation: QueuedOperation, leaving reserved: (operations: Int, bytes: Int)) -> Bool {
-            self.count + Int(operation.count) + reserved.operations <= self.limit
-                && (self.count == 0 || self.bytes + Int(operation.bytes) + reserved.bytes <= self.byteLimit)
+            self.count + 1 + reserved.operations <= self.limit
+                && (self.count == 0 || self.bytes + operation.bytes + reserved.bytes <= self.byteLimit)
         }
 
         mutating func add(_ operation: QueuedOperation) {
-            self.count += Int(operation.count)
-            self.bytes += Int(operation.bytes)
+            self.count += 1
+            self.bytes += operation.bytes
         }
     }
 
@@ -32,7 +32,7 @@ extension OperationScheduler {
         limit: Int,
         byteLimit: Int,
         now: Duration,
-        isCancelled: (Int32) -> Bool
+        isCancelled: (Int) -> Bool
     ) {
         self.batch.removeAll(keepingCapacity: true)
         guard self.count > 0 else { return }
@@ -47,9 +47,9 @@ extension OperationScheduler {
 
         let claimShare = self.claimShare(of: size)
         var reserved = (operations: 0, bytes: 0)
-        if size.limit > 1, self.claims.count > 0 {
-            reserved.operations = min(self.claims.count, max(Int(Double(size.limit) * claimShare), 1))
-            reserved.bytes = min(self.statistics[.claim].queuedBytes, Int(Double(byteLimit) * claimShare))
+        if size.limit > 1, self.count(.claim) > 0 {
+            reserved.operations = min(self.count(.claim), max(Int(Double(size.limit) * claimShare), 1))
+            reserved.bytes = Int(Double(byteLimit) * claimShare)
         }
         let extensions = self.take(.extend, leaving: reserved, &size, isCancelled)
         // The factor 0.95 leaves a twentieth of the batch for claims.
@@ -57,84 +57,71 @@ extension OperationScheduler {
         self.extensionControl.batchFinished(
             proposed: extensions,
             capacity: 0.95 * max(batchSize - Double(critical), 1),
-            drainTime: self.throughput.drainTime(self.extensionCount, perBatch: 0.95 * batchSize)
+            drainTime: self.throughput.drainTime(self.count(.extend), perBatch: 0.95 * batchSize)
         )
 
         var claims = self.take(.claim, atMost: reserved.operations, &size, isCancelled)
         self.take(.critical, &size, isCancelled)
-        if self.claimWaits.isOverloaded { self.rejectOldClaims() }
+        if self.count(.claim) == 0 { self.take(.extend, &size, isCancelled) }
         claims += self.take(.claim, &size, isCancelled)
         self.throughput.batchFinished(size, claims: claims, claimShare: claimShare)
 
         // Add all queued reads, because they take no space in the log entry.
         self.take(.read, &size, isCancelled)
+        self.rejectOldRenewals()
         if !self.batch.isEmpty { self.statistics.batches += 1 }
         if self.count > 0 { self.throughput.operationQueued(at: self.now) }
         self.endIntervals()
-        if self.count == 0 { self.resetOverload() }
+        if self.count == 0 { self.resetRetryDelays() }
     }
 
     /// The fraction of the batch that is reserved for claims. It is at least a twentieth, so that free leases get
     /// holders even when there are too many extensions. It can be larger if extensions do not need the whole batch.
     private func claimShare(of size: BatchSize) -> Double {
-        guard self.extensionCount > 0, self.critical.count == 0 else { return 0.05 }
+        guard self.count(.extend) > 0, self.count(.critical) == 0 else { return 0.05 }
         let unused = Double(size.limit - size.count) / Double(size.limit)
         return max(self.extensionControl.shareForClaims * unused, 0.05)
     }
 
-    /// Moves queued operations of one class into the batch, the most urgent ones first. Returns how many were added.
-    /// Merged extensions are not counted.
+    /// Moves queued operations of one rank into the batch, and returns how many were added.
     @discardableResult private mutating func take(
-        _ operationClass: OperationClass,
+        _ rank: OperationClass,
         atMost most: Int = .max,
         leaving reserved: (operations: Int, bytes: Int) = (0, 0),
         _ size: inout BatchSize,
-        _ isCancelled: (Int32) -> Bool
+        _ isCancelled: (Int) -> Bool
     ) -> Int {
         let before = size.count
-        while size.count - before < most, let first = self.mostUrgent(operationClass) {
-            guard operationClass == .read || size.fits(self.slots[first].operation, leaving: reserved) else { break }
-            // Add an extension together with the older extensions that were merged into it. Only the newest one is
-            // proposed. If it is cancelled, the next older one is proposed instead.
-            var (next, isMerged) = (Optional(first), false)
-            while let slot = next {
-                next = operationClass == .extend ? self.slots[slot].next : nil
-                let wait = self.now - self.slots[slot].queuedAt
-                if operationClass == .claim { self.claimWaits.operationLeft(after: wait) }
-                guard !isCancelled(slot) else {
-                    self.reject([slot], .cancelled)
-                    continue
-                }
-                self.remove(slot)
-                if operationClass == .claim { self.claims.charge(self.slots[slot].operation) }
-                self.batch.append((slot, isMerged))
-                let count = UInt64(self.slots[slot].operation.count)
-                self.statistics[operationClass].proposed += count
-                self.statistics[operationClass].waits.record(wait, times: count)
-                if !isMerged { size.add(self.slots[slot].operation) }
-                isMerged = true
+        while size.count - before < most {
+            let next = self.queues[rank.rawValue].popFirst {
+                rank == .read || size.fits(self.slots[$0].operation, leaving: reserved)
             }
+            guard let slot = next else { break }
+            let operation = self.slots[slot].operation
+            self.queues[rank.rawValue].charge(operation.bytes, to: operation.account)
+            self.remove(slot)
+            guard !isCancelled(slot) else {
+                self.rejected.append((slot, self.rejection(.cancelled, of: operation)))
+                continue
+            }
+            self.batch.append(slot)
+            self.statistics[operation.operationClass].proposed += 1
+            self.statistics[operation.operationClass].waits.record(self.now - self.slots[slot].queuedAt)
+            size.add(operation)
         }
         let count = size.count - before
-        self.retryDelays[operationClass.rawValue].operationsServed(count)
+        self.retryDelays[rank.rawValue].operationsServed(count)
         return count
     }
 
-    private mutating func mostUrgent(_ operationClass: OperationClass) -> Int32? {
-        switch operationClass {
-        case .critical: self.critical.first
-        case .extend: self.extensions.first
-        // During an overload, propose the newest claims first, because the clients of the oldest claims have probably
-        // stopped waiting.
-        case .claim: self.claims.next(newest: self.claimWaits.isOverloaded)
-        case .read: self.reads.first
-        }
-    }
-
-    private mutating func rejectOldClaims() {
-        let limit = self.now - 2 * self.throughput.targetWait
-        let old = self.slots.queued { slot in
-            self.slots[slot].operation.operationClass == .claim && self.slots[slot].queuedAt < limit
+    /// Rejects the early renewals that have waited for a quarter of their lease's remaining time. They must not wait among the claims until
+    /// the lease ends, and the holder's next attempt is due.
+    private mutating func rejectOldRenewals() {
+        guard self.count(.claim) > self.claims.total, self.now - self.lastRenewalCheck >= 0.1 else { return }
+        self.lastRenewalCheck = self.now
+        let old = self.slots.queued { number in
+            let slot = self.slots[number]
+            return slot.rank == .claim && 4 * (self.now - slot.queuedAt) > slot.operation.leaseLeft ?? .infinity
         }
         self.reject(old, .queuedTooLong)
     }

@@ -1,3 +1,4 @@
+import Fairness
 import Leases
 
 /// Decides which operations are accepted, which ones go into the next log entry, and which ones are rejected.
@@ -13,22 +14,15 @@ import Leases
     private(set) var now = 0.0
 
     var slots = SlotStorage()
-    var critical = ExpiryHeap()
-    /// The queued extensions. If several extensions were merged, the heap contains only the newest one.
-    var extensions = ExpiryHeap()
-    /// The number of extensions that the elements of `extensions` stand for.
-    private(set) var extensionCount = 0
-    var claims = ClaimQueue()
-    var reads = SlotList()
-    /// Used to find a queued extension that can be merged with a new one. The index is the lowest 16 bits of
-    /// `QueuedOperation.leaseAndHolderHash`. The element is the slot of the last extension with this index.
-    ///
-    /// That extension may have left the queue, or belong to another lease with the same index. Then the new extension
-    /// is not merged, which does no harm.
-    private var newestExtensions = ContiguousArray<Int32>(repeating: 0, count: 1 << 16)
+    /// The slots of the queued operations. The index is the raw value of their rank, and the costs are bytes.
+    var queues = [FairQueue](repeating: FairQueue(costPerTurn: 256), count: OperationClass.allCases.count)
+    /// How many claims each account has queued, without the other operations that rank as claims.
+    private(set) var claims = AccountUsage()
+    var results = StoredResultShares()
+    /// The accounts whose due renewals have not fitted into their turns. Only these lose leases to `extensionControl`.
+    var overloadedAccounts: Set<AccountID> = []
 
     var throughput = ThroughputEstimate()
-    var claimWaits = CoDel()
     var extensionControl = ExtensionOverloadControl()
     /// Calculates the delays after which the callers of rejected operations should retry. There is one element for each
     /// `OperationClass`, and its index is the raw value of the class.
@@ -36,19 +30,18 @@ import Leases
     var statistics = OperationStatistics()
 
     @usableFromInline private(set) var count = 0
-    @usableFromInline private(set) var bytes = 0
     /// No queued operation has an earlier deadline than this. The value can still be the deadline of an operation that
     /// has already left the queue.
     private(set) var earliestDeadline = Double.infinity
+    var lastRenewalCheck = 0.0
     private var windowStart = 0.0
     private var intervalStart = 0.0
     private var lastCancellationCheck = -Double.infinity
 
-    /// The operations that `nextBatch` has selected. If older extensions were merged into an extension, they follow it,
-    /// and their `isMerged` is true.
-    @usableFromInline var batch: ContiguousArray<(slot: Int32, isMerged: Bool)> = []
+    /// The slots that `nextBatch` has selected.
+    @usableFromInline var batch: ContiguousArray<Int> = []
     /// Operations that were rejected while they were queued. `OperationQueue` empties this list.
-    @usableFromInline var rejected: ContiguousArray<(slot: Int32, rejection: QueueRejection)> = []
+    @usableFromInline var rejected: ContiguousArray<(slot: Int, rejection: QueueRejection)> = []
 
     private static let initialRetryDelays = [RetryDelay](repeating: RetryDelay(), count: OperationClass.allCases.count)
 
@@ -56,112 +49,72 @@ import Leases
 
     // MARK: Adding and removing
 
-    /// Returns the slot of a queued extension that has the same hash of lease and holder, or nil. The caller must still
-    /// compare the lease and the holder, because different ones can have the same hash.
-    @usableFromInline func newestExtension(like operation: QueuedOperation) -> Int32? {
-        guard operation.leaseAndHolderHash != 0 else { return nil }
-        let slot = self.newestExtensions[Int(operation.leaseAndHolderHash & 0xffff)]
-        guard self.slots.isQueued(slot), self.slots[slot].operation.leaseAndHolderHash == operation.leaseAndHolderHash
-        else {
-            return nil
-        }
-        return slot
-    }
+    func count(_ rank: OperationClass) -> Int { self.queues[rank.rawValue].count }
 
     /// Adds an accepted operation to the queue and returns its slot.
-    ///
-    /// - Parameter older: the slot of a queued extension that is merged into the new one, or nil.
-    mutating func insert(_ operation: QueuedOperation, replacing older: Int32?) -> Int32 {
-        let slot = self.slots.insert(operation, at: self.now)
-        switch operation.operationClass {
-        case .critical: self.critical.insert(slot, expiry: operation.leaseExpiry ?? operation.deadline)
-        case .claim: self.claims.append(slot, in: &self.slots)
-        case .read: self.reads.append(slot, in: &self.slots)
-        case .extend:
-            if operation.leaseAndHolderHash != 0 {
-                self.newestExtensions[Int(operation.leaseAndHolderHash & 0xffff)] = slot
-            }
-            if let older {
-                self.extensions.replace(older, with: slot)
-                self.slots[older].previous = slot
-                self.slots[slot].next = older
-                self.slots[slot].mergedCount = self.slots[older].mergedCount + 1
-                self.statistics[.extend].merged += 1
-            } else {
-                // After an overload, the queue can still contain many old extensions. A new extension should not have
-                // to wait for all of them. So sort it as if its lease expired within one second. Then only more urgent
-                // extensions are proposed before it.
-                let skipsBacklog =
-                    self.extensionControl.isRecovering && Double(self.extensionCount) > self.throughput.batchSize
-                let latest = skipsBacklog ? self.now + 1 : .infinity
-                self.extensions.insert(slot, expiry: min(operation.leaseExpiry ?? -.infinity, latest))
-                self.extensionCount += Int(operation.count)
-            }
+    mutating func insert(_ operation: QueuedOperation, rank: OperationClass) -> Int {
+        let slot = self.slots.insert(operation, rank: rank, at: self.now)
+        var order = self.now
+        if rank == .extend {
+            // After an overload, the queue can still contain many old renewals. A new one should not have to wait for all of
+            // them, so sort it as if its lease expired within one second.
+            let skipsBacklog =
+                self.extensionControl.isRecovering && Double(self.count(.extend)) > self.throughput.batchSize
+            order += min(operation.leaseLeft ?? 0, skipsBacklog ? 1 : .infinity)
         }
+        // With whole milliseconds, rounding errors do not reorder leases that expire together.
+        self.queues[rank.rawValue].insert(slot, account: operation.account, order: (order * 1_000).rounded())
         self.earliestDeadline = min(self.earliestDeadline, operation.deadline)
         self.throughput.operationQueued(at: self.now)
-        self.count += Int(operation.count)
-        self.bytes += Int(operation.bytes)
-        self.statistics[operation.operationClass].queued += Int(operation.count)
-        self.statistics[operation.operationClass].queuedBytes += Int(operation.bytes)
-        self.statistics[operation.operationClass].accepted += UInt64(operation.count)
+        self.changeCounts(by: 1, for: operation)
+        self.statistics[operation.operationClass].accepted += 1
+        assert(self.count == self.queues.reduce(0) { $0 + $1.count } && self.claims.total <= self.count(.claim))
         return slot
     }
 
-    mutating func remove(_ slot: Int32) {
-        let operation = self.slots[slot].operation
-        switch operation.operationClass {
-        case .critical: self.critical.remove(slot)
-        case .claim: self.claims.remove(slot, in: &self.slots)
-        case .read: self.reads.remove(slot, in: &self.slots)
-        case .extend: self.removeExtension(slot)
-        }
+    /// Marks an operation as no longer queued. The caller must also remove its slot from `queues`.
+    mutating func remove(_ slot: Int) {
+        assert(self.slots.isQueued(slot))
         self.slots.remove(slot)
-        self.count -= Int(operation.count)
-        self.bytes -= Int(operation.bytes)
-        self.statistics[operation.operationClass].queued -= Int(operation.count)
-        self.statistics[operation.operationClass].queuedBytes -= Int(operation.bytes)
+        self.changeCounts(by: -1, for: self.slots[slot].operation)
     }
 
-    private mutating func removeExtension(_ slot: Int32) {
-        let (newer, older) = (self.slots[slot].previous, self.slots[slot].next)
-        if let older { self.slots[older].previous = newer }
-        if let newer {
-            self.slots[newer].next = older
-        } else if let older {
-            self.extensions.replace(slot, with: older)
-            self.newestExtensions[Int(self.slots[older].operation.leaseAndHolderHash & 0xffff)] = older
-        } else {
-            self.extensions.remove(slot)
-            self.extensionCount -= Int(self.slots[slot].operation.count)
-        }
+    private mutating func changeCounts(by change: Int, for operation: QueuedOperation) {
+        self.count += change
+        if operation.operationClass == .claim { self.claims.add(change, to: operation.account) }
+        self.statistics[operation.operationClass].queued += change
+        self.statistics[operation.operationClass].queuedBytes += change * operation.bytes
     }
 
     /// Makes a slot available for another operation. `OperationQueue` calls this when it removes the payload in this
     /// slot.
-    @usableFromInline mutating func release(_ slot: Int32) { self.slots.release(slot) }
+    @usableFromInline mutating func release(_ slot: Int) { self.slots.release(slot) }
 
     // MARK: Rejecting queued operations
 
-    mutating func reject(_ slots: [Int32], _ reason: QueueRejection.Reason) {
-        for slot in slots {
-            self.remove(slot)
-            self.rejected.append((slot, self.rejection(reason, of: self.slots[slot].operation)))
-        }
+    mutating func reject(_ slots: [Int], _ reason: QueueRejection.Reason) {
+        self.remove(slots)
+        for slot in slots { self.rejected.append((slot, self.rejection(reason, of: self.slots[slot].operation))) }
         if self.count == 0 { self.throughput.queueEmptied() }
+    }
+
+    private mutating func remove(_ slots: [Int]) {
+        for slot in slots { self.remove(slot) }
+        for rank in Set(slots.lazy.map { [storage = self.slots] in storage[$0].rank }) {
+            self.queues[rank.rawValue].removeAll { !self.slots.isQueued($0) }
+        }
     }
 
     /// Counts a rejection, and returns it with the delay after which the caller should retry.
     mutating func rejection(_ reason: QueueRejection.Reason, of operation: QueuedOperation) -> QueueRejection {
-        let operationClass = operation.operationClass
-        self.statistics[operationClass].countRejections(reason, count: Int(operation.count))
+        self.statistics[operation.operationClass].countRejection(reason)
         guard reason != .expired, reason != .cancelled else {
             return QueueRejection(reason: reason, retryAfterMilliseconds: 0)
         }
-        let leaseExpiry = operationClass == .extend ? operation.leaseExpiry ?? .infinity : .infinity
-        let milliseconds = self.retryDelays[operationClass.rawValue].next(
-            drainTime: self.drainTime(of: operationClass),
-            leaseLeft: leaseExpiry - self.now
+        let rank = operation.assessment.rank
+        let milliseconds = self.retryDelays[rank.rawValue].next(
+            drainTime: self.drainTime(of: rank),
+            leaseLeft: operation.leaseLeft ?? .infinity
         )
         return QueueRejection(reason: reason, retryAfterMilliseconds: milliseconds)
     }
@@ -178,10 +131,10 @@ import Leases
     /// space for it, and the last search was at least one `observationInterval` ago.
     @usableFromInline func shouldRejectCancelled(toAccept operation: QueuedOperation) -> Bool {
         self.now - self.lastCancellationCheck >= self.throughput.observationInterval
-            && !self.hasCapacity(for: operation.operationClass, bytes: Int(operation.bytes))
+            && !self.hasSpace(for: operation, rank: operation.assessment.rank)
     }
 
-    @usableFromInline mutating func rejectCancelled(_ isCancelled: (Int32) -> Bool) {
+    @usableFromInline mutating func rejectCancelled(_ isCancelled: (Int) -> Bool) {
         self.lastCancellationCheck = self.now
         self.reject(self.slots.queued(where: isCancelled), .cancelled)
     }
@@ -189,13 +142,14 @@ import Leases
     /// Moves all operations to `rejected`, but does not count them as rejections in the statistics. Also resets the
     /// overload control.
     @usableFromInline mutating func removeAll() {
-        for slot in self.slots.queued(where: { _ in true }) {
-            self.remove(slot)
+        let slots = self.slots.queued { _ in true }
+        self.remove(slots)
+        for slot in slots {
             self.rejected.append((slot, QueueRejection(reason: .cancelled, retryAfterMilliseconds: 0)))
         }
         self.throughput.allOperationsRemoved()
         self.extensionControl = ExtensionOverloadControl()
-        self.resetOverload()
+        self.resetRetryDelays()
     }
 
     // MARK: Time
@@ -204,6 +158,7 @@ import Leases
     /// `accept`.
     @usableFromInline mutating func advance(to now: Duration) {
         self.now = now.inSeconds
+        self.results.removeExpired(now: self.now)
         let idleTime = self.now - self.throughput.lastBatch
         if self.count == 0, idleTime > self.throughput.observationInterval {
             // The queue was idle, but an overload of extensions may still continue: many holders may extend their
@@ -215,7 +170,7 @@ import Leases
                 self.extensionControl.idled(for: idleTime)
             }
             self.throughput.idled()
-            self.resetOverload()
+            self.resetRetryDelays()
         }
         self.endIntervals()
     }
@@ -228,22 +183,20 @@ import Leases
         }
         guard self.now - self.intervalStart >= length else { return }
         self.intervalStart = self.now
+        if !self.extensionControl.mayShed { self.overloadedAccounts = [] }
         let targetWait = self.throughput.targetWait
-        self.claimWaits.intervalEnded(target: targetWait)
         if self.extensionControl.intervalEnded(length: length, targetWait: targetWait) { self.shedExtensions() }
         for index in self.retryDelays.indices { self.retryDelays[index].intervalEnded() }
     }
 
-    mutating func resetOverload() {
-        self.claimWaits = CoDel()
+    mutating func resetRetryDelays() {
         self.retryDelays = Self.initialRetryDelays
     }
 
     private mutating func shedExtensions() {
-        let admittedBuckets = self.extensionControl.admittedBuckets
         let shed = self.slots.queued { slot in
             let operation = self.slots[slot].operation
-            return operation.operationClass == .extend && operation.sheddingBucket >= admittedBuckets
+            return self.slots[slot].rank == .extend && self.sheds(operation)
         }
         self.reject(shed, .shed)
     }

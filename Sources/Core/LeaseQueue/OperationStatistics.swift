@@ -10,11 +10,8 @@ package struct OperationStatistics: Sendable, Hashable {
         /// more space than this.
         package var queuedBytes = 0
         package var accepted: UInt64 = 0
-        /// The number of operations that left the queue in a batch. This includes extensions that were merged into a
-        /// newer one.
+        /// The number of operations that left the queue in a batch.
         package var proposed: UInt64 = 0
-        /// The number of extensions that were merged into a newer one of the same lease by the same holder.
-        package var merged: UInt64 = 0
         /// The number of rejected operations for each `QueueRejection.Reason`. The index is the raw value of the
         /// reason.
         private var rejections = [UInt64](repeating: 0, count: QueueRejection.Reason.allCases.count)
@@ -23,8 +20,8 @@ package struct OperationStatistics: Sendable, Hashable {
 
         package func rejected(_ reason: QueueRejection.Reason) -> UInt64 { self.rejections[reason.rawValue] }
 
-        mutating func countRejections(_ reason: QueueRejection.Reason, count: Int) {
-            self.rejections[reason.rawValue] += UInt64(count)
+        mutating func countRejection(_ reason: QueueRejection.Reason) {
+            self.rejections[reason.rawValue] += 1
         }
     }
 

@@ -95,22 +95,6 @@ struct ThroughputEstimate: Sendable {
     }
 }
 
-/// Detects an overload of claims with the algorithm CoDel (RFC 8289).
-///
-/// There is an overload if all claims that were proposed in an interval had waited longer than the target. If only some
-/// of them waited that long, for example after a short burst, this is normal.
-struct CoDel: Sendable {
-    private(set) var isOverloaded = false
-    private var shortestWait = Double.infinity
-
-    mutating func operationLeft(after wait: Double) { self.shortestWait = min(self.shortestWait, wait) }
-
-    mutating func intervalEnded(target: Double) {
-        if self.shortestWait < .infinity { self.isOverloaded = self.shortestWait > target }
-        self.shortestWait = .infinity
-    }
-}
-
 /// Calculates the delay after which the caller of a rejected operation should retry. Each caller gets a different
 /// delay, so that they do not all retry at the same time.
 struct RetryDelay: Sendable {

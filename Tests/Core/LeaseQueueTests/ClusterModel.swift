@@ -4,9 +4,7 @@ import Utilities
 
 /// Simulates three controllers in virtual time. Controller 0 is the leader and commits up to 32 operations every 20 ms.
 /// Clients send operations at a given rate, even if the controllers reject them.
-///
-/// Each reply of the leader contains the load of its queue. The other controllers use this load to reject operations
-/// that the leader would not accept. The real lease manager does the same. All times are in milliseconds.
+/// All times are in milliseconds.
 struct ClusterModel {
     /// What happened in one tenth of a second.
     struct Tenth {
@@ -29,7 +27,6 @@ struct ClusterModel {
         var controller: Int
         var sentAt: Int
         var isCancelled: Bool { false }
-        func extendsSame(as other: Request) -> Bool { self.lease == other.lease }
     }
 
     private struct Lease {
@@ -38,10 +35,10 @@ struct ClusterModel {
         var isExtending = false
     }
 
-    /// A message between two controllers. `load` is the state of the leader's queue.
+    /// A message between two controllers.
     private enum Message {
         case request(Request)
-        case reply(Request, isServed: Bool, durationPercent: Int, load: OperationLoad)
+        case reply(Request, isServed: Bool, durationPercent: Int)
     }
 
     /// The number of operations that the leader can commit per second.
@@ -49,11 +46,6 @@ struct ClusterModel {
     private static let commitInterval = 20
     private static let batchSize = 32
     private static let leaseDuration = 30_000
-    /// How long a controller uses the load from the leader's last reply. The real lease transport uses the same time.
-    private static let loadValidity = 250
-    /// A controller rejects operations that the leader would probably reject. But it still sends one in 64 of them to
-    /// the leader. Without any replies from the leader, it would not notice the end of the overload.
-    private static let probes = 64
 
     /// The shares of claims and of critical operations among all operations. The rest are extensions.
     private let claimShare: Double
@@ -68,7 +60,6 @@ struct ClusterModel {
     private var leases: [Lease] = []
     private var nextLease = 0
     private var unsent = 0.0
-    private var reportedLoads: [(load: OperationLoad, at: Int)?] = [nil, nil, nil]
     private var inFlight: (doneAt: Int, requests: [Request], durationPercent: Int)?
     private var messages: [Int: [Message]] = [:]
     private var isShedding = false
@@ -99,8 +90,7 @@ struct ClusterModel {
         for message in self.messages.removeValue(forKey: self.now) ?? [] {
             switch message {
             case .request(let request): self.submit(request)
-            case .reply(let request, let isServed, let durationPercent, let load):
-                self.reportedLoads[request.controller] = (load, self.now)
+            case .reply(let request, let isServed, let durationPercent):
                 self.finish(request, isServed: isServed, durationPercent: durationPercent)
             }
         }
@@ -118,9 +108,8 @@ struct ClusterModel {
         self.queue.rejectExpired(now: .milliseconds(self.now))
         self.replyToRejected()
         if self.inFlight == nil, !self.queue.isEmpty {
-            let batch = self.queue.nextBatch(limit: Self.batchSize, now: .milliseconds(self.now))
+            let requests = self.queue.nextBatch(limit: Self.batchSize, byteLimit: 1 << 20, now: .milliseconds(self.now))
             self.replyToRejected()
-            let requests = batch.flatMap { [$0.payload] + $0.merged }
             if !requests.isEmpty {
                 self.inFlight = (self.now + Self.commitInterval, requests, self.queue.durationPercent)
             }
@@ -144,9 +133,7 @@ struct ClusterModel {
         guard let lease = operationClass == .extend ? self.startExtension() : 0 else { return }
         let controller = Int.random(in: 0..<3, using: &self.random)
         let request = Request(operationClass: operationClass, lease: lease, controller: controller, sentAt: self.now)
-        if self.isRejectedByController(request) {
-            self.finish(request, isServed: false)
-        } else if controller == 0 {
+        if controller == 0 {
             self.submit(request)
         } else {
             self.messages[self.now + 1, default: []].append(.request(request))
@@ -166,24 +153,6 @@ struct ClusterModel {
             self.leases[lease].expiry = self.now + Self.leaseDuration
         }
         return lease
-    }
-
-    private mutating func isRejectedByController(_ request: Request) -> Bool {
-        var load = self.load
-        if request.controller != 0 {
-            guard let reported = self.reportedLoads[request.controller], self.now - reported.at < Self.loadValidity
-            else {
-                return false
-            }
-            load = reported.load
-        }
-        let isRejected =
-            switch request.operationClass {
-            case .claim: load.claimRetryAfterMilliseconds != nil
-            case .extend: self.leases[request.lease].sheddingBucket >= load.admittedBuckets
-            case .critical, .read: false
-            }
-        return isRejected && Int.random(in: 0..<Self.probes, using: &self.random) != 0
     }
 
     private mutating func finish(_ request: Request, isServed: Bool, durationPercent: Int = 100) {
@@ -206,10 +175,9 @@ struct ClusterModel {
         let lease = request.operationClass == .extend ? self.leases[request.lease] : nil
         let operation = QueuedOperation.test(
             request.operationClass,
-            lease: lease == nil ? 0 : request.lease + 1,
             bytes: 150,
             sheddingBucket: lease?.sheddingBucket ?? 0,
-            leaseExpiry: lease.map { .milliseconds($0.expiry) },
+            leaseLeft: lease.map { .milliseconds($0.expiry - self.now) },
             deadline: .milliseconds(request.sentAt + 3_000)
         )
         do {
@@ -230,7 +198,7 @@ struct ClusterModel {
         if request.controller == 0 {
             self.finish(request, isServed: isServed, durationPercent: durationPercent)
         } else {
-            let reply = Message.reply(request, isServed: isServed, durationPercent: durationPercent, load: self.load)
+            let reply = Message.reply(request, isServed: isServed, durationPercent: durationPercent)
             self.messages[self.now + 1, default: []].append(reply)
         }
     }

@@ -20,7 +20,7 @@ struct LeaderModel {
         var expired: [OperationClass: Int] = [:]
         /// How long each rejected operation waited for its rejection. Expired operations are left out.
         var rejectionWaits: [Int] = []
-        /// How long each claim waited for its result, separately for each of the two models.
+        /// How long each claim waited for its result, separately for each of the two accounts.
         var claimWaits: [[Int]] = [[], []]
         var lostLeases: Set<Int> = []
         var longestQueue = 0
@@ -37,11 +37,10 @@ struct LeaderModel {
 
     struct Request: QueuedPayload {
         var operationClass: OperationClass
-        /// For an extension, the index of its lease. For a claim, the index of its model. For a critical operation, 0.
+        /// For an extension, the index of its lease. For a claim, the index of its account. For a critical operation, 0.
         var number: Int
         var sentAt: Int
         var isCancelled: Bool { false }
-        func extendsSame(as other: Request) -> Bool { self.number == other.number }
     }
 
     private struct Holder {
@@ -55,7 +54,7 @@ struct LeaderModel {
     let commitInterval = 50
     let batchSize: Int
     private let leaseDuration = 10_000
-    /// The number of claims per second, for each of the two models.
+    /// The number of claims per second, for each of the two accounts.
     var claimRates = [0.0, 0.0]
     var criticalRate = 0.0
 
@@ -72,7 +71,7 @@ struct LeaderModel {
     /// leases.
     private var renewals: [Int: [Int]] = [:]
     private var inFlight: (doneAt: Int, requests: [Request], durationPercent: Int)?
-    /// How many claims are due, for each model. At 100 claims per second, this grows by 0.1 per millisecond on average.
+    /// How many claims are due, for each account. At 100 claims per second, this grows by 0.1 per millisecond on average.
     /// When it reaches 1, a claim is sent.
     private var unsentClaims = [0.0, 0.0]
     private var unsentCritical = 0.0
@@ -117,11 +116,12 @@ struct LeaderModel {
             self.unsentCritical -= 1
             self.send(Request(operationClass: .critical, number: 0, sentAt: self.now))
         }
-        for model in self.claimRates.indices {
-            self.unsentClaims[model] += self.claimRates[model] / 1_000 * Double.random(in: 0...2, using: &self.random)
-            while self.unsentClaims[model] >= 1 {
-                self.unsentClaims[model] -= 1
-                self.send(Request(operationClass: .claim, number: model, sentAt: self.now))
+        for account in self.claimRates.indices {
+            self.unsentClaims[account] +=
+                self.claimRates[account] / 1_000 * Double.random(in: 0...2, using: &self.random)
+            while self.unsentClaims[account] >= 1 {
+                self.unsentClaims[account] -= 1
+                self.send(Request(operationClass: .claim, number: account, sentAt: self.now))
             }
         }
         self.queue.rejectExpired(now: .milliseconds(self.now))
@@ -131,9 +131,8 @@ struct LeaderModel {
     }
 
     private mutating func propose() {
-        let batch = self.queue.nextBatch(limit: self.batchSize, now: .milliseconds(self.now))
+        let requests = self.queue.nextBatch(limit: self.batchSize, byteLimit: 1 << 20, now: .milliseconds(self.now))
         self.answerRejected()
-        let requests = batch.flatMap { [$0.payload] + $0.merged }
         self.answered += requests.count
         self.durationPercents.insert(self.queue.durationPercent)
         if !requests.isEmpty {
@@ -146,11 +145,10 @@ struct LeaderModel {
         let holder = request.operationClass == .extend ? self.holders[request.number] : nil
         let operation = QueuedOperation.test(
             request.operationClass,
-            lease: holder == nil ? 0 : request.number + 1,
-            model: request.number,
+            account: holder == nil ? request.number : 0,
             bytes: 150,
             sheddingBucket: holder?.sheddingBucket ?? 0,
-            leaseExpiry: holder.map { .milliseconds($0.leaseExpiry) },
+            leaseLeft: holder.map { .milliseconds($0.leaseExpiry - self.now) },
             deadline: .milliseconds(self.now + (holder == nil ? 3_000 : 4_000))
         )
         do {

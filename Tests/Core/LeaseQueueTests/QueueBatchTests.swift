@@ -29,19 +29,13 @@ import Testing
         #expect(queue.isEmpty)
     }
 
-    @Test(
-        "guarantee 5: extensions and critical operations are ordered by lease expiry"
-    )
+    @Test("guarantee 5: the extensions of an account are ordered by lease expiry")
     func leaseExpiry() {
-        for operationClass in [OperationClass.extend, .critical] {
-            var queue = Queue()
-            for (number, seconds) in [9, 3, 7, 1, 5, 3].enumerated() {
-                queue.enqueue(number, .test(operationClass, leaseExpiry: .seconds(seconds)))
-            }
-            queue.enqueue(6, .test(operationClass))
-            let isExtension = operationClass == .extend
-            #expect(queue.nextNumbers() == (isExtension ? [6, 3, 1, 5, 4, 2, 0] : [3, 1, 5, 4, 2, 0, 6]))
+        var queue = Queue()
+        for (number, seconds) in [9, 3, 7, 1, 5, 3].enumerated() {
+            queue.enqueue(number, .test(.extend, leaseLeft: .seconds(seconds)))
         }
+        #expect(queue.nextNumbers() == [3, 1, 5, 4, 2, 0])
     }
 
     @Test("a batch has at most the given number of operations, and all reads in addition")
@@ -95,12 +89,12 @@ import Testing
         #expect(queue.nextNumbers(bytes: 2_000).count == 40)
     }
 
-    @Test("models take turns, and the claims of each model are served in the order of arrival")
+    @Test("accounts take turns, and the claims of each account are served in the order of arrival")
     func fairness() {
         var queue = Queue()
-        for number in 0..<60 { queue.enqueue(number, .test(.claim, model: 1, bytes: 128)) }
-        for number in 60..<66 { queue.enqueue(number, .test(.claim, model: 2, bytes: 128)) }
-        for number in 66..<72 { queue.enqueue(number, .test(.claim, model: 3, bytes: 128)) }
+        for number in 0..<60 { queue.enqueue(number, .test(.claim, account: 1, bytes: 128)) }
+        for number in 60..<66 { queue.enqueue(number, .test(.claim, account: 2, bytes: 128)) }
+        for number in 66..<72 { queue.enqueue(number, .test(.claim, account: 3, bytes: 128)) }
         let batch = queue.nextNumbers(18)
         #expect(batch.filter { $0 < 60 } == Array(0..<6))
         #expect(batch.filter { (60..<66).contains($0) } == Array(60..<66))
@@ -138,65 +132,6 @@ import Testing
         let rejected = queue.takeRejected()
         #expect(rejected.map(\.payload.number).sorted() == [0, 1, 2, 3])
         #expect(rejected.allSatisfy { $0.rejection.reason == .cancelled })
-        #expect(queue.isEmpty)
-    }
-}
-
-/// Tests that extensions of the same lease by the same holder are merged.
-@Suite struct QueueMergingTests {
-    typealias Queue = OperationQueue<TestOperation>
-
-    private func mergedNumbers(_ queue: inout Queue, now: Duration = .zero) -> [[Int]] {
-        queue.nextBatch(now: now).map { [$0.payload.number] + $0.merged.map(\.number) }
-    }
-
-    @Test("of several extensions of a lease, the newest is proposed in the place of the oldest")
-    func merged() {
-        var queue = Queue()
-        queue.enqueue(0, .test(.extend, lease: 7, leaseExpiry: .seconds(2)), lease: 7)
-        queue.enqueue(1, .test(.extend, lease: 8, leaseExpiry: .seconds(3)), lease: 8)
-        queue.enqueue(2, .test(.extend, lease: 7, leaseExpiry: .seconds(9)), lease: 7)
-        queue.enqueue(3, .test(.extend, lease: 7, leaseExpiry: .seconds(9)), lease: 7)
-        #expect(self.mergedNumbers(&queue) == [[3, 2, 0], [1]])
-        #expect(queue.isEmpty)
-        #expect(queue.statistics[.extend].merged == 2)
-        #expect(queue.statistics[.extend].proposed == 4)
-    }
-
-    @Test("extensions of different leases are not merged if their hashes are equal by chance")
-    func hashCollision() {
-        var queue = Queue()
-        queue.enqueue(0, .test(.extend, lease: 7), lease: 7)
-        queue.enqueue(1, .test(.extend, lease: 7), lease: 8)
-        #expect(self.mergedNumbers(&queue) == [[0], [1]])
-    }
-
-    @Test("an extension is merged with at most eight older ones, and not with one that has a later notAfter")
-    func limits() {
-        var queue = Queue()
-        for number in 0..<20 { queue.enqueue(number, .test(.extend, lease: 7), lease: 7) }
-        #expect(self.mergedNumbers(&queue).map(\.count) == [9, 9, 2])
-        queue.enqueue(0, .test(.extend, lease: 7, notAfter: 10), lease: 7)
-        queue.enqueue(1, .test(.extend, lease: 7, notAfter: 9), lease: 7)
-        #expect(self.mergedNumbers(&queue) == [[0], [1]])
-    }
-
-    @Test("guarantee 3: each merged extension keeps its own deadline and its own caller")
-    func members() throws {
-        var queue = Queue()
-        func fill() throws {
-            queue.enqueue(0, .test(.extend, lease: 7, deadline: .seconds(1)), lease: 7)
-            queue.enqueue(1, .test(.extend, lease: 7, deadline: .seconds(3)), lease: 7)
-            let cancelled = TestOperation(number: 2, lease: 7, isCancelled: true)
-            try queue.enqueue(cancelled, .test(.extend, lease: 7, deadline: .seconds(3)), now: .zero)
-            queue.enqueue(3, .test(.extend, lease: 7, deadline: .seconds(2)), lease: 7)
-        }
-        try fill()
-        #expect(self.mergedNumbers(&queue, now: .milliseconds(1_500)) == [[3, 1]])
-        #expect(queue.takeRejected().map(\.rejection.reason) == [.expired, .cancelled])
-        try fill()
-        #expect(self.mergedNumbers(&queue, now: .milliseconds(2_500)) == [[1]])
-        #expect(queue.takeRejected().map(\.rejection.reason) == [.expired, .expired, .cancelled])
         #expect(queue.isEmpty)
     }
 }

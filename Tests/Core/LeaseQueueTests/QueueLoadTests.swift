@@ -143,7 +143,7 @@ import Testing
         #expect(model.queue.durationPercent == 100, "seed \(seed)")
     }
 
-    @Test("if one model claims ten times the capacity, claims of another model wait at most twice as long as before")
+    @Test("if one account claims ten times the capacity, claims of another one wait at most twice as long as before")
     func fairness() {
         let seed = randomSeed("fairness")
         var model = LeaderModel(seed: seed, leases: 20_000)

@@ -108,12 +108,11 @@ import Testing
             number += 1
             let operation = QueuedOperation.test(
                 .extend,
-                lease: number,
                 sheddingBucket: sheddingBucket,
-                leaseExpiry: now + .seconds(600),
+                leaseLeft: .seconds(600),
                 deadline: now + .seconds(3)
             )
-            return queue.enqueue(number, operation, lease: number, now: now)
+            return queue.enqueue(number, operation, now: now)
         }
         while queue.load(now: now).admittedBuckets == 128, number < 100_000 {
             for _ in 0..<30 { _ = enqueue(sheddingBucket: 0) }

@@ -10,8 +10,6 @@ import Utilities
     /// An operation that the queue has accepted, and must later propose or reject.
     private struct Queued {
         var operationClass: OperationClass
-        var leaseExpiry: Duration?
-        var queuedAt: Duration
         var deadline: Duration
         var isCancelled: Bool
         var bytes: Int
@@ -34,7 +32,7 @@ import Utilities
         let seed = run < 12 ? UInt64(run) : randomSeed("run \(run)")
         var random = SeededGenerator(seed: seed)
         var limits = OperationLimits()
-        (limits.critical, limits.extensions, limits.claims, limits.reads, limits.bytes) = (30, 300, 100, 20, 60_000)
+        (limits.critical, limits.extensions, limits.claims, limits.reads) = (30, 300, 100, 20)
         var queue = Queue(limits: limits)
         var expected: [Int: Queued] = [:]
         var now = Duration.seconds(50)
@@ -85,25 +83,19 @@ import Utilities
         let longest = random.chance(5) ? 90_000 : 900
         let operation = Queued(
             operationClass: operationClass,
-            leaseExpiry: random.chance(80) ? now + leaseLeft : nil,
-            queuedAt: now,
             deadline: now + .milliseconds(Int.random(in: 0...longest, using: &random)),
             isCancelled: random.chance(5),
             bytes: Int.random(in: 1...300, using: &random)
         )
-        let lease = operationClass == .extend && random.chance(60) ? Int.random(in: 1...200, using: &random) : 0
         let queued = QueuedOperation.test(
             operationClass,
-            // Leases 1 to 50 have the same hashes as leases 151 to 200, to test collisions.
-            lease: lease % 150,
-            model: random.chance(50) ? 0 : Int.random(in: 0...9, using: &random),
+            account: random.chance(50) ? 0 : Int.random(in: 0...9, using: &random),
             bytes: operation.bytes,
             sheddingBucket: UInt8.random(in: 0..<128, using: &random),
-            leaseExpiry: operation.leaseExpiry,
-            notAfter: UInt64.random(in: 0...3, using: &random),
+            leaseLeft: operationClass == .extend ? leaseLeft : nil,
             deadline: operation.deadline
         )
-        let payload = TestOperation(number: number, lease: lease, isCancelled: operation.isCancelled)
+        let payload = TestOperation(number: number, isCancelled: operation.isCancelled)
         if (try? queue.enqueue(payload, queued, now: now)) != nil { expected[number] = operation }
     }
 
@@ -138,28 +130,14 @@ import Utilities
         let batch = queue.nextBatch(limit: limit, byteLimit: byteLimit, now: now)
         try self.checkRejected(queue.takeRejected(), &expected, now)
         var (count, bytes) = (0, 0)
-        var latestExpiry = Duration.zero
-        for (payload, merged) in batch {
-            let operations = try ([payload] + merged).map { member in
-                guard let operation = expected.removeValue(forKey: member.number) else {
-                    throw Failure(description: "\(member.number) was proposed after it had left the queue")
-                }
-                try self.check(operation.deadline > now && !operation.isCancelled, "\(operation) was proposed")
-                try self.check(member.lease == payload.lease, "extensions of different leases were merged")
-                return operation
+        for payload in batch {
+            guard let operation = expected.removeValue(forKey: payload.number) else {
+                throw Failure(description: "\(payload.number) was proposed after it had left the queue")
             }
-            let operation = operations[0]
+            try self.check(operation.deadline > now && !operation.isCancelled, "\(operation) was proposed")
             guard operation.operationClass != .read else { continue }
             count += 1
             bytes += operation.bytes
-            // Check the order only for extensions with the lease 0, which cannot be merged. A merged extension takes
-            // the place of an older one.
-            guard operation.operationClass == .extend, payload.lease == 0 else { continue }
-            // Extensions are ordered by the expiry of their leases. But after an overload, the queue can sort an extension
-            // as if its lease expired one second after the extension was queued. This test allows both orders.
-            let expiry = operation.leaseExpiry ?? .zero
-            try self.check(expiry >= latestExpiry, "\(operation) was served too late")
-            latestExpiry = max(latestExpiry, min(expiry, operation.queuedAt + .seconds(1)))
         }
         try self.check(count <= limit, "the batch has \(count) operations instead of \(limit)")
         try self.check(count <= 1 || bytes <= byteLimit + 300, "the batch has \(bytes) bytes instead of \(byteLimit)")

@@ -1,0 +1,47 @@
+package import Leases
+
+/// The log entries that a leader has proposed but not applied yet. Decides when the leader may propose another one.
+///
+/// Operations need not wait for earlier entries, so they take one round trip even between distant controllers. With a backlog, only two entries are in
+/// flight: the controllers process one while their disks write the other. The rest stays in the queue, where urgent operations can overtake others.
+package struct Pipeline: Sendable {
+    package struct Entry: Sendable {
+        let tag: UInt64
+        package let proposedAt: Duration
+        package let submissions: [Submission]
+    }
+
+    private static let mostEntries = 16
+    /// For each entry in flight, the leader collects operations for this long, because each entry costs messages and a write.
+    private static let spacing = Duration.milliseconds(4)
+
+    private var entries: [Entry] = []
+
+    package init() {}
+
+    package var isEmpty: Bool { self.entries.isEmpty }
+
+    /// Returns the earliest time for the next entry, or `nil` if an entry in flight must end first.
+    ///
+    /// - Parameters:
+    ///   - queued: the number of operations that wait.
+    ///   - limit: the maximum number of operations in one entry.
+    package func nextProposal(queued: Int, limit: Int) -> Duration? {
+        guard let last = self.entries.last else { return .zero }
+        let hasBacklog = self.entries.reduce(queued) { $0 + $1.submissions.count } > limit
+        guard self.entries.count < (hasBacklog ? 2 : Self.mostEntries) else { return nil }
+        return last.proposedAt + Self.spacing * self.entries.count
+    }
+
+    /// Adds a proposed entry. Raft returns `tag` together with the result.
+    package mutating func add(_ submissions: [Submission], tag: UInt64, now: Duration) {
+        self.entries.append(Entry(tag: tag, proposedAt: now, submissions: submissions))
+        assert(self.entries.count <= Self.mostEntries)
+    }
+
+    package mutating func remove(_ tag: UInt64) -> Entry? {
+        self.entries.firstIndex { $0.tag == tag }.map { self.entries.remove(at: $0) }
+    }
+
+    package mutating func removeAll() -> [Submission] { exchange(&self.entries, with: []).flatMap(\.submissions) }
+}
