@@ -1,6 +1,7 @@
 import Consensus
 import FoundationEssentials
 import HoldfastResources
+import LeaseQueue
 import Leases
 import Logging
 import NIOCore
@@ -11,7 +12,7 @@ import Utilities
 // Proposes operations as log entries, and returns their outcomes.
 
 extension RaftShell {
-    /// The operation hub calls this when its queue is no longer empty or has a large batch. If this controller is the leader, proposes the
+    /// The operation hub calls this when its queue is no longer empty. If this controller is the leader, proposes the
     /// queued operations. If another controller is the leader, rejects them. If there is no leader, they stay in the
     /// queue.
     func operationsAvailable() {
@@ -23,7 +24,7 @@ extension RaftShell {
         }
     }
 
-    /// Proposes a log entry so that the global time advances. The entry is empty if no operations are queued or `pauseTimer` is running.
+    /// Proposes a log entry so that the global time advances. The entry is empty if no operations are queued.
     ///
     /// Does nothing if this controller is not the leader. Proposes no empty entry while another one is in flight,
     /// because that entry advances the global time too.
@@ -33,18 +34,26 @@ extension RaftShell {
         if self.mayPropose, self.inFlight.isEmpty { self.propose(SubmissionBatch()) }
     }
 
-    /// Proposes the queued operations as one log entry, if this controller is the leader.
-    ///
-    /// In an idle system, an operation is proposed immediately. While an entry is in flight, operations collect in the queue. Only a
-    /// large batch becomes a second entry in flight, so that the controllers can process one entry while their disks write the other.
+    /// Proposes the queued operations as one log entry, if this controller is the leader and `Pipeline` allows it.
     func proposeNextBatch() {
-        guard self.mayPropose, self.pauseTimer == nil,
-            self.inFlight.isEmpty || self.inFlight.count == 1 && self.parts.operations.hasLargeBatch
+        let queued = self.parts.operations.count
+        guard self.mayPropose, queued > 0,
+            let time = self.inFlight.nextProposal(queued: queued, limit: self.parts.limits.operations)
         else { return }
+        let now = Uptime.sinceBoot()
+        guard time <= now else {
+            guard self.proposalTimer == nil else { return }
+            self.proposalTimer = self.parts.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(time - now)) {
+                self.proposalTimer = nil
+                self.proposeNextBatch()
+            }
+            return
+        }
+        self.proposalTimer.take()?.cancel()
         let batch = self.parts.operations.nextBatch(
             limit: self.parts.limits.operations,
             byteLimit: self.parts.limits.bytes,
-            now: .sinceBoot()
+            now: now
         )
         if !batch.submissions.isEmpty { self.propose(batch) }
     }
@@ -58,29 +67,20 @@ extension RaftShell {
         guard let clock = self.clock.globalTime(at: now) else {
             return batch.submissions.reply(.rejected(Rejection(.tryAgain)))
         }
-        let operationCount = batch.operationCount
-        var writer = LeaseBatchWriter(
+        let operations = batch.operations
+        let entry = LeaseBatch(
             clock: clock,
             date: UInt64(max(Date().timeIntervalSince1970, 0) * 1_000),
             durationPercent: batch.durationPercent,
-            count: operationCount
-        )
-        for index in batch.submissions.indices { writer.write(batch.submissions[index].operations) }
-        let entry = writer.bytes
+            operations: operations
+        ).encoded()
         self.parts.meter.proposed(
-            operations: operationCount,
-            reads: batch.readCount,
+            operations: operations.count,
+            reads: batch.submissions.count - operations.count,
             bytes: entry.count
         )
         self.lastTag += 1
-        self.inFlight.append(InFlightBatch(tag: self.lastTag, proposedAt: now, submissions: batch.submissions))
-        let operations = batch.submissions.lazy.map { $0.operations }
-        if let pause = self.node.machine.replica.read({ $0.pause(after: operations) }) {
-            self.pauseTimer = self.parts.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(pause)) {
-                self.pauseTimer = nil
-                self.proposeNextBatch()
-            }
-        }
+        self.inFlight.add(batch.submissions, tag: self.lastTag, now: now)
         self.handle(.propose(entry, tag: self.lastTag))
     }
 
@@ -93,9 +93,9 @@ extension RaftShell {
         self.parts.events.publish(LeaseEvents(index: index, events: output.events, gap: false))
         self.waiters.applied(index)
         let now = Uptime.sinceBoot()
-        let batch = tag.flatMap { self.takeInFlight($0) }
+        let batch = tag.flatMap { self.inFlight.remove($0) }
         self.parts.meter.applied(output, after: batch.map { now - $0.proposedAt }, now: now)
-        batch?.reply(output.results, index: index)
+        batch?.submissions.reply(output.results, index: index)
     }
 
     /// Computes the digest of `state` on the snapshot thread. Does nothing while an earlier digest is still being computed.
@@ -117,11 +117,7 @@ extension RaftShell {
             case .draining: .rejected(Rejection(.stopping))
             case .unknown: .unknown(Rejection(.tryAgain))
             }
-        self.takeInFlight(tag)?.submissions.reply(outcome)
-    }
-
-    private func takeInFlight(_ tag: UInt64) -> InFlightBatch? {
-        self.inFlight.firstIndex { $0.tag == tag }.map { self.inFlight.remove(at: $0) }
+        self.inFlight.remove(tag)?.submissions.reply(outcome)
     }
 
     /// Calls `completion` with true when this controller has applied the log entry at `index`. If the deadline passes

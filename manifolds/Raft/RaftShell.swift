@@ -1,6 +1,7 @@
 import ClusterIdentity
 import Consensus
 import HoldfastResources
+import LeaseQueue
 import Leases
 import Logging
 import NIOCore
@@ -53,11 +54,10 @@ final class RaftShell {
     var visibleStatus: NodeStatus
     /// The leader according to the latest event in the log.
     var loggedLeader: (id: ServerID, term: Term)?
-    /// The batches that were proposed and are not applied yet, the oldest first.
-    var inFlight: [InFlightBatch] = []
+    var inFlight = Pipeline()
     var lastTag: UInt64 = 0
-    /// While this timer runs, the leader proposes no operations; see `LeaseState.pause(after:)`.
-    var pauseTimer: Scheduled<Void>?
+    /// Proposes the queued operations at the time that `inFlight` allows.
+    var proposalTimer: Scheduled<Void>?
     var clock = LeaderClock()
     var isDraining = false
     /// Completes when the log is closed. `nil` until `close` is called.
@@ -134,9 +134,9 @@ final class RaftShell {
         self.closeFuture = future
         self.timer?.task.cancel()
         self.timer = nil
-        self.pauseTimer.take()?.cancel()
+        self.proposalTimer.take()?.cancel()
         self.parts.operations.detach(self.parts.consumer)
-        for batch in exchange(&self.inFlight, with: []) { batch.submissions.reply(.unknown(Rejection(.stopping))) }
+        self.inFlight.removeAll().reply(.unknown(Rejection(.stopping)))
         self.waiters.failAll()
         self.failMemberChanges()
         self.endHandovers()

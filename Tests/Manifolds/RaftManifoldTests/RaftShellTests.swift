@@ -60,80 +60,24 @@ import Utilities
         try await bench.close()
     }
 
-    @Test(
-        "only a large batch becomes a second entry in flight, and all callers get an outcome",
-        arguments: [false, true]
-    )
-    func secondEntry(isClosed: Bool) async throws {
+    @Test("the leader proposes a second entry while the first is being written, and all callers get an outcome")
+    func secondEntry() async throws {
         let bench = try await ShellBench()
         bench.store.release()
         for await status in bench.access.statusChanges() where status.isServing { break }
         let (outcomes, outcome) = AsyncStream.makeStream(of: OperationOutcome.self)
-        // No write can end while this closure occupies the event loop. For `TestOperations`, two reads are a large batch.
-        let inFlight = try await bench.onLoop { shell in
-            defer { if isClosed { _ = shell.close() } }
-            return (0..<5).map { _ in
+        // No write can end while this closure occupies the event loop.
+        try await bench.onLoop { shell in
+            for _ in 1...2 {
                 shell.parts.operations.submit([
                     Submission(operation: nil, deadline: .sinceBoot() + .seconds(60)) { outcome.yield($0) }
                 ])
-                shell.tickClock()
-                return shell.inFlight.count
+                while shell.parts.operations.count > 0 { shell.proposeNextBatch() }
             }
         }
-        #expect(inFlight == [1, 1, 2, 2, 2])
-        let received = await outcomes.prefix(isClosed ? 3 : 5).reduce(into: [OperationOutcome]()) { $0.append($1) }
+        let received = await outcomes.prefix(2).reduce(into: [OperationOutcome]()) { $0.append($1) }
         let indexes = received.compactMap { if case .applied(_, let index) = $0 { index } else { nil } }
-        #expect(indexes.map { $0 - indexes[0] } == (isClosed ? [] : [0, 1, 1, 2, 2]))
-        try await bench.close()
-    }
-
-    @Test(
-        "the leader pauses after a batch if little space for results is left, and proposes the next when the pause ends"
-    )
-    func pausing() async throws {
-        let bench = try await ShellBench()
-        bench.store.release()
-        for await status in bench.access.statusChanges() where status.isServing { break }
-        let (outcomes, outcome) = AsyncStream.makeStream(of: OperationOutcome.self)
-        let (duringPause, afterPause) = try await bench.onLoop { shell in
-            var state = LeaseState()
-            state.results.limit = 1_000
-            for id in 0...500 as ClosedRange<UInt64> {
-                state.results.restore(.init(high: 1, low: id), StoredOutcome(.never), fingerprint: 0, distance: 2_000)
-            }
-            shell.node.machine.replica.replace(with: state)
-            let key = LeaseKey(namespace: "n", model: "m", name: "a")
-            shell.parts.operations.submit(
-                (0..<48 as Range<UInt64>).map { id in
-                    let operation = LeaseOperation(
-                        id: OperationID(high: 2, low: id),
-                        notAfter: GlobalTime(milliseconds: 100_000),
-                        command: .pin(key, entity: "e")
-                    )
-                    return Submission(operation: operation, deadline: .sinceBoot() + .seconds(60)) { outcome.yield($0) }
-                }
-            )
-            for _ in 1...2 { shell.proposeNextBatch() }
-            // `lastTag` counts the proposed entries.
-            return (shell.lastTag, shell.pauseTimer?.futureResult.assumeIsolated().map { shell.lastTag }.nonisolated())
-        }
-        #expect(duringPause == 1)
-        #expect(try await afterPause?.get() == 2)
-        #expect(await outcomes.prefix(48).allSatisfy { if case .applied = $0 { true } else { false } })
-        try await bench.close()
-    }
-
-    @Test("the leader advances global time during a pause, so that stored results still expire")
-    func tickDuringPause() async throws {
-        let bench = try await ShellBench()
-        bench.store.release()
-        for await status in bench.access.statusChanges() where status.isServing { break }
-        let inFlight = try await bench.onLoop { shell in
-            shell.pauseTimer = shell.parts.eventLoop.scheduleTask(in: .hours(1)) {}
-            shell.tickClock()
-            return shell.inFlight.count
-        }
-        #expect(inFlight == 1)
+        #expect(indexes.map { $0 - indexes[0] } == [0, 1])
         try await bench.close()
     }
 

@@ -37,11 +37,9 @@ final class TestOperations: OperationHub {
         self.state.withLock { if $0.consumer === consumer { $0.consumer = nil } }
     }
 
-    var hasLargeBatch: Bool { self.state.withLock { $0.queue.count >= 2 } }
+    var count: Int { self.state.withLock { $0.queue.count } }
     var load: OperationLoad { OperationLoad() }
     var statistics: OperationStatistics { OperationStatistics() }
-
-    func needsLeaseExpiries(for more: [Submission]) -> Bool { true }
 
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch {
         self.state.withLock { state in
@@ -55,7 +53,7 @@ final class TestOperations: OperationHub {
             defer { state.queue = [] }
             return state.queue
         }
-        for submission in all { submission.reply(.rejected(rejection)) }
+        all.reply(.rejected(rejection))
     }
 
     /// Submits `operation`, or a read if it is `nil`, and waits for the outcome. Returns `unknown` after 5 seconds, so
