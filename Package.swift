@@ -59,7 +59,8 @@ func library(_ path: String, _ dependencies: [Target.Dependency] = []) -> Target
 func manifold(_ folder: String, _ dependencies: [Target.Dependency] = []) -> Target {
     .target(
         name: "\(folder)Manifold",
-        dependencies: ["HoldfastResources", "Consensus", "DependencyEngine", "Utilities", logging] + dependencies,
+        dependencies: ["HoldfastResources", "Consensus", "DependencyEngine", "Timing", "Utilities", logging]
+            + dependencies,
         path: "manifolds/\(folder)",
         swiftSettings: settings
     )
@@ -75,11 +76,12 @@ func executable(_ path: String, _ dependencies: [Target.Dependency], linking: [L
     )
 }
 
-func tests(_ path: String, _ dependencies: [Target.Dependency]) -> Target {
+func tests(_ path: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
     .testTarget(
         name: name(of: path),
         dependencies: ["TestSupport", "Utilities"] + dependencies,
         path: path,
+        exclude: exclude,
         swiftSettings: settings
     )
 }
@@ -154,10 +156,12 @@ let package = Package(
         .systemLibrary(name: "CPrefetch", path: "Sources/Support/C/CPrefetch"),
         .target(name: "Utilities", path: "Sources/Support/Utilities", swiftSettings: settings),
         library("Sources/Support/Checksum", ["CChecksum"]),
+        library("Sources/Support/Fairness", [deque, heap]),
+        library("Sources/Support/Timing", [heap]),
         library("Sources/Support/Prometheus", [metrics]),
         library(
             "Sources/Support/RPC",
-            [deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
+            ["Fairness", deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
         ),
         library("Sources/Support/Systemd", [logging, systemd]),
 
@@ -173,13 +177,14 @@ let package = Package(
         // Core: no I/O, clock, task, lock or logger
         library("Sources/Core/Leases", ["CPrefetch", deque, heap]),
         library("Sources/Core/Holding"),
-        library("Sources/Core/LeaseQueue", ["Leases", deque]),
+        library("Sources/Core/LeaseQueue", ["Fairness", "Leases"]),
+        library("Sources/Core/Forwarding", ["Fairness", "Leases", heap]),
         library("Sources/Core/Consensus", [deque, raft]),
 
         // Client
         library(
             "Sources/Client/HoldfastClient",
-            ["Holding", "RPC", logging, metrics, nioCore, nioPosix, nioSSL]
+            ["Holding", "RPC", "Timing", logging, metrics, nioCore, nioPosix, nioSSL]
         ),
         library("Sources/Client/HoldfastLeadership", ["DependencyEngine", "HoldfastClient"]),
 
@@ -193,7 +198,8 @@ let package = Package(
         library(
             "Sources/Agent/HoldfastResources",
             [
-                "ClusterIdentity", "Consensus", "DependencyEngine", "LeaseQueue", "Leases", "PeerLink", heap, nioCore,
+                "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding", "LeaseQueue", "Leases", "PeerLink",
+                nioCore,
             ]
         ),
         .target(
@@ -230,20 +236,20 @@ let package = Package(
         manifold("PeerLinks", ["ClusterIdentity", "PeerLink"]),
         manifold(
             "Raft",
-            ["ClusterIdentity", "Leases", "LogStore", "PeerLink", nioCore, nioPosix]
+            ["ClusterIdentity", "LeaseQueue", "Leases", "LogStore", "PeerLink", nioCore, nioPosix]
         ),
         manifold("LeaderFlag"),
         manifold("GlobalClockUpdater", ["Leases"]),
-        manifold("LeaseManager", ["Leases", deque, heap]),
-        manifold("LeaseTransport", ["Leases", "PeerLink", nioCore]),
-        manifold("Metrics", ["LeaseQueue", "Leases", "Prometheus"]),
+        manifold("LeaseManager", ["Forwarding", "Leases", deque, heap, nioCore, nioPosix]),
+        manifold("LeaseTransport", ["Forwarding", "Leases", "PeerLink", nioCore]),
+        manifold("Metrics", ["Forwarding", "LeaseQueue", "Leases", "Prometheus"]),
         manifold("HealthMonitor", ["ClusterIdentity", "Leases"]),
         manifold("Overview", ["ClusterIdentity", "Leases", "PeerLink", "RPC"]),
         manifold("ServiceNotifier", ["Systemd", nioCore]),
         manifold(
             "APIServer",
             [
-                "ClusterIdentity", "Dashboard", "Leases", "PeerLink", "RPC", deque, nioCore, nioHTTP1,
+                "ClusterIdentity", "Dashboard", "Fairness", "Leases", "PeerLink", "RPC", deque, nioCore, nioHTTP1,
                 nioPosix,
                 nioSSL,
             ]
@@ -277,7 +283,10 @@ let package = Package(
         library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast"]),
 
         // Tools
-        library("Sources/Tools/Simulator", ["Consensus", "Holding", "LeaseQueue", "Leases", deque, heap]),
+        library(
+            "Sources/Tools/Simulator",
+            ["Consensus", "Forwarding", "Holding", "LeaseQueue", "Leases", deque, heap]
+        ),
         library("Sources/Tools/LoadReport", [histogram]),
         executable(
             "Sources/Tools/leaseclaimer",
@@ -329,6 +338,11 @@ let package = Package(
         // Tests: Core
         tests("Tests/Core/LeasesTests", ["Leases"]),
         tests("Tests/Core/LeaseQueueTests", ["LeaseQueue", "Leases"]),
+        tests(
+            "Tests/Core/FlowControlTests",
+            ["Fairness", "Forwarding", "LeaseQueue", "Leases"],
+            exclude: ["Scenarios"]
+        ),
         tests("Tests/Core/ConsensusTests", ["Consensus", "Simulator", raft]),
 
         // Tests: Agent
@@ -351,12 +365,12 @@ let package = Package(
         tests(
             "Tests/Manifolds/ManifoldTests",
             [
-                "ClusterIdentity", "DependencyEngine", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
-                "HoldfastResources",
+                "ClusterIdentity", "DependencyEngine", "Forwarding", "GlobalClockUpdaterManifold",
+                "HealthMonitorManifold", "HoldfastResources",
                 "LeaderFlagManifold", "LeaseManagerManifold", "LeaseQueue", "Leases", "LeaseTransportManifold",
                 "MetricsClient", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
                 "PeerLinksManifold",
-                "PeerTesting", "Prometheus", "RPC", logging, nioCore, nioPosix,
+                "PeerTesting", "Prometheus", "RPC", "Timing", logging, nioCore, nioPosix,
             ]
         ),
         tests(
@@ -400,7 +414,8 @@ let package = Package(
         library(
             "Tests/Tools/Fuzzing/FuzzTargets",
             [
-                "APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastResources", "Leases",
+                "APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding",
+                "HoldfastResources", "Leases",
                 "LeaseTransportManifold", "PeerLink", "RPC", logging, nioCore, nioEmbedded, nioHTTP1,
                 nioPosix,
             ]

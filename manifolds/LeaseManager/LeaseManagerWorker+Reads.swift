@@ -1,12 +1,15 @@
 import DependencyEngine
+import Forwarding
 import HoldfastResources
 import Leases
 import Utilities
 
 extension LeaseManagerWorker {
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?] {
-        try await self.currentReplica(timeout: timeout).read { state in
-            keys.map { key in
+        let raft = try await self.currentReplica(timeout: timeout)
+        // Acquire the lock for each lease, because counting the candidates of all would delay Raft.
+        return keys.map { key in
+            raft.read { state in
                 guard let lease = state.lease(key) else {
                     return state.pins(key).isEmpty ? nil : LeaseRecord(pinned: key)
                 }
@@ -23,7 +26,7 @@ extension LeaseManagerWorker {
     }
 
     func list(_ query: LeaseQuery, timeout: Duration) async throws -> [LeaseRecord] {
-        let deadline = self.now + min(timeout, Self.longestTimeout)
+        let deadline = self.now + min(timeout, Outbox.longestTimeout)
         // Read a copy of the lease state, which is cheap to create. Raft could not apply log entries while the original
         // state is being read.
         let state = try await self.currentReplica(timeout: timeout).read { $0.frozen }
@@ -50,7 +53,7 @@ extension LeaseManagerWorker {
     /// the caller does not compute an answer that the client no longer needs.
     private func currentReplica(timeout: Duration) async throws -> any RaftService {
         try Task.checkCancellation()
-        let deadline = self.now + min(max(timeout, .zero), Self.longestTimeout)
+        let deadline = self.now + min(max(timeout, .zero), Outbox.longestTimeout)
         let raft = try await withCheckedThrowingContinuation { continuation in
             self.whenCurrent(deadline: deadline) { continuation.resume(with: $0) }
         }
@@ -78,12 +81,11 @@ extension LeaseManagerWorker {
 
     private func requestReadIndex() {
         guard let (deadline, count) = self.reads.beginRequest() else { return }
-        self.calls.count { statistics in
+        self.outbox.count { statistics in
             statistics.readIndexRequests += 1
             statistics.linearizableReads += UInt64(count)
         }
-        let pending = PendingOperations([], deadline: deadline, notAfterMargin: .zero)
-        PendingCall(pending, manager: self, cancellation: nil, isCounted: false) { _, outcomes in
+        let call = LeaseCall(operations: [], timeout: deadline - self.now) { _, outcomes in
             let reads = self.reads.endRequest()
             self.requestReadIndex()
             switch outcomes.first {
@@ -91,13 +93,15 @@ extension LeaseManagerWorker {
                 self.finish(.init(index: index, reads: reads))
                 // Make the leader send another entry, which tells this follower that the entry at `index` is committed. In an idle
                 // cluster, the follower would otherwise have to wait for the next heartbeat.
-                let (routing, raft) = self.routing.state()
-                if let route = routing.route, let raft, raft.status.appliedIndex < index { self.pingLeader(by: route) }
+                if let raft = self.raft.current, raft.status.role != .leader, raft.status.appliedIndex < index {
+                    self.outbox.add(LeaseCall(operations: [], timeout: .seconds(1)) { _, _ in })
+                }
             case .rejected(let rejection), .unknown(let rejection):
                 for read in reads { read.completion(.failure(LeaseServiceError(rejection))) }
             case nil: for read in reads { read.fail(.tryAgain) }
             }
-        }.start()
+        }
+        self.outbox.add(call)
     }
 
     /// Completes reads when the local replica has applied the log entry at `indexed.index`. Reads whose deadline has
@@ -108,7 +112,7 @@ extension LeaseManagerWorker {
         remaining.reads.removeAll { $0.deadline <= now }
         for read in indexed.reads where read.deadline <= now { read.fail(.tryAgain) }
         guard let deadline = remaining.reads.map(\.deadline).min() else { return }
-        guard let raft = self.routing.raft.current else { return self.reads.keep(remaining) }
+        guard let raft = self.raft.current else { return self.reads.keep(remaining) }
         raft.whenApplied(indexed.index, deadline: deadline) { [remaining] isApplied in
             // `isApplied` is false if the earliest deadline has passed or Raft has stopped. Other reads may have later
             // deadlines, so keep all of them. `retryIndexedReads` tries again later.

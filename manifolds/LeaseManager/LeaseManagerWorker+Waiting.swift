@@ -1,7 +1,9 @@
 import DependencyEngine
+import Forwarding
 import HoldfastResources
 import Leases
 import Synchronization
+import Timing
 import Utilities
 
 extension LeaseManagerWorker {
@@ -31,7 +33,7 @@ extension LeaseManagerWorker {
         self.eventRequests.add(1, ordering: .sequentiallyConsistent)
         // If the wait is over according to this replica, ask the leader, because the replica may be behind. Otherwise,
         // wait for the event that reports a change.
-        let current = self.routing.raft.current?.read { $0.lease(key)?.grant }
+        let current = self.raft.current?.read { $0.lease(key)?.grant }
         if current.map({ condition.isMet(by: $0, of: key) }) ?? true { self.askLeaderWhetherFree(key, for: number) }
     }
 
@@ -41,7 +43,7 @@ extension LeaseManagerWorker {
     ///   answer may be too old. `nil` means the last client that waits at the time of this call.
     func askLeaderWhetherFree(_ key: LeaseKey, for number: UInt64? = nil) {
         let number = number ?? self.waiters.lastNumber
-        self.whenCurrent(deadline: self.now + Self.longestTimeout) { result in
+        self.whenCurrent(deadline: self.now + Outbox.longestTimeout) { result in
             guard case .success(let raft) = result else { return self.waiters.addUnconfirmed(key) }
             self.waiters.update([(key, raft.read { $0.lease(key)?.grant })], upTo: number)
         }
@@ -94,7 +96,7 @@ extension LeaseManagerWorker {
     func watch(_ query: WatchQuery, timeout: Duration) async throws -> WatchAnswer {
         try Task.checkCancellation()
         self.eventRequests.add(1, ordering: .sequentiallyConsistent)
-        let deadline = self.now + min(max(timeout, .zero), Self.longestTimeout)
+        let deadline = self.now + min(max(timeout, .zero), Outbox.longestTimeout)
         let watch = Locked<(id: UInt64, timer: Timers.ID)?>(nil)
         defer { if let watch = watch.withLock({ $0 }) { self.timers.cancel(watch.timer) } }
         do {
@@ -114,7 +116,7 @@ extension LeaseManagerWorker {
                 self.watchers.end(id, model: query.model, isTimeout: false)
             }
             // A controller without a leader receives no changes. The error makes the client use another controller.
-            if answer.changes.isEmpty, !answer.gap, self.routing.state().state.route == nil {
+            if answer.changes.isEmpty, !answer.gap, self.outbox.route == nil {
                 throw LeaseServiceError(Rejection(.tryAgain))
             }
             return answer

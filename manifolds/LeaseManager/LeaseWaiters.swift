@@ -1,5 +1,6 @@
 import HoldfastResources
 import Leases
+import Timing
 import Utilities
 
 /// The clients that wait for leases. Adds a lock and a timer to `WaitQueue`. Thread-safe.

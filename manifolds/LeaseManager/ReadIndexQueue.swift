@@ -1,4 +1,5 @@
 import HoldfastResources
+import Leases
 import Utilities
 
 /// Linearizable reads that cannot be answered yet. Thread-safe.

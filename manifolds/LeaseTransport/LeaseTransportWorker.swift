@@ -1,7 +1,9 @@
 package import DependencyEngine
-package import HoldfastResources
+import Forwarding
+import HoldfastResources
 import Leases
 import PeerLink
+package import Timing
 import Utilities
 
 extension Manifold {
@@ -35,8 +37,6 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
     private let timers: Timers
     private let nextCheck: SoonestTimer
     private let pending: Locked<PendingRequests>
-    /// A copy of `pending.load`. The lease manager can read it while another thread holds the lock of `pending`.
-    private let reportedLoad = Locked(ReportedLoad())
 
     init(
         kind: LeaseTransportKind,
@@ -56,8 +56,6 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
     private var now: Uptime { self.timers.clock.now }
 
     // MARK: For the lease manager
-
-    var load: OperationLoad { self.reportedLoad.withLock { $0 }.current(now: self.now) }
 
     var statistics: LeaseTransportStatistics {
         var statistics = self.pending.withLock { $0.statistics }
@@ -90,7 +88,6 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
         return [
             "transport": self.kind.rawValue, "queued": "\(statistics.queued)", "in-flight": "\(statistics.inFlight)",
             "requests": "\(statistics.requests)", "operations": "\(statistics.sentOperations)",
-            "dropped": "\(statistics.dropped)",
         ]
     }
 
@@ -101,18 +98,16 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
     private func update<Value>(_ body: (inout PendingRequests, Uptime) -> Value) -> Value {
         let now = self.now
         let (value, replies) = self.pending.withLock { pending in
-            defer { self.reportedLoad.withLock { $0 = pending.load } }
-            return (body(&pending, now), pending.takeReplies())
+            (body(&pending, now), pending.takeReplies())
         }
-        var batcher = ReplyBatcher()
-        for reply in replies { batcher.reply(reply.outcome, to: reply.address) }
-        batcher.flush()
+        replies.flush()
         return value
     }
 
     private func sendQueued() {
         let (requests, leader) = self.update { pending, now in pending.nextRequests(now: now) }
-        for request in requests where !self.route.send(request.encoded, leader) {
+        for request in requests
+        where !self.route.send(request.encoded(withAccounts: self.route.readsAccounts(leader)), leader) {
             self.update { pending, now in pending.sendingFailed(request.id, now: now) }
         }
         self.scheduleCheck()
@@ -125,7 +120,7 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
 
     private func check() {
         let questions = self.update { pending, now in pending.check(now: now) }
-        for (question, leader) in questions { _ = self.route.send(question.encoded, leader) }
+        for (question, leader) in questions { _ = self.route.send(question.encoded(withAccounts: false), leader) }
         self.scheduleCheck()
     }
 }

@@ -4,8 +4,8 @@ import NIOCore
 /// The first message that a controller sends on a new connection to another controller. It contains the sender's
 /// cluster, id and supported versions. The other controller answers with its own hello if it uses the connection.
 struct PeerHello: Hashable, Sendable {
-    /// The versions of the protocol that this build supports.
-    static let supportedVersions: ClosedRange<UInt16> = 1...1
+    /// The versions of the protocol that this build supports. From version 2, lease requests can contain accounts.
+    static let supportedVersions: ClosedRange<UInt16> = 1...2
     private static let textLimit = 512
 
     var versions = Self.supportedVersions

@@ -166,6 +166,9 @@ package final class PeerLinks: Sendable {
     /// The event loop that writes messages for `peer`. Sending a message on this event loop avoids a thread switch.
     package func eventLoop(for peer: UInt64) -> any EventLoop { self.links[peer]?.channel?.eventLoop ?? self.eventLoop }
 
+    /// The version of the protocol on the latest connection to another controller, or 0 before the first one.
+    package func version(with peer: UInt64) -> UInt16 { self.links[peer]?.version ?? 0 }
+
     /// Closes the current connections. The controllers then connect again, and check each other's certificates.
     package func reconnect() { for link in self.links.values { link.channel?.close(promise: nil) } }
 

@@ -26,7 +26,7 @@ import Testing
         let test = try await ManagerUnderTest(leader: 2)
         test.manager.whenCurrent(deadline: test.clock.now + .seconds(5)) { _ in }
         try await test.transport.submittedItem(0).submission.reply(.applied(nil, index: 2))
-        #expect(try await test.transport.submittedItem(1).submission.isRead)
+        #expect(try await test.transport.submittedItem(1).submission.operation == nil)
         #expect(test.manager.statistics.readIndexRequests == 1)
         try await test.stop()
     }

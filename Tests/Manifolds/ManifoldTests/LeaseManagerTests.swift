@@ -1,3 +1,4 @@
+import Forwarding
 import HoldfastResources
 import Leases
 import TestSupport
@@ -17,7 +18,7 @@ import Utilities
         #expect(submission.operation == operation(claim("db"), notAfter: 50_000 + 5_000 + 5_000))
         submission.reply(.applied(granted, index: 7))
         #expect(answers.all == [.applied(granted, index: 7)])
-        #expect(test.manager.calls.count == 0)
+        #expect(test.manager.statistics.openCalls == 0)
         try await test.stop()
     }
 
@@ -35,99 +36,7 @@ import Utilities
         try await test.stop()
     }
 
-    @Test("under load, extensions wait for each other, but claims, urgent extensions and parts of bulk calls do not")
-    func delayedExtensions() async throws {
-        let test = try await ManagerUnderTest(leader: 2)
-        for id in 101...164 as ClosedRange<UInt64> { test.performing(extend("db"), id: id) }
-        try await test.advanceClock(by: .milliseconds(100))
-        let answers = [33, 34].map { test.performing(extend("db"), id: $0) }
-        test.performing(claim("other"), id: 35)
-        test.performing(extend("urgent"), id: 36, timeout: .milliseconds(999))
-        test.raft.apply([operation(claim("ending", for: 2_000), id: 99, notAfter: 5_000)])
-        test.raft.apply(clock: 1_500)
-        test.performing(extend("ending"), id: 37)
-        test.performing(extend("db"), id: 38, isPart: true)
-        #expect(test.transport.count == 68)
-        try await test.advanceClock(by: .milliseconds(100))
-        _ = try await test.transport.submittedItem(69)
-        for item in test.transport.submitted { item.submission.reply(.applied(granted, index: 1)) }
-        #expect(answers.map(\.count) == [1, 1])
-        try await test.stop()
-    }
-
     private let otherLeader = Leader(id: 2, address: "controller-2:17070")
-
-    @Test("each outcome in a group is handled separately, and replies to an earlier attempt are ignored")
-    func together() async throws {
-        let test = try await ManagerUnderTest(leader: 2)
-        let answers = test.performing(claim("a"), claim("b"), claim("c"), claim("d"))
-        let first = test.transport.submitted
-        var groups = ReplyBatcher()
-        for (item, outcome) in zip(
-            first,
-            [
-                .applied(granted, index: 1),
-                .rejected(Rejection(.notLeader, leader: Leader(id: 3, address: "c:17070"))),
-                .rejected(Rejection(.overloaded, retryAfterMilliseconds: 250)), .applied(.notHeld, index: 1),
-            ] as [OperationOutcome]
-        ) {
-            groups.reply(outcome, to: item.submission.address)
-        }
-        groups.flush()
-        // The rejection of the second operation names controller 3 as the leader. So this operation is sent to
-        // controller 3, and a further rejection by controller 2 is ignored.
-        let again = try await test.transport.submittedItem(4)
-        #expect(test.transport.count == 5 && again.leader.id == 3)
-        first[1].submission.reply(.rejected(Rejection(.stopping)))
-        #expect(answers.count == 0)
-        again.submission.reply(.applied(granted, index: 2))
-        #expect(
-            answers.all == [
-                .applied(granted, index: 1), .applied(granted, index: 2),
-                .rejected(Rejection(.overloaded, retryAfterMilliseconds: 250)), .applied(.notHeld, index: 1),
-            ]
-        )
-        try await test.stop()
-    }
-
-    @Test("extensions of sessions are collected for one second, and then sent together")
-    func sessionExtensions() async throws {
-        let test = try await ManagerUnderTest(leader: 2)
-        func extend(_ name: String) -> LeaseCommand {
-            .extend(key(name, namespace: LeaseNamespace.session), holder: "a", milliseconds: 20_000)
-        }
-        let answers = ["s1", "s2"].map { test.performing(extend($0), timeout: .seconds(8)) }
-        try await test.advanceClock(by: .milliseconds(999))
-        #expect(test.transport.count == 0)
-        try await test.advanceClock(by: .milliseconds(1))
-        _ = try await test.transport.submittedItem(1)
-        for item in test.transport.submitted { item.submission.reply(.applied(granted, index: 1)) }
-        #expect(answers.map(\.all) == [[.applied(granted, index: 1)], [.applied(granted, index: 1)]])
-        // An extension with a short time limit is sent earlier.
-        test.performing(extend("short"), timeout: .milliseconds(400))
-        try await test.advanceClock(by: .milliseconds(100))
-        _ = try await test.transport.submittedItem(2)
-        // An extension that still waits when the manager stops is rejected.
-        let last = test.performing(extend("s3"))
-        try await test.stop()
-        #expect(last.all == [.rejected(Rejection(.stopping))])
-    }
-
-    @Test("extensions are submitted with the time at which their lease expires")
-    func leaseExpiry() async throws {
-        let test = try await ManagerUnderTest(leader: 1)
-        test.raft.apply([operation(claim("db", for: 9_000), id: 9)], clock: 10_000)
-        test.performing(extend("db"), extend("other"), claim("third"))
-        test.performing(.extend(key("db"), holder: "another", milliseconds: 9_000))
-        let submissions = test.operations.submissions
-        // If the caller holds the lease, `leaseExpiry` of an extension is the time at which the lease expires.
-        // Otherwise it is the deadline of the operation. Claims have no `leaseExpiry`.
-        #expect(
-            submissions.map(\.leaseExpiry)
-                == [test.clock.now + .seconds(9), submissions[1].deadline, nil, submissions[3].deadline]
-        )
-        try await test.stop()
-    }
 
     @Test("after a change of leader, a pending operation is sent to the new leader with the same id")
     func leaderChange() async throws {
@@ -229,25 +138,8 @@ import Utilities
         // A result may still arrive shortly after the deadline, so the call has not ended yet.
         try await test.advanceClock(by: .seconds(5))
         #expect(answers.count == 0)
-        try await test.advanceClock(by: LeaseManagerWorker.grace + LeaseManagerWorker.checkInterval)
+        try await test.advanceClock(by: Outbox.grace + LeaseManagerWorker.checkInterval)
         #expect(answers.all == [.unknown(Rejection(.tryAgain))])
-        try await test.stop()
-    }
-
-    @Test("an operation is sent to the leader that a rejection names, immediately for the first three times")
-    func hint() async throws {
-        let test = try await ManagerUnderTest(leader: 2)
-        let answers = test.performing(claim("db"))
-        for (index, leader) in ([3, 2, 3, 2] as [UInt64]).enumerated() {
-            let hint = Leader(id: leader, address: "c:17070")
-            #expect(test.transport.count == index + 1)
-            test.transport.submitted[index].submission.reply(.rejected(Rejection(.notLeader, leader: hint)))
-        }
-        #expect(test.transport.submitted.map(\.leader.id) == [2, 3, 2, 3])
-        try await test.advanceClock(by: .milliseconds(50))
-        #expect(test.transport.count == 5)
-        test.transport.submitted[4].submission.reply(.applied(granted, index: 1))
-        #expect(answers.all == [.applied(granted, index: 1)])
         try await test.stop()
     }
 
@@ -283,41 +175,6 @@ import Utilities
         test.operations.submissions[1].reply(.applied(granted, index: 1))
         #expect(answers.all == [.applied(granted, index: 1)])
         #expect(test.manager.statistics.retries == 1)
-        try await test.stop()
-    }
-
-    @Test(
-        "after a rejection because of an overload, a claim fails and an extension is retried after the requested delay"
-    )
-    func overload() async throws {
-        let test = try await ManagerUnderTest(leader: 1)
-        let rejection = Rejection(.overloaded, retryAfterMilliseconds: 400)
-        let claiming = test.performing(claim("a"))
-        test.operations.submissions[0].reply(.rejected(rejection))
-        #expect(claiming.all == [.rejected(rejection)])
-        let extending = test.performing(extend("a"), id: 2)
-        test.operations.submissions[1].reply(.rejected(rejection))
-        // Begin a new term. The lease manager must still wait for the whole delay of 400 ms.
-        let generation = test.manager.routing.generation
-        test.raft.lead(by: 1, term: 2)
-        try await eventually { test.manager.routing.generation != generation }
-        try await test.advanceClock(by: .milliseconds(399))
-        #expect(test.operations.count == 2)
-        try await test.advanceClock(by: .milliseconds(1))
-        #expect(test.operations.count == 3)
-        test.operations.submissions[2].reply(.applied(granted, index: 1))
-        #expect(extending.all == [.applied(granted, index: 1)])
-        try await test.stop()
-    }
-
-    @Test("an extension fails immediately if the requested delay is as long as the rest of its lease")
-    func withinTheLease() async throws {
-        let test = try await ManagerUnderTest(leader: 2)
-        test.raft.apply([operation(claim("db", for: 2_000), id: 9)], clock: 10_000)
-        let rejection = Rejection(.overloaded, retryAfterMilliseconds: 2_000)
-        let answers = test.performing(extend("db"))
-        test.transport.submitted[0].submission.reply(.rejected(rejection))
-        #expect(answers.all == [.rejected(rejection)])
         try await test.stop()
     }
 
@@ -414,27 +271,14 @@ import Utilities
         let sent = test.performing(claim("a"), caller: caller)
         let refused = test.performing(claim("b"), caller: caller)
         test.transport.submitted[1].submission.reply(.rejected(Rejection(.tryAgain)))
-        #expect(!test.transport.submitted[0].submission.address.isCancelled)
+        #expect(!test.transport.submitted[0].submission.isCancelled)
         caller.cancel()
-        #expect(test.transport.submitted[0].submission.address.isCancelled)
+        #expect(test.transport.submitted[0].submission.isCancelled)
         try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
         // The first operation was sent and not rejected. It may be in the Raft log, so its outcome is unknown.
         #expect(sent.all == [.unknown(Rejection(.abandoned))])
         #expect(refused.all == [.rejected(Rejection(.abandoned))])
-        #expect(test.transport.count == 2 && test.manager.calls.count == 0)
-        try await test.stop()
-    }
-
-    @Test("a full batch of extensions of sessions is sent without a delay")
-    func fullSessionBatch() async throws {
-        let test = try await ManagerUnderTest(leader: 2)
-        for number in 0..<LeaseManagerWorker.sessionBatch {
-            #expect(test.transport.count == 0)
-            test.performing(
-                .extend(key("s\(number)", namespace: LeaseNamespace.session), holder: "a", milliseconds: 20_000)
-            )
-        }
-        #expect(test.transport.count == LeaseManagerWorker.sessionBatch)
+        #expect(test.transport.count == 2 && test.manager.statistics.openCalls == 0)
         try await test.stop()
     }
 }

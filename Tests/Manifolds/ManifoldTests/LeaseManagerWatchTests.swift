@@ -2,6 +2,7 @@ import HoldfastResources
 import Leases
 import TestSupport
 import Testing
+import Utilities
 
 @testable import LeaseManagerManifold
 

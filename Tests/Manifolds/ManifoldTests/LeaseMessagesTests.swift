@@ -1,3 +1,4 @@
+import Forwarding
 import HoldfastResources
 import Leases
 import Testing
@@ -8,7 +9,8 @@ import Testing
     private static func item(_ command: LeaseCommand?, _ number: UInt64 = 1, remaining: UInt32 = 9) -> LeaseRequest.Item
     {
         LeaseRequest.Item(
-            operations: command.map { [operation($0, id: number)] } ?? [],
+            operation: command.map { operation($0, id: number) },
+            account: number / 3,
             remainingMilliseconds: remaining
         )
     }
@@ -35,23 +37,22 @@ import Testing
                 .init(index: 1, outcome: .rejected(Rejection(.overloaded, retryAfterMilliseconds: 9))),
                 .init(index: 2, outcome: .unknown(Rejection(.notLeader, leader: Leader(id: 2, address: "b:1")))),
                 .init(index: 4, outcome: .applied(.notHeld, index: 8)),
-            ],
-            load: OperationLoad(claimRetryAfterMilliseconds: 3, admittedBuckets: 5, durationPercent: 150)
+            ]
         ),
     ]
 
     @Test("every message is the same after encoding and decoding")
     func roundTrip() throws {
-        for request in Self.requests { #expect(try LeaseRequest(decoding: request.encoded) == request) }
+        for request in Self.requests { #expect(try LeaseRequest(decoding: request.encoded()) == request) }
         for response in Self.responses { #expect(try LeaseResponse(decoding: response.encoded) == response) }
     }
 
     @Test("a record for several reads, as earlier versions send it, gives one item for each read")
     func severalReads() throws {
-        var bytes = LeaseRequest(id: 1, items: [Self.item(nil)]).encoded
+        var bytes = LeaseRequest(id: 1, items: [Self.item(nil)]).encoded(withAccounts: false)
         // These are the lower bytes of the request's count and of the record's count.
         (bytes[10], bytes[17]) = (3, 3)
-        #expect(try LeaseRequest(decoding: bytes).items == Array(repeating: Self.item(nil), count: 3))
+        #expect(try LeaseRequest(decoding: bytes).items.map(\.operation) == [nil, nil, nil])
         bytes[17] = 4
         #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: bytes) }
     }
@@ -59,7 +60,7 @@ import Testing
     @Test("a truncated message, or one with additional bytes, is rejected")
     func lengths() {
         for request in Self.requests {
-            let bytes = request.encoded
+            let bytes = request.encoded()
             for count in 0..<bytes.count {
                 #expect(throws: (any Error).self) { try LeaseRequest(decoding: Array(bytes.prefix(count))) }
             }
@@ -76,7 +77,7 @@ import Testing
 
     @Test("a damaged message is rejected or read as another one, but never traps")
     func damage() {
-        for bytes in Self.requests.map(\.encoded) + Self.responses.map(\.encoded) {
+        for bytes in Self.requests.map({ $0.encoded() }) + Self.responses.map(\.encoded) {
             for index in bytes.indices {
                 for change in [1, 128, 255] as [UInt8] {
                     var damaged = bytes
@@ -90,10 +91,17 @@ import Testing
 
     @Test("messages with another version or too many items are rejected")
     func limits() {
-        var other = Self.requests[1].encoded
+        var other = Self.requests[1].encoded()
         other[0] = 99
         #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: other) }
         let many = LeaseRequest(id: 1, items: Array(repeating: Self.item(nil), count: LeaseRequest.countLimit + 1))
-        #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: many.encoded) }
+        #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: many.encoded()) }
+    }
+
+    @Test("a request for a controller of an earlier version lacks only the accounts")
+    func withoutAccounts() throws {
+        let decoded = try LeaseRequest(decoding: Self.requests[2].encoded(withAccounts: false))
+        #expect(decoded.items.map(\.operation) == Self.requests[2].items.map(\.operation))
+        #expect(Set(decoded.items.map(\.account)).count == 1)
     }
 }

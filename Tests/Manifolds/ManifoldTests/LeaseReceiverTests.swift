@@ -1,3 +1,4 @@
+import Forwarding
 import HoldfastResources
 import Leases
 import TestSupport
@@ -16,14 +17,13 @@ import Utilities
     init() { (self.responses, self.received) = AsyncStream.makeStream() }
 
     /// Starts a `LeaseReceiver` on controller 1. Its responses to controller 2 are added to `responses`.
-    private func start(_ raft: FakeRaft = FakeRaft(id: 1, leader: 1), limit: Int = 100) async throws -> RunningWorker {
+    private func start(_ raft: FakeRaft = FakeRaft(id: 1, leader: 1)) async throws -> RunningWorker {
         let worker = RunningWorker(
             LeaseReceiver(
                 routes: [self.route.leader],
                 raft: raft,
                 operations: self.operations,
-                clock: self.clock,
-                pendingLimit: limit
+                clock: self.clock
             )
         )
         _ = self.route.follower.receive { messages, _ in
@@ -34,13 +34,14 @@ import Utilities
     }
 
     private func request(_ commands: [LeaseCommand?], id: UInt64 = 1, remaining: UInt32 = 700) {
-        let operations = commands.enumerated().map { index, command in
-            command.map { [operation($0, id: UInt64(index))] } ?? []
+        let items = commands.enumerated().map { index, command in
+            LeaseRequest.Item(
+                operation: command.map { operation($0, id: UInt64(index)) },
+                account: 7,
+                remainingMilliseconds: remaining
+            )
         }
-        // Operations share one item, unless the request contains a read.
-        let lists = commands.isEmpty || commands.contains(nil) ? operations : [Array(operations.joined())]
-        let items = lists.map { LeaseRequest.Item(operations: $0[...], remainingMilliseconds: remaining) }
-        _ = self.route.follower.send(LeaseRequest(id: id, items: items).encoded, 1)
+        _ = self.route.follower.send(LeaseRequest(id: id, items: items).encoded(), 1)
     }
 
     private func response() async throws -> LeaseResponse {
@@ -50,14 +51,14 @@ import Utilities
     @Test("operations are submitted with their remaining time, and each outcome is returned when it is known")
     func outcomes() async throws {
         let worker = try await self.start()
-        self.operations.set(OperationLoad(claimRetryAfterMilliseconds: 5))
         self.request([claim("a"), nil], id: 9)
         let submissions = self.operations.submissions
         #expect(submissions.map { $0.operation?.command } == [claim("a"), nil])
+        #expect(submissions.map(\.account) == [7, 7])
         #expect(submissions.map(\.deadline) == Array(repeating: self.clock.now + .milliseconds(700), count: 2))
         submissions[1].reply(.rejected(Rejection(.overloaded, retryAfterMilliseconds: 10)))
         let first = try await self.response()
-        #expect(first.id == 9 && first.load == self.operations.load)
+        #expect(first.id == 9)
         #expect(
             first.outcomes
                 == [.init(index: 1, outcome: .rejected(Rejection(.overloaded, retryAfterMilliseconds: 10)))]
@@ -67,69 +68,12 @@ import Utilities
         try await worker.stop()
     }
 
-    @Test("the transport of a follower reports the load from the leader's response")
-    func reportedLoad() async throws {
-        let receiver = try await self.start()
-        let transport = LeaseTransportWorker(kind: .direct, route: self.route.follower, clock: self.clock)
-        // Disconnect `responses`, so that `isComplete` shows when the transport has begun to receive.
-        let disconnect = self.route.follower.receive { _, _ in }
-        disconnect()
-        let running = RunningWorker(transport)
-        try await eventually { self.route.isComplete }
-        self.operations.set(OperationLoad(claimRetryAfterMilliseconds: 5))
-        let read = Submission(operation: nil, deadline: self.clock.now + .seconds(5)) { _ in }
-        transport.submit([read], to: Leader(id: 1, address: ""))
-        self.operations.submissions.reply(.applied(nil, index: 1))
-        #expect(transport.load == self.operations.load)
-        try await running.stop()
-        try await receiver.stop()
-    }
-
     @Test("each of several consecutive reads gets its own outcome")
     func consecutiveReads() async throws {
         let worker = try await self.start()
         self.request([nil, nil, claim("a")])
         self.operations.submissions.reply(.rejected(Rejection(.tryAgain)))
         #expect(try await self.response().outcomes.map(\.index) == [0, 1, 2])
-        try await worker.stop()
-    }
-
-    @Test("a rejected request gets one outcome for each operation of an item")
-    func rejectedItem() async throws {
-        let worker = try await self.start(limit: 2)
-        self.request([claim("a"), claim("b"), claim("c")])
-        try #require(self.operations.submissions.isEmpty)
-        #expect(try await self.response().outcomes.map(\.index) == [0, 1, 2])
-        try await worker.stop()
-    }
-
-    @Test("guarantee 5: critical operations are accepted even if their request exceeds the limit")
-    func criticalOverLimit() async throws {
-        let worker = try await self.start(limit: 2)
-        let revoke = LeaseCommand.revoke(key("b"), holder: "a", force: false)
-        self.request([extend("a"), revoke, claim("c")])
-        try #require(self.operations.submissions.map(\.operation?.command) == [revoke])
-        #expect(try await self.response().outcomes.map(\.index) == [0, 2])
-        self.operations.submissions.reply(.applied(.revoked, index: 1))
-        #expect(try await self.response().outcomes.map(\.index) == [1])
-        try await worker.stop()
-    }
-
-    @Test("operations with different remaining times keep their own deadlines and indices")
-    func severalCalls() async throws {
-        let worker = try await self.start()
-        let operations = (0..<39).map { operation(extend("lease-\($0)"), id: UInt64($0)) }
-        let items = [0..<18, 18..<20, 20..<20, 20..<39].map {
-            LeaseRequest.Item(operations: operations[$0], remainingMilliseconds: $0.lowerBound == 0 ? 700 : 900)
-        }
-        _ = self.route.follower.send(LeaseRequest(id: 1, items: items).encoded, 1)
-        let submissions = self.operations.submissions
-        #expect(submissions.compactMap(\.operation) == operations && submissions[20].isRead)
-        #expect(submissions.map(\.deadline) == (0..<40).map { self.clock.now + .milliseconds($0 < 18 ? 700 : 900) })
-        #expect(self.operations.bulkCounts == [18, 19])
-        #expect(submissions.allSatisfy { $0.address.needsHolders }, "controllers of earlier versions need them")
-        submissions.reply(.rejected(Rejection(.tryAgain)))
-        #expect(try await self.response().outcomes.map(\.index) == Array(0..<40))
         try await worker.stop()
     }
 
@@ -162,21 +106,11 @@ import Utilities
         try await worker.stop()
     }
 
-    @Test("the number of pending operations is limited, and no operation waits longer than a minute")
+    @Test("no operation waits longer than a minute")
     func limits() async throws {
-        let worker = try await self.start(limit: 2)
+        let worker = try await self.start()
         self.request([claim("a"), claim("b")], id: 1, remaining: .max)
         #expect(self.operations.submissions[0].deadline == self.clock.now + .seconds(60))
-        self.request([claim("c")], id: 2)
-        let rejected = try await self.response()
-        guard case .rejected(let rejection) = rejected.outcomes.first?.outcome else {
-            Issue.record("expected a rejection, got \(rejected)")
-            return
-        }
-        #expect(rejected.id == 2 && rejection.reason == .overloaded && rejection.retryAfterMilliseconds != nil)
-        for submission in self.operations.submissions { submission.reply(.applied(granted, index: 1)) }
-        self.request([claim("c")], id: 3)
-        #expect(self.operations.count == 3)
         try await worker.stop()
     }
 

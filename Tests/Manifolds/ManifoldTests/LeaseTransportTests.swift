@@ -1,4 +1,5 @@
 import DependencyEngine
+import Forwarding
 import HoldfastResources
 import Leases
 import NIOCore
@@ -6,6 +7,7 @@ import PeerLink
 import PeerTesting
 import TestSupport
 import Testing
+import Timing
 import Utilities
 
 @testable import LeaseTransportManifold
@@ -15,23 +17,22 @@ private let third = Leader(id: 3, address: "controller-3:17070")
 
 @Suite struct LeaseTransportTests {
     private let now = Uptime.seconds(1_000)
+    private let received = Locked<[OperationOutcome]>([])
 
     private func submission(
         _ command: LeaseCommand? = claim("db"),
-        for time: Duration = .seconds(5),
-        to outcomes: Outcomes = Outcomes(),
-        cancellation: CancellationToken? = nil
+        for time: Duration = .seconds(5)
     ) -> Submission {
         Submission(
             operation: command.map { operation($0) },
-            deadline: self.now + time,
-            cancellation: cancellation
-        ) { outcomes.append($0) }
+            deadline: self.now + time
+        ) { outcome in self.received.withLock { $0.append(outcome) } }
     }
 
     /// Removes all available outcomes from `pending`, and returns them.
     private func outcomes(_ pending: inout PendingRequests) -> [OperationOutcome] {
-        pending.takeReplies().map { $0.outcome }
+        pending.takeReplies().flush()
+        return self.received.withLock { exchange(&$0, with: []) }
     }
 
     @Test("queued operations are sent in one request, and each of them gets its own outcome")
@@ -44,13 +45,10 @@ private let third = Leader(id: 3, address: "controller-3:17070")
         let (requests, leader) = pending.nextRequests(now: self.now)
         #expect(leader == 2 && requests.map(\.id) == [7])
         #expect(requests[0].items.map(\.remainingMilliseconds) == [5_000, 5_000, 5_000])
-        #expect(requests[0].items.map { $0.operations.isEmpty } == [false, false, true])
-        let load = OperationLoad(claimRetryAfterMilliseconds: 9)
-        let first = LeaseResponse(id: 7, outcomes: [.init(index: 1, outcome: .applied(granted, index: 4))], load: load)
+        #expect(requests[0].items.map { $0.operation == nil } == [false, false, true])
+        let first = LeaseResponse(id: 7, outcomes: [.init(index: 1, outcome: .applied(granted, index: 4))])
         pending.receive(first, from: 2, now: self.now)
         #expect(self.outcomes(&pending) == [.applied(granted, index: 4)])
-        #expect(pending.load.current(now: self.now) == load)
-        #expect(pending.load.current(now: self.now + PendingRequests.loadValidity) == OperationLoad())
         #expect(pending.statistics.inFlight == 2 && pending.statistics[.extend, .success].count == 1)
         // A repeated outcome and a response from another controller are ignored.
         pending.receive(first, from: 2, now: self.now)
@@ -71,14 +69,12 @@ private let third = Leader(id: 3, address: "controller-3:17070")
     @Test("guarantee 3: an operation that was not sent is rejected, and one without a response has an unknown outcome")
     func deadlines() {
         var pending = PendingRequests(firstID: 1)
-        let cancelled = CancellationToken()
-        cancelled.cancel()
         let submissions = [
-            self.submission(for: .zero), self.submission(cancellation: cancelled), self.submission(for: .seconds(1)),
+            self.submission(for: .zero), self.submission(for: .seconds(1)),
         ]
         _ = pending.submit(submissions, to: second, now: self.now)
-        #expect(pending.nextRequests(now: self.now).requests.map(\.count) == [1])
-        #expect(self.outcomes(&pending) == [.rejected(Rejection(.deadlineExceeded)), .rejected(Rejection(.abandoned))])
+        #expect(pending.nextRequests(now: self.now).requests.map(\.items.count) == [1])
+        #expect(self.outcomes(&pending) == [.rejected(Rejection(.deadlineExceeded))])
         #expect(pending.statistics[.claim, .deliveryTimeout].count == 1)
         _ = pending.check(now: self.now + .seconds(1))
         #expect(self.outcomes(&pending).isEmpty)
@@ -136,35 +132,15 @@ private let third = Leader(id: 3, address: "controller-3:17070")
         #expect(self.outcomes(&pending) == [.rejected(Rejection(.tryAgain))])
     }
 
-    @Test("guarantee 5: when many operations are pending, claims are rejected first, then reads, then extensions")
-    func limits() {
-        var pending = PendingRequests(limit: 8)
-        let critical = LeaseCommand.pin(key("p"), entity: "e")
-        var accepted: [Int] = []
-        for command in [claim("a"), nil, extend("a"), critical] {
-            let before = pending.statistics.queued
-            _ = pending.submit((0..<9).map { _ in self.submission(command) }, to: second, now: self.now)
-            accepted.append(pending.statistics.queued - before)
-        }
-        #expect(accepted == [4, 1, 2, 1])
-        #expect(
-            self.outcomes(&pending).first
-                == .rejected(
-                    Rejection(.overloaded, retryAfterMilliseconds: PendingRequests.retryAfterMilliseconds)
-                )
-        )
-        #expect(pending.statistics.dropped == 28)
-    }
-
     @Test("a call that is too large for one request is divided")
     func division() {
         var pending = PendingRequests()
         let many = LeaseRequest.countLimit + 44
         _ = pending.submit((0..<many).map { _ in self.submission(nil) }, to: second, now: self.now)
-        #expect(pending.nextRequests(now: self.now).requests.map(\.count) == [LeaseRequest.countLimit, 44])
+        #expect(pending.nextRequests(now: self.now).requests.map(\.items.count) == [LeaseRequest.countLimit, 44])
         let holder = Holder(String(repeating: "h", count: PendingRequests.bytesPerRequest / 2))
         _ = pending.submit((0..<3).map { _ in self.submission(claim("a", by: holder)) }, to: second, now: self.now)
-        #expect(pending.nextRequests(now: self.now).requests.map(\.count) == [1, 1, 1])
+        #expect(pending.nextRequests(now: self.now).requests.map(\.items.count) == [1, 1, 1])
     }
 
     @Test(

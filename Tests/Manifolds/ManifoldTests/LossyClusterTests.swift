@@ -1,5 +1,6 @@
 import DependencyEngine
 import HoldfastResources
+import LeaseQueue
 import Leases
 import TestSupport
 import Testing

@@ -71,30 +71,6 @@ private final class Consumer: OperationConsumer {
         try await worker.stop()
     }
 
-    @Test("lease expiries are needed only if the operations may not fit into one log entry")
-    func needsLeaseExpiries() {
-        let hub = self.hub()
-        let outcomes = Outcomes()
-        func some(_ count: Int, _ name: String = "db") -> [Submission] {
-            (0..<count).map { self.submission(outcomes, claim("\(name)-\($0)")) }
-        }
-        #expect(hub.needsLeaseExpiries(for: some(1)))
-        _ = hub.nextBatch(limit: 15, byteLimit: 1_500, now: self.clock.now)
-        #expect(!hub.needsLeaseExpiries(for: some(15)))
-        #expect(hub.needsLeaseExpiries(for: some(16)))
-        #expect(
-            hub.needsLeaseExpiries(for: some(15, String(repeating: "x", count: 100))),
-            "the bytes of the new operations do not fit"
-        )
-        hub.submit(some(4))
-        #expect(!hub.needsLeaseExpiries(for: some(11)))
-        #expect(hub.needsLeaseExpiries(for: some(12)))
-        hub.submit([self.submission(outcomes, claim(String(repeating: "x", count: 1_400)))])
-        #expect(hub.needsLeaseExpiries(for: some(1)), "the bytes of the queued operations do not fit")
-        _ = hub.nextBatch(limit: 15, byteLimit: 2_000, now: self.clock.now)
-        #expect(!hub.needsLeaseExpiries(for: some(15)))
-    }
-
     @Test("an operation is rejected at its own deadline, even if that is earlier than those submitted before")
     func shorterDeadline() async throws {
         let hub = self.hub()
@@ -182,38 +158,6 @@ private final class Consumer: OperationConsumer {
         )
     }
 
-    @Test("extensions of a lease by its holder are merged into one with the longest duration, and all get its result")
-    func coalescing() {
-        let hub = self.hub()
-        let outcomes = [Outcomes(), Outcomes(), Outcomes()]
-        for (number, milliseconds) in [30_000, 60_000, 20_000].enumerated() {
-            let command = LeaseCommand.extend(key("db"), holder: "app/0", milliseconds: UInt64(milliseconds))
-            let other = self.submission(outcomes[number], command)
-            let operation = operation(command, id: UInt64(number + 1))
-            hub.submit([Submission(operation: operation, deadline: other.deadline, address: other.address)])
-        }
-        let batch = hub.nextBatch(limit: 10, byteLimit: 1 << 20, now: self.clock.now).submissions
-        #expect(batch.count == 1)
-        #expect(batch[0].operation?.command == .extend(key("db"), holder: "app/0", milliseconds: 60_000))
-        #expect(batch[0].operation?.id == id(3))
-        #expect(batch[0].operation?.covers == [id(2), id(1)])
-        batch[0].reply(.applied(.notHeld, index: 7))
-        for outcomes in outcomes { #expect(outcomes.all == [.applied(.notHeld, index: 7)]) }
-    }
-
-    @Test("extensions are ordered by the expiry of their leases")
-    func leaseExpiry() {
-        let hub = self.hub()
-        for (name, seconds) in [("a", 9), ("b", 3), ("c", 6)] {
-            var submission = self.submission(Outcomes(), extend(name))
-            submission.leaseExpiry = self.clock.now + .seconds(seconds)
-            hub.submit([submission])
-        }
-        hub.submit([self.submission(Outcomes(), extend("d"))])
-        let batch = hub.nextBatch(limit: 10, byteLimit: 1 << 20, now: self.clock.now).submissions
-        #expect(batch.compactMap { $0.operation?.command.key.name } == ["d", "b", "c", "a"])
-    }
-
     @Test("guarantee 3: the queued operations of a cancelled caller are rejected and not proposed")
     func abandoned() {
         let hub = self.hub()
@@ -257,6 +201,7 @@ private final class Consumer: OperationConsumer {
     @Test("an operation whose deadline has passed is rejected instead of being part of the next batch")
     func lateBatch() {
         let hub = self.hub()
+        hub.attach(Consumer())
         let outcomes = Outcomes()
         hub.submit([self.submission(outcomes, within: .seconds(1)), self.submission(outcomes, within: .seconds(3))])
         #expect(hub.nextBatch(limit: 10, byteLimit: 1 << 20, now: self.clock.now + .seconds(2)).submissions.count == 1)

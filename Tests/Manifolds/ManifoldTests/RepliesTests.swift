@@ -1,40 +1,20 @@
 import HoldfastResources
 import Leases
 import Testing
+import Utilities
 
 @Suite struct RepliesTests {
-    @Test("consecutive outcomes for one receiver are delivered together, and only once")
+    @Test("each receiver gets all its outcomes together")
     func groups() {
-        let (one, other) = (RecordingReceiver(), RecordingReceiver())
+        let received = Locked<[[Int]]>([])
+        let receivers = (0..<2).map { _ in
+            ReplyReceiver { outcomes in received.withLock { $0.append(outcomes.map(\.index)) } }
+        }
         var groups = ReplyBatcher()
-        for (receiver, slot) in [(one, 0), (one, 1), (other, 0), (one, 2), (one, 3)] {
-            groups.reply(.applied(nil, index: 1), to: ReplyAddress(receiver, index: slot))
+        for index in 0..<5 {
+            groups.reply(.applied(nil, index: 1), to: ReplyAddress(receivers[index % 2], index: index))
         }
         groups.flush()
-        groups.flush()
-        #expect(one.slots == [[0, 1], [2, 3]])
-        #expect(other.slots == [[0]])
-    }
-
-    @Test("a combined address passes the outcome to all receivers, and is cancelled only if all of them are")
-    func shared() {
-        let (one, other) = (RecordingReceiver(isCancelled: true), RecordingReceiver())
-        let address = ReplyAddress([ReplyAddress(one, index: 4), ReplyAddress(other, index: 5)])
-        #expect(!address.isCancelled)
-        #expect(ReplyAddress([ReplyAddress(one, index: 4)]).isCancelled)
-        Submission(operation: nil, deadline: .zero, address: address).reply(.rejected(Rejection(.tryAgain)))
-        #expect(one.slots == [[4]] && other.slots == [[5]])
-    }
-
-    @Test("a reply closure is called once, and its address is cancelled together with the caller")
-    func closure() {
-        let outcomes = Outcomes()
-        let caller = CancellationToken()
-        let submission = Submission(operation: nil, deadline: .zero, cancellation: caller) { outcomes.append($0) }
-        #expect(!submission.address.isCancelled)
-        submission.reply(.applied(nil, index: 3))
-        caller.cancel()
-        #expect(submission.address.isCancelled)
-        #expect(outcomes.all == [.applied(nil, index: 3)])
+        #expect(received.withLock { $0 } == [[0, 2, 4], [1, 3]])
     }
 }

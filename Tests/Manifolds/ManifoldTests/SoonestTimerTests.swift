@@ -1,6 +1,7 @@
 import HoldfastResources
 import TestSupport
 import Testing
+import Timing
 
 @Suite(.timeLimit(.minutes(10))) struct SoonestTimerTests {
     private let clock = VirtualClock()

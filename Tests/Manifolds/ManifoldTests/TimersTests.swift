@@ -1,6 +1,7 @@
 import HoldfastResources
 import TestSupport
 import Testing
+import Timing
 import Utilities
 
 @Suite(.timeLimit(.minutes(10))) struct TimersTests {

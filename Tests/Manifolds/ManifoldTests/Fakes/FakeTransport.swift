@@ -1,3 +1,4 @@
+import Forwarding
 import HoldfastResources
 import Leases
 import TestSupport
@@ -11,7 +12,6 @@ final class FakeTransport: LeaseTransport {
     }
 
     private let items = Locked<[Item]>([])
-    private let currentLoad = Locked(OperationLoad())
 
     var submitted: [Item] { self.items.withLock { $0 } }
     var count: Int { self.submitted.count }
@@ -22,14 +22,11 @@ final class FakeTransport: LeaseTransport {
         return self.submitted[index]
     }
 
-    func set(_ load: OperationLoad) { self.currentLoad.withLock { $0 = load } }
-
     func submit(_ submissions: [Submission], to leader: Leader) {
         self.items.withLock { items in
-            items += submissions.flatMap(\.singles).map { Item(leader: leader, submission: $0) }
+            items += submissions.map { Item(leader: leader, submission: $0) }
         }
     }
 
-    var load: OperationLoad { self.currentLoad.withLock { $0 } }
     var statistics: LeaseTransportStatistics { LeaseTransportStatistics() }
 }

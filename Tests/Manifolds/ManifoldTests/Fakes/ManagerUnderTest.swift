@@ -3,6 +3,7 @@ import HoldfastResources
 import Leases
 import TestSupport
 import Testing
+import Timing
 import Utilities
 
 @testable import LeaseManagerManifold
@@ -54,18 +55,16 @@ struct ManagerUnderTest {
         id number: UInt64 = 1,
         notAfter: UInt64? = nil,
         timeout: Duration = .seconds(5),
-        caller: CancellationToken? = nil,
-        isPart: Bool = false
+        caller: CancellationToken? = nil
     ) -> Outcomes {
         let outcomes = Outcomes()
-        var call = LeaseCall(
+        let call = LeaseCall(
             operations: commands.enumerated().map { offset, command in
                 operation(command, id: number + UInt64(offset), notAfter: notAfter ?? 0)
             },
             timeout: timeout,
             cancellation: caller
         ) { for outcome in $1 { outcomes.append(outcome) } }
-        call.isPart = isPart
         self.manager.perform(call)
         return outcomes
     }
@@ -86,19 +85,5 @@ extension LeaseService {
                 LeaseCall(operations: operations, timeout: timeout) { continuation.resume(returning: ($0, $1)) }
             )
         }
-    }
-}
-
-extension ManagerUnderTest {
-    /// Makes a bulk call of claims, and returns whether it was rejected immediately. Otherwise abandons the call.
-    func rejectsBulkClaims() -> Bool {
-        let claims = (0..<ClaimWindow.bulkClaims).map { operation(claim("probe-\($0)"), id: 1_000_000 + UInt64($0)) }
-        let outcomes = Locked<[OperationOutcome]>([])
-        self.manager.perform(
-            LeaseCall(operations: claims, timeout: .seconds(60)) { _, all in outcomes.withLock { $0 = all } }
-        )
-        for call in self.manager.calls.all where call.operations.first?.id == claims[0].id { call.finish(.abandoned) }
-        guard case .rejected(let rejection) = outcomes.withLock({ $0.first }) else { return false }
-        return rejection.reason == .overloaded && (250..<500).contains(rejection.retryAfterMilliseconds ?? 0)
     }
 }

@@ -41,16 +41,6 @@ let granted = OperationResult.granted(
     Grant(holder: "a", token: FencingToken(1), remainingMilliseconds: 30_000)
 )
 
-/// Stores the outcomes that it receives.
-final class RecordingReceiver: ReplyReceiver {
-    private let received = Locked<[[IndexedOutcome]]>([])
-    let isCancelled: Bool
-
-    init(isCancelled: Bool = false) { self.isCancelled = isCancelled }
-
-    func receive(_ outcomes: [IndexedOutcome]) { self.received.withLock { $0.append(outcomes) } }
-
-    /// The indexes of the received outcomes, with one array for each call of `receive`.
-    var slots: [[Int]] { self.received.withLock { $0.map { $0.map(\.index) } } }
-    var outcomes: [OperationOutcome] { self.received.withLock { $0.joined().map(\.outcome) } }
+extension Submission {
+    func reply(_ outcome: OperationOutcome) { [self].reply(outcome) }
 }

@@ -1,4 +1,5 @@
 import HoldfastResources
+import Timing
 import Utilities
 
 /// A clock that advances only when the test calls `advance`.

@@ -1,55 +1,12 @@
-import HoldfastResources
+import Forwarding
 import Leases
 import NIOCore
 import Utilities
-
-/// Operations and reads that a controller sends to the leader.
-///
-/// A request without items asks whether the leader is still working on the earlier request with the same id. If it is,
-/// it does not respond now, because it sends the outcomes of the earlier request later. If it is not, it sends a
-/// response without outcomes.
-struct LeaseRequest: Hashable, Sendable {
-    /// Consecutive operations with the same deadline, or one linearizable read. The leader queues the operations as one bulk
-    /// submission if it can.
-    struct Item: Hashable, Sendable {
-        /// The operations to apply. Empty for a read.
-        var operations: ArraySlice<LeaseOperation>
-        /// The time from sending the request to the deadline of this item. The deadline itself is not sent, because the
-        /// clocks of the controllers differ.
-        var remainingMilliseconds: UInt32
-
-        /// The number of operations, or 1 for a read.
-        var count: Int { max(self.operations.count, 1) }
-    }
-
-    /// The maximum number of operations and reads in one request.
-    static let countLimit = 1_024
-
-    /// The id of the request. It is unique among the requests of one controller.
-    var id: UInt64
-    var items: [Item]
-
-    /// The number of operations and reads.
-    var count: Int { self.items.reduce(0) { $0 + $1.count } }
-}
-
-/// Outcomes of some operations and reads of a request, sent as soon as they are known.
-struct LeaseResponse: Hashable, Sendable {
-    /// The id of the request.
-    var id: UInt64
-    /// Each outcome contains the position of its operation or read in the request. If the list is empty, the leader is not working
-    /// on the request, for example because it never arrived or all its outcomes were sent before.
-    var outcomes: [IndexedOutcome]
-    /// Which operations the leader accepts at present, and which it rejects because of overload.
-    var load = OperationLoad()
-}
 
 /// The error for bytes that are not a valid lease message.
 struct LeaseMessageError: Error, Hashable, CustomStringConvertible {
     var description: String { "an invalid lease message: make sure that all controllers run the same version" }
 }
-
-// MARK: As bytes
 
 extension LeaseRequest {
     private enum Kind: UInt8 {
@@ -57,20 +14,32 @@ extension LeaseRequest {
         case read = 2
     }
 
+    private static let versionWithAccounts: UInt8 = 3
+    /// All operations from controllers that send no accounts share this one.
+    private static let unknownAccount = AccountID(accountName: "")
+
     /// The request as bytes: first a header, and then the operations in the format of a log entry.
     ///
-    /// The header contains the kind, the remaining time and the count of each item.
-    var encoded: [UInt8] {
-        var header = ByteBuffer()
-        header.writeMultipleIntegers(FormatVersion.leaseMessage.written, self.id, UInt16(self.count))
-        for item in self.items {
-            let kind = item.operations.isEmpty ? Kind.read : .operation
-            header.writeMultipleIntegers(kind.rawValue, item.remainingMilliseconds, UInt16(item.count))
+    /// The header has one record for each series of items with the same kind, remaining time and account.
+    func encoded(withAccounts: Bool = true) -> [UInt8] {
+        func record(_ item: Item) -> (kind: Kind, remaining: UInt32, account: AccountID) {
+            (item.operation == nil ? .read : .operation, item.remainingMilliseconds, item.account)
         }
+        var header = ByteBuffer()
+        let version = withAccounts ? Self.versionWithAccounts : FormatVersion.leaseMessage.written
+        header.writeMultipleIntegers(version, self.id, UInt16(self.items.count))
+        var rest = self.items[...]
+        while let first = rest.first.map(record) {
+            let count = rest.prefix { record($0) == first }.count
+            header.writeMultipleIntegers(first.kind.rawValue, first.remaining, UInt16(count))
+            if withAccounts { header.writeInteger(first.account) }
+            rest.removeFirst(count)
+        }
+
         var bytes = Array(header.readableBytesView)
-        bytes.reserveCapacity(bytes.count + 96 * self.count)
+        bytes.reserveCapacity(bytes.count + 96 * self.items.count)
         var writer = OperationWriter()
-        for item in self.items { writer.write(item.operations, to: &bytes) }
+        for item in self.items { if let operation = item.operation { writer.write(operation, to: &bytes) } }
         return bytes
     }
 
@@ -79,23 +48,20 @@ extension LeaseRequest {
         guard let (version, id, count) = header.readMultipleIntegers(as: (UInt8, UInt64, UInt16).self),
             FormatVersion.leaseMessage.readable.contains(version), count <= Self.countLimit
         else { throw LeaseMessageError() }
-        var records: [(kind: Kind, remaining: UInt32, count: Int)] = []
-        var missing = count
-        while missing > 0 {
+
+        var items: [Item] = []
+        var positions: [Int] = []
+        while items.count < count {
             guard let (kind, remaining, run) = header.readMultipleIntegers(as: (UInt8, UInt32, UInt16).self),
-                let kind = Kind(rawValue: kind), (1...missing).contains(run)
+                let kind = Kind(rawValue: kind), (1...Int(count) - items.count).contains(Int(run)),
+                let account = version >= Self.versionWithAccounts ? header.readInteger(as: UInt64.self) : Self.unknownAccount
             else { throw LeaseMessageError() }
-            records.append((kind, remaining, Int(run)))
-            missing -= run
+            if kind == .operation { positions += items.count..<items.count + Int(run) }
+            items += repeatElement(Item(operation: nil, account: account, remainingMilliseconds: remaining), count: Int(run))
         }
-        let counts = records.map { $0.kind == .operation ? $0.count : 0 }
-        let lists = try LeaseOperation.lists(decoding: bytes, from: header.readerIndex, counts: counts)
-        self.init(id: id, items: [])
-        for (record, operations) in zip(records, lists) {
-            let item = Item(operations: operations[...], remainingMilliseconds: record.remaining)
-            // Earlier versions send one record for several reads.
-            self.items += repeatElement(item, count: record.kind == .read ? record.count : 1)
-        }
+        let operations = try [LeaseOperation](decoding: bytes, from: header.readerIndex, count: positions.count)
+        for (position, operation) in zip(positions, operations) { items[position].operation = operation }
+        self.init(id: id, items: items)
     }
 }
 
@@ -114,9 +80,10 @@ extension LeaseResponse {
         header.writeMultipleIntegers(
             FormatVersion.leaseMessage.written,
             self.id,
-            self.load.claimRetryAfterMilliseconds ?? .max,
-            self.load.admittedBuckets,
-            self.load.durationPercent,
+            // Controllers of release 0.4 read these three values as "the leader accepts all operations".
+            UInt32.max,
+            UInt8(128),
+            UInt16(100),
             UInt16(self.outcomes.count)
         )
         var results: [OperationResult] = []
@@ -138,16 +105,11 @@ extension LeaseResponse {
     init(decoding bytes: [UInt8]) throws {
         var header = ByteBuffer(bytes: bytes)
         guard
-            let (version, id, claimRetryAfter, buckets, percent, count) = header.readMultipleIntegers(
+            let (version, id, _, _, _, count) = header.readMultipleIntegers(
                 as: (UInt8, UInt64, UInt32, UInt8, UInt16, UInt16).self
             ), FormatVersion.leaseMessage.readable.contains(version), count <= LeaseRequest.countLimit
         else { throw LeaseMessageError() }
-        let load = OperationLoad(
-            claimRetryAfterMilliseconds: claimRetryAfter == .max ? nil : claimRetryAfter,
-            admittedBuckets: buckets,
-            durationPercent: percent
-        )
-        self.init(id: id, outcomes: [], load: load)
+        self.init(id: id, outcomes: [])
         self.outcomes.reserveCapacity(Int(count))
         var applied: [(position: Int, index: UInt64)] = []
         for position in 0..<Int(count) {

@@ -1,0 +1,32 @@
+package import Leases
+
+/// A call, with what the local replica knows about its operations. A call without operations is a linearizable read.
+package struct AssessedCall: Sendable {
+    let call: LeaseCall
+    /// One element for each operation, or one for the read.
+    let assessments: [Assessment]
+    /// The claims of leases that another client holds, by their positions in the call.
+    private(set) var held: [Int: Grant] = [:]
+    /// A log entry that the replica had applied.
+    private(set) var appliedIndex: UInt64 = 0
+
+    /// Assesses a call while there is no replica.
+    package init(_ call: LeaseCall) {
+        self.call = call
+        self.assessments = call.operations.isEmpty ? [Assessment(nil)] : call.operations.map { Assessment($0) }
+    }
+
+    package init(_ call: LeaseCall, by state: borrowing LeaseState, appliedIndex: UInt64) {
+        self.call = call
+        self.assessments = call.operations.isEmpty ? [Assessment(nil)] : call.operations.map { state.assess($0) }
+        self.appliedIndex = appliedIndex
+        // A client that has chosen `notAfter` may have sent the claim before, so only the leader can deny it.
+        for (position, operation) in call.operations.enumerated() where operation.notAfter == .zero {
+            guard case .claim(let key, let holder, _) = operation.command,
+                let lease = state.lease(key), lease.remainingMilliseconds > 0, !lease.isRevoking,
+                lease.holder != holder, state.storedResult(of: operation.id, key: key) == nil
+            else { continue }
+            self.held[position] = lease.grant
+        }
+    }
+}

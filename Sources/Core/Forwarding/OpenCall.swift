@@ -1,0 +1,110 @@
+import Leases
+import Utilities
+
+/// A call in the `Outbox`, with the progress of each operation.
+struct OpenCall: Sendable {
+    enum Phase: Hashable {
+        case waiting
+        /// `isLocal` is true if the operation went to this controller's own queue.
+        case sent(isLocal: Bool)
+        /// The operation is sent again after a delay.
+        case paused
+        case settled
+    }
+
+    struct Entry {
+        let assessment: Assessment
+        /// The outbox never changes a `notAfter` that the client has chosen, because the client may have sent the operation before.
+        let hasClientNotAfter: Bool
+        var phase = Phase.waiting
+        var attempts = 0
+        /// Whether an earlier attempt may be in the Raft log, so that the cluster may still apply the operation.
+        var mayBeInLog = false
+
+        var rank: OperationClass { self.assessment.rank }
+        var isSent: Bool { if case .sent = self.phase { true } else { false } }
+        /// The approximate memory of the operation and its state, in bytes.
+        var memory: Int { self.assessment.bytes + 320 }
+        /// For a renewal, the remaining time of the lease when the call arrived.
+        var leaseLeft: Duration? { self.assessment.remainingMilliseconds.map { .milliseconds(Int64($0)) } }
+    }
+
+    let number: Int
+    var request: LeaseCall
+    let added: Uptime
+    let timeout: Duration
+    /// One element for each operation, or one for a read.
+    var entries: [Entry]
+    /// The final outcome of each settled entry. For the others, the answer to the latest attempt.
+    var outcomes: [OperationOutcome]
+    var openCount: Int
+
+    init(_ new: AssessedCall, number: Int, now: Uptime) {
+        precondition(new.assessments.count <= Ticket.positions)
+        self.number = number
+        self.request = new.call
+        self.added = now
+        self.timeout = min(max(new.call.timeout, .zero), Outbox.longestTimeout)
+        self.entries = new.assessments.enumerated().map { position, assessment in
+            let hasNotAfter = new.call.operations.isEmpty || new.call.operations[position].notAfter != .zero
+            return Entry(assessment: assessment, hasClientNotAfter: hasNotAfter)
+        }
+        self.outcomes = Array(repeating: .rejected(Rejection(.tryAgain)), count: self.entries.count)
+        self.openCount = self.entries.count
+    }
+
+    var deadline: Uptime { self.added + self.timeout }
+    var isCancelled: Bool { self.request.cancellation?.isCancelled ?? false }
+
+    func operation(_ position: Int) -> LeaseOperation? {
+        self.request.operations.isEmpty ? nil : self.request.operations[position]
+    }
+
+    func ticket(_ position: Int) -> Ticket {
+        Ticket(call: self.number, attempt: self.entries[position].attempts, position: position)
+    }
+
+    func backpressureKey(_ position: Int) -> Backpressure.Key? {
+        guard self.entries[position].rank == .claim else { return nil }
+        return .init(account: self.request.account, isClaim: self.entries[position].assessment.operationClass == .claim)
+    }
+
+    /// Returns the submission for the current attempt. If the operation has no `notAfter`, chooses one that is `margin` after the time-out.
+    mutating func submission(_ position: Int, _ receiver: ReplyReceiver, globalTime: GlobalTime, margin: Duration)
+        -> Submission
+    {
+        var assessment = self.entries[position].assessment
+        if !self.entries[position].hasClientNotAfter, self.request.operations[position].notAfter == .zero {
+            let notAfter = globalTime.advanced(byMilliseconds: UInt64((self.timeout + margin).wholeMilliseconds))
+            self.request.operations[position].notAfter = notAfter
+        }
+        if let operation = self.operation(position) { assessment.setResultSeconds(of: operation, now: globalTime) }
+        return Submission(
+            operation: self.operation(position),
+            account: self.request.account,
+            assessment: assessment,
+            deadline: self.deadline,
+            cancellation: self.request.cancellation,
+            address: ReplyAddress(receiver, index: self.ticket(position).number)
+        )
+    }
+}
+
+/// Identifies one attempt of one operation with a single number.
+struct Ticket: Hashable {
+    static let positions = 1 << 10
+    /// Attempts are counted modulo this number. Mistaking an old answer for the latest one is safe, because the operation then
+    /// already counts as possibly applied.
+    private static let attempts = 1 << 5
+
+    let number: Int
+
+    init(_ number: Int) { self.number = number }
+
+    init(call: Int, attempt: Int, position: Int) {
+        self.number = (call * Self.attempts + attempt % Self.attempts) * Self.positions + position
+    }
+
+    var call: Int { self.number / Self.positions / Self.attempts }
+    var position: Int { self.number % Self.positions }
+}

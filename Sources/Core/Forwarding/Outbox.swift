@@ -1,0 +1,364 @@
+import Fairness
+import HeapModule
+package import Leases
+package import Utilities
+
+/// The calls of one controller's clients, until each operation has an outcome. Decides when operations are sent to the leader.
+///
+/// This type has no side effects. After each change, the caller completes the calls of `takeFinished`. When `deadline` has passed, it
+/// sends the result of `takeSubmissions`. docs/architecture.md explains the rules under "Flow control".
+///
+/// An operation is sent again if its outcome is unknown or the leader has changed. It keeps its id, so the replicas apply it only once.
+/// If an earlier attempt may be in the Raft log, a rejection is reported as *unknown* (guarantee 3).
+package struct Outbox: Sendable {
+    /// Each rank has these limits for itself, so claims never take the space of due renewals.
+    package struct Limits: Sendable {
+        /// The number of operations in flight. Further ones wait. The default fills three log entries, so the leader notices a backlog.
+        package var window = 12_288
+        /// The memory of all open operations, in bytes. Accounts share it fairly.
+        package var bytes = 48 << 20
+
+        package init() {}
+    }
+
+    /// Totals for metrics; see `LeaseStatistics`.
+    package struct Counts: Sendable {
+        package var heldLocally: UInt64 = 0
+        package var rejectedLocally: UInt64 = 0
+        package var retries: UInt64 = 0
+    }
+
+    package static let longestTimeout = Duration.seconds(60)
+    /// How long a call waits after its deadline for outcomes that are on their way.
+    package static let grace = Duration.milliseconds(100)
+    /// The shortest and the longest time between two searches for calls that are overdue or cancelled.
+    private static let checkInterval = Duration.milliseconds(50)...Duration.milliseconds(250)
+    /// A `notAfter` that the outbox chooses is this much later than the deadline, so that the client can still repeat the operation.
+    private static let retryWindow = Duration.seconds(5)
+    private static let backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
+    static let retryAfterMilliseconds: UInt64 = 500
+
+    private struct Retry: Comparable {
+        var time: Uptime
+        var ticket: Ticket
+
+        static func < (a: Self, b: Self) -> Bool { a.time < b.time }
+    }
+
+    private let limits: Limits
+    private var calls: [Int: OpenCall] = [:]
+    private var lastCall = 0
+    private var finished: [(call: LeaseCall, outcomes: [OperationOutcome])] = []
+    // The index of these three arrays is the raw value of a rank.
+    private var waiting = OperationClass.allCases.map { _ in FairQueue(costPerTurn: 256) }
+    private var inFlight = OperationClass.allCases.map { _ in 0 }
+    private var memory = OperationClass.allCases.map { _ in AccountUsage() }
+    private var retries = Heap<Retry>()
+    private var backpressure = Backpressure()
+    private var random: SeededGenerator
+
+    /// `nil` while no leader can be reached.
+    package private(set) var route: Route?
+    private var lastRoute: Route?
+    /// The earliest time at which one of the waiting operations must be sent. All others are then sent with it.
+    private var sendBy: Uptime?
+    private var lastSend = (time: Uptime.zero, lastCall: 0, calls: 0)
+    private var lastCheck = Uptime.zero
+    private var nextCheck = Uptime.zero
+    /// The index of the last log entry with a revoke that this controller has confirmed.
+    private var revokeIndex: UInt64 = 0
+    private var isClosed = false
+    package private(set) var counts = Counts()
+
+    /// - Parameter seed: determines the random part of delays.
+    package init(limits: Limits = Limits(), seed: UInt64) {
+        self.limits = limits
+        self.random = SeededGenerator(seed: seed)
+    }
+
+    package var callCount: Int { self.calls.count }
+
+    package func waitingCount(_ rank: OperationClass) -> Int { self.waiting[rank.rawValue].count }
+
+    /// When the caller must call `takeSubmissions` next. `nil` while there are no calls.
+    package var deadline: Uptime? {
+        guard !self.calls.isEmpty else { return nil }
+        let next = min(self.nextCheck, self.retries.min?.time ?? self.nextCheck)
+        let canSend = self.waiting.indices.contains {
+            self.waiting[$0].count > 0 && self.inFlight[$0] < self.limits.window
+        }
+        return canSend && self.route != nil ? min(next, self.sendBy ?? next) : next
+    }
+
+    /// Removes and returns the calls whose operations all have an outcome.
+    package mutating func takeFinished() -> [(call: LeaseCall, outcomes: [OperationOutcome])] {
+        exchange(&self.finished, with: [])
+    }
+
+    // MARK: New calls
+
+    package mutating func add(_ new: AssessedCall, now: Uptime) {
+        self.lastCall += 1
+        var call = OpenCall(new, number: self.lastCall, now: now)
+        // The replica may be behind, which is harmless unless it lacks a revoke that a client already knows of.
+        let trustsReplica = self.route != nil && new.appliedIndex >= self.revokeIndex
+        for position in call.entries.indices {
+            let rank = call.entries[position].rank.rawValue
+            let hasSpace = self.memory[rank].hasSpace(for: call.request.account, capacity: self.limits.bytes)
+            self.memory[rank].add(call.entries[position].memory, to: call.request.account)
+            if self.isClosed {
+                self.settle(position, of: &call, .rejected(Rejection(.stopping)))
+            } else if trustsReplica, let grant = new.held[position] {
+                self.counts.heldLocally += 1
+                self.settle(position, of: &call, .applied(.held(by: grant), index: new.appliedIndex))
+            } else if hasSpace {
+                self.enqueue(position, of: &call, sendBy: self.sendBy(call.entries[position], timeout: call.timeout))
+            } else {
+                self.refuse(position, of: &call)
+            }
+        }
+        self.nextCheck = min(self.nextCheck, max(call.deadline, self.lastCheck + Self.checkInterval.lowerBound))
+        self.store(call)
+    }
+
+    /// Lets a due renewal wait for others, so that they share a message and a log entry. Other operations never wait.
+    ///
+    /// The delay counts from the previous message, and grows with the number of calls in that message. So an idle controller adds no delay, and
+    /// a client that waits for each response is hardly slowed down.
+    private func sendBy(_ entry: OpenCall.Entry, timeout: Duration) -> Uptime {
+        guard entry.rank == .extend, let remaining = entry.assessment.remainingMilliseconds,
+            self.waitingCount(.extend) < 512
+        else { return .zero }
+        // The global time of the replica can be a second behind.
+        let spare = min(.milliseconds(Int64(remaining) - 1_000), timeout)
+        let longest = min(spare / 8, entry.assessment.isSession ? .seconds(1) : .milliseconds(100))
+        return self.lastSend.time + longest * min(self.lastSend.calls, 50) / 50
+    }
+
+    private mutating func enqueue(_ position: Int, of call: inout OpenCall, sendBy: Uptime = .zero) {
+        self.setPhase(.waiting, position, of: &call)
+        let entry = call.entries[position]
+        let expiry = entry.rank == .extend ? (call.added + (entry.leaseLeft ?? .zero)).inSeconds : 0
+        self.waiting[entry.rank.rawValue].insert(
+            call.ticket(position).number,
+            account: call.request.account,
+            order: expiry
+        )
+        self.sendBy = min(self.sendBy ?? sendBy, sendBy)
+    }
+
+    // MARK: Sending
+
+    /// Sets the route to the leader. Operations that were sent to a former leader or wait for a retry are then sent again.
+    package mutating func setRoute(_ route: Route?) {
+        guard exchange(&self.route, with: route) != route, let route else { return }
+        let isNewLeader = exchange(&self.lastRoute, with: route)?.leads(to: route) != true
+        self.retries = []
+        self.changeAllCalls { outbox, call in
+            for position in call.entries.indices {
+                // The local queue answers everything, but another controller may have failed.
+                let isLost = isNewLeader && call.entries[position].phase == .sent(isLocal: false)
+                if isLost { call.entries[position].mayBeInLog = true }
+                if isLost || call.entries[position].phase == .paused { outbox.enqueue(position, of: &call) }
+            }
+        }
+    }
+
+    /// Ends overdue calls, and returns the submissions to send by `route` now. `receiver` must pass their outcomes to `receive`.
+    ///
+    /// - Parameter globalTime: the global time of the local replica.
+    package mutating func takeSubmissions(replyingTo receiver: ReplyReceiver, globalTime: GlobalTime, now: Uptime)
+        -> [Submission]
+    {
+        if now >= self.nextCheck { self.check(now: now) }
+        while let retry = self.retries.min, retry.time <= now {
+            self.retries.removeMin()
+            self.change(retry.ticket, in: .paused) { $0.enqueue(retry.ticket.position, of: &$1) }
+        }
+        guard self.route != nil, let sendBy = self.sendBy, sendBy <= now else { return [] }
+
+        var submissions: [Submission] = []
+        for rank in self.waiting.indices {
+            while self.inFlight[rank] < self.limits.window, let ticket = self.waiting[rank].popFirst().map(Ticket.init)
+            {
+                self.change(ticket, in: .waiting) { outbox, call in
+                    guard outbox.beginAttempt(ticket.position, of: &call, now: now) else { return }
+                    submissions.append(
+                        call.submission(ticket.position, receiver, globalTime: globalTime, margin: Self.retryWindow)
+                    )
+                }
+            }
+        }
+        self.lastSend = (now, self.lastCall, self.lastCall - self.lastSend.lastCall)
+        if self.waiting.allSatisfy({ $0.count == 0 }) { self.sendBy = nil }
+        return submissions
+    }
+
+    /// Marks an operation as sent. Returns false if it has got an outcome instead.
+    private mutating func beginAttempt(_ position: Int, of call: inout OpenCall, now: Uptime) -> Bool {
+        let entry = call.entries[position]
+        self.waiting[entry.rank.rawValue].charge(entry.assessment.bytes, to: call.request.account)
+        if call.isCancelled || now >= call.deadline {
+            self.end(position, of: &call, because: call.isCancelled ? .abandoned : .tryAgain)
+        } else if let key = call.backpressureKey(position), let delay = self.backpressure.refusal(key, now: now) {
+            self.refuse(position, of: &call, retryAfter: delay)
+        } else {
+            if entry.attempts > 0 { self.counts.retries += 1 }
+            call.entries[position].attempts += 1
+            self.setPhase(.sent(isLocal: self.route == .here), position, of: &call)
+        }
+        return call.entries[position].isSent
+    }
+
+    // MARK: Outcomes
+
+    package mutating func receive(_ outcomes: [IndexedOutcome], now: Uptime) {
+        for answer in outcomes {
+            let ticket = Ticket(answer.index)
+            self.change(ticket) { $0.receive(answer.outcome, ticket, &$1, now: now) }
+        }
+    }
+
+    private mutating func receive(_ outcome: OperationOutcome, _ ticket: Ticket, _ call: inout OpenCall, now: Uptime) {
+        let (position, entry) = (ticket.position, call.entries[ticket.position])
+        guard entry.isSent, ticket == call.ticket(position) else {
+            // This answers an earlier attempt. Only a result is valid for all attempts.
+            if case .applied(let result, _) = outcome, result != .expired { self.settle(position, of: &call, outcome) }
+            return
+        }
+        if let key = call.backpressureKey(position) { self.backpressure.receive(outcome, key, now: now) }
+        switch outcome {
+        case .applied(.expired, _) where !entry.mayBeInLog && !entry.hasClientNotAfter && entry.attempts <= 6:
+            // The replica was so far behind that `notAfter` was too early. No attempt can be applied, so a later one is safe.
+            call.request.operations[position].notAfter = .zero
+            call.outcomes[position] = .rejected(Rejection(.deadlineExceeded))
+        case .unknown:
+            call.entries[position].mayBeInLog = true
+            call.outcomes[position] = outcome
+        case .rejected(let rejection) where [.notLeader, .tryAgain, .stopping].contains(rejection.reason):
+            call.outcomes[position] = outcome
+        case .applied, .rejected: return self.settle(position, of: &call, outcome)
+        }
+        self.setPhase(.paused, position, of: &call)
+        // All operations of a call get the same delay, so that they are sent together again.
+        let delay = Self.backoff.delay(afterFailures: entry.attempts, random: Double(call.number % 16) / 15)
+        self.retries.insert(Retry(time: now + delay, ticket: ticket))
+    }
+
+    private mutating func refuse(
+        _ position: Int,
+        of call: inout OpenCall,
+        retryAfter: UInt64 = Self.retryAfterMilliseconds
+    ) {
+        self.counts.rejectedLocally += 1
+        // The delay is random, so that clients do not retry together. A holder must have time for several attempts.
+        let longest = call.entries[position].assessment.remainingMilliseconds.map { max($0 / 4, 50) } ?? .max
+        let delay = min(retryAfter + self.random.next() % (retryAfter / 2 + 1), longest)
+        // Without a leader, the cause is not an overload, and the client should try another controller.
+        let rejection = Rejection(self.route == nil ? .tryAgain : .overloaded, retryAfterMilliseconds: delay)
+        self.settle(position, of: &call, .rejected(rejection))
+    }
+
+    /// Sets the final outcome of an operation, unless it has one.
+    private mutating func settle(_ position: Int, of call: inout OpenCall, _ outcome: OperationOutcome) {
+        let entry = call.entries[position]
+        guard entry.phase != .settled else { return }
+        self.setPhase(.settled, position, of: &call)
+        self.memory[entry.rank.rawValue].add(-entry.memory, to: call.request.account)
+        call.openCount -= 1
+        call.outcomes[position] = outcome
+        if entry.mayBeInLog, case .rejected(let rejection) = outcome { call.outcomes[position] = .unknown(rejection) }
+        if case .applied(.some, let index) = outcome, call.operation(position)?.kind == .revoke {
+            self.revokeIndex = max(self.revokeIndex, index)
+        }
+    }
+
+    private mutating func setPhase(_ phase: OpenCall.Phase, _ position: Int, of call: inout OpenCall) {
+        let wasSent = call.entries[position].isSent
+        call.entries[position].phase = phase
+        guard wasSent != call.entries[position].isSent else { return }
+        self.inFlight[call.entries[position].rank.rawValue] += wasSent ? -1 : 1
+        if let key = call.backpressureKey(position) { self.backpressure.changeInFlight(key, by: wasSent ? -1 : 1) }
+    }
+
+    // MARK: Ending calls
+
+    /// Ends all calls. With the reason `stopping`, also rejects later ones.
+    package mutating func endAll(because reason: Rejection.Reason) {
+        if reason == .stopping { self.isClosed = true }
+        self.changeAllCalls { outbox, call in
+            for position in call.entries.indices { outbox.end(position, of: &call, because: reason) }
+        }
+    }
+
+    /// Stops waiting for an outcome. With the reason `tryAgain`, the client receives the answer to the latest attempt.
+    private mutating func end(_ position: Int, of call: inout OpenCall, because reason: Rejection.Reason) {
+        if call.entries[position].isSent { call.entries[position].mayBeInLog = true }
+        self.settle(position, of: &call, reason == .tryAgain ? call.outcomes[position] : .rejected(Rejection(reason)))
+    }
+
+    private mutating func check(now: Uptime) {
+        var next = now + Self.checkInterval.upperBound
+        let hasBacklog = self.inFlight[OperationClass.claim.rawValue] + self.waitingCount(.claim) > self.limits.window
+        self.changeAllCalls { outbox, call in
+            for position in call.entries.indices where call.entries[position].phase != .settled {
+                let entry = call.entries[position]
+                let deadline = entry.isSent ? call.deadline + Self.grace : call.deadline
+                if call.isCancelled || now >= deadline {
+                    outbox.end(position, of: &call, because: call.isCancelled ? .abandoned : .tryAgain)
+                } else if hasBacklog, entry.rank == .claim, !entry.isSent, let left = entry.leaseLeft,
+                    (now - call.added) * 4 > left
+                {
+                    // An early renewal must not wait among the claims until its lease ends. The holder's next attempt is due.
+                    outbox.refuse(position, of: &call)
+                } else {
+                    next = min(next, deadline)
+                }
+            }
+        }
+        (self.lastCheck, self.nextCheck) = (now, max(next, now + Self.checkInterval.lowerBound))
+        self.backpressure.removeIdle(now: now)
+    }
+
+    // MARK: Storage
+
+    private mutating func store(_ call: consuming OpenCall) {
+        if call.openCount > 0 {
+            self.calls[call.number] = call
+        } else {
+            self.finished.append((call.request, call.outcomes))
+        }
+    }
+
+    /// Calls `body` with the call of a ticket, unless it has finished or the operation has left `phase`.
+    private mutating func change(
+        _ ticket: Ticket,
+        in phase: OpenCall.Phase? = nil,
+        _ body: (inout Self, inout OpenCall) -> Void
+    ) {
+        guard var call = self.calls.removeValue(forKey: ticket.call) else { return }
+        if phase == nil || call.entries[ticket.position].phase == phase { body(&self, &call) }
+        self.store(call)
+    }
+
+    /// Calls `body` with each call, oldest first. Also releases the memory of finished calls.
+    private mutating func changeAllCalls(_ body: (inout Self, inout OpenCall) -> Void) {
+        for number in self.calls.keys.sorted() { self.change(Ticket(call: number, attempt: 0, position: 0), body) }
+        if self.calls.capacity > 4_096 + 8 * self.calls.count { self.calls = self.calls.filter { _ in true } }
+        for rank in self.waiting.indices {
+            self.waiting[rank].removeAll { self.calls[Ticket($0).call]?.entries[Ticket($0).position].phase != .waiting }
+        }
+        assert(self.isConsistent)
+    }
+
+    /// Whether the windows, the queues and the memory agree with the open operations.
+    package var isConsistent: Bool {
+        OperationClass.allCases.allSatisfy { rank in
+            let open = self.calls.values.flatMap(\.entries).filter { $0.rank == rank && $0.phase != .settled }
+            return open.count(where: \.isSent) == self.inFlight[rank.rawValue]
+                && self.inFlight[rank.rawValue] <= self.limits.window
+                && open.count { $0.phase == .waiting } <= self.waitingCount(rank)
+                && open.reduce(0) { $0 + $1.memory } == self.memory[rank.rawValue].total
+        }
+    }
+}
