@@ -7,15 +7,16 @@ package struct APILimits: Sendable, Hashable {
     package var sessions = SessionLimits()
     /// The maximum number of connections to the port for other controllers.
     package var peerConnections = 64
-    /// How many log-ins of agents are accepted at once, or 0 for no limit. Failed log-ins have a separate limit of the same size.
-    package var loginBurst = 10
+    /// How many log-ins of agents are accepted at once, or 0 for no limit.
+    package var loginBurst = 0
     /// The time after which one more log-in is accepted.
     package var loginIntervalMilliseconds = 250
 
-    // These limits apply to each account except administrators, on each controller.
+    // These limits apply to each account, on each controller. Administrators have only those for memory and waits.
 
     package var accountConnections = 1_000
-    package var accountBytesPerSecond = 512 << 10
+    /// The rate for operations that are not due, or 0 for no limit.
+    package var accountBytesPerSecond = 0
     package var accountScanBytesPerSecond = 4 << 20
     package var accountMemoryBytes = 64 << 20
     package var accountWaits = 20_000
@@ -24,7 +25,7 @@ package struct APILimits: Sendable, Hashable {
     /// The limit for pins, in the whole cluster.
     package var accountPins = 10_000
 
-    /// All accounts of the role `user` together get this many times the rates and the waits of one account.
+    /// All accounts of the role `user` together get this many times the scan rate of one account.
     package var usersAtFullRate = 1
 
     package init() {}

@@ -24,34 +24,12 @@ final class APIMeter: Sendable {
         init(_ name: RPCCallName) { self.name = name }
     }
 
-    /// Measures calls of one method that began at the same time.
-    struct Measurement: Sendable {
-        fileprivate let method: Method
-        fileprivate let begun = Uptime.sinceBoot()
-
-        /// Counts the results of this many calls. They were successful if `errorCode` is `nil`.
-        func end(calls: Int = 1, errorCode: String? = nil) {
-            let seconds = (Uptime.sinceBoot() - self.begun).inSeconds
-            self.method.counts.withLock { counts in
-                counts.inFlight -= calls
-                counts.durations.record(seconds, times: UInt64(calls))
-                if let errorCode {
-                    counts.failed[errorCode.isEmpty ? "error" : errorCode, default: 0] += UInt64(calls)
-                } else {
-                    counts.succeeded += UInt64(calls)
-                }
-            }
-        }
-    }
-
     private final class Endpoint: Sendable {
         let open = Atomic<Int>(0)
         let opened = Atomic<UInt64>(0)
     }
 
     private let methods: [RPCCallName: Method]
-    /// The counters for `Claim` and `Extend`, the most frequent calls. Searching this array is faster than a lookup in `methods`.
-    private let frequent: [Method]
     private let other = Method(RPCCallName(facade: "other", version: 0, method: "other"))
     private let controller = Endpoint()
     private let model = Endpoint()
@@ -62,7 +40,6 @@ final class APIMeter: Sendable {
             facade.methods.keys.map { RPCCallName(facade: facade.name, version: facade.version, method: $0) }
         }
         self.methods = Dictionary(uniqueKeysWithValues: names.map { ($0, Method($0)) })
-        self.frequent = self.methods.values.filter { BulkFastPath.Method($0.name) != nil }
     }
 
     // MARK: Connections
@@ -85,22 +62,18 @@ final class APIMeter: Sendable {
 
     // MARK: Calls
 
-    /// Counts new calls. The caller must report the end of each one to the returned value.
-    func begin(_ name: RPCCallName, calls: Int = 1) -> Measurement {
-        let method = self.frequent.first { $0.name == name } ?? self.methods[name] ?? self.other
-        method.counts.withLock { $0.inFlight += calls }
-        return Measurement(method: method)
-    }
-
     /// Counts a new call. The method must send its result to the returned `RPCReply`, which counts the result and
     /// passes it on to `reply`.
     func counting(_ name: RPCCallName, _ reply: RPCReply) -> RPCReply {
-        let measurement = self.begin(name)
+        let (method, begun) = (self.methods[name] ?? self.other, Uptime.sinceBoot())
+        method.counts.withLock { $0.inFlight += 1 }
         return RPCReply { result in
-            if case .failure(let failure) = result {
-                measurement.end(errorCode: failure.code)
-            } else {
-                measurement.end()
+            let seconds = (Uptime.sinceBoot() - begun).inSeconds
+            method.counts.withLock { counts in
+                counts.inFlight -= 1
+                counts.durations.record(seconds)
+                guard case .failure(let failure) = result else { return counts.succeeded += 1 }
+                counts.failed[failure.code.isEmpty ? "error" : failure.code, default: 0] += 1
             }
             reply.complete(result)
         }

@@ -197,7 +197,7 @@ package struct APIServerWorker: Worker {
                     self.services.accounts.disconnectControllers()
                 }
             }
-            await self.services.checkQuotas()
+            self.services.logThrottledAccounts()
             self.services.audit.summarize()
             // After many clients have disconnected, release free memory every 5 s for a minute, because their leases expire later.
             if self.server.connectionCount < mostConnections / 2 - 2 { (mostConnections, releasesLeft) = (0, 12) }
@@ -209,25 +209,19 @@ package struct APIServerWorker: Worker {
 }
 
 extension APIServices {
-    /// Logs the accounts that had to wait, and counts the leases and pins of those that have requested more.
-    func checkQuotas() async {
-        var active: [String: AccountQuota] = [:]
+    /// Logs the accounts that have exceeded one of their rates.
+    func logThrottledAccounts() {
         for (name, quota) in self.accounts.quotas {
-            for (budget, setting) in [(quota.requests, "bytes"), (quota.scans, "scan-bytes")]
-            where budget.takeDelayCount() > 0 {
+            let shared = quota.role == .user ? " or \"limits.users-at-full-rate\"" : ""
+            for (budget, setting, more) in [(quota.operations, "bytes", ""), (quota.scans, "scan-bytes", shared)]
+            where budget?.takeDelayCount() ?? 0 > 0 {
                 self.audit.record(
                     .throttled,
                     account: name,
-                    "\(name) had to wait because of \"limits.account-\(setting)-per-second\""
-                        + (quota.isShared ? " or \"limits.users-at-full-rate\"" : "")
+                    "\(name) has exceeded \"limits.account-\(setting)-per-second\"\(more)"
                 )
             }
-            if quota.needsCount { active[Holder.owner(of: name.utf8)] = quota }
         }
-        guard !active.isEmpty, let state = self.raft.current?.read({ $0.frozen }) else { return }
-        let usage = await Task(executorPreference: ReadExecutor.unlimited) { [active] in state.usage(of: active.keys) }
-            .value
-        for (owner, usage) in usage { active[owner]?.setUsage(usage) }
     }
 }
 

@@ -27,8 +27,6 @@ final class APIServices: Sendable {
     let overview: Deferred<any ClusterOverview>?
     let gate = ServiceGate()
     let meter = APIMeter(.all)
-    /// The number of unfinished calls that have more than one part.
-    let callsInParts = Locked(0)
 
     init(
         currentIdentity: CurrentIdentity,
@@ -87,53 +85,6 @@ extension APIServices {
                 call.completion(call.operations, call.operations.map { _ in .rejected(Rejection(.tryAgain)) })
             }
         }
-    }
-
-    /// Splits the operations of a call into small groups, and performs one group after the other. In a single Raft log entry, they
-    /// would delay the operations of all other clients.
-    func performInParts(_ call: LeaseCall) {
-        // The lease manager collects the extensions of all sessions in one log entry anyway.
-        guard self.sizeOfNextPart(of: call) < call.operations.count, !call.operations.allSatisfy(\.extendsSession)
-        else {
-            return self.perform(call)
-        }
-        self.callsInParts.withLock { $0 += 1 }
-        var counted = call
-        counted.isPart = true
-        counted.completion = { operations, outcomes in
-            self.callsInParts.withLock { $0 -= 1 }
-            call.completion(operations, outcomes)
-        }
-        self.performNextPart(of: counted)
-    }
-
-    /// Returns a number of operations, which is at least 1. The unfinished calls share 8 KiB, but each one gets at least 1 KiB.
-    private func sizeOfNextPart(of call: LeaseCall) -> Int {
-        var bytesLeft = (8 << 10) / min(max(self.callsInParts.withLock { $0 }, 1), 8)
-        let fitting = call.operations.prefix { operation in
-            bytesLeft -= operation.approximateBytes
-            return bytesLeft >= 0
-        }
-        return max(fitting.count, 1)
-    }
-
-    private func performNextPart(of call: LeaseCall) {
-        let count = self.sizeOfNextPart(of: call)
-        guard count < call.operations.count else { return self.perform(call) }
-        let deadline = ContinuousClock.now + call.timeout
-        var first = call
-        first.operations = Array(call.operations[..<count])
-        first.completion = { done, outcomes in
-            // Continue on another thread, because this one is often Raft's event loop.
-            Task(executorPreference: ReadExecutor.short) {
-                var rest = call
-                rest.operations.removeFirst(count)
-                rest.timeout = max(deadline - .now, .zero)
-                rest.completion = { call.completion(done + $0, outcomes + $1) }
-                self.performNextPart(of: rest)
-            }
-        }
-        self.perform(first)
     }
 
     /// Calls `completion` with true when a lease is free, or when `condition` is met. If the lease manager is not

@@ -1,4 +1,5 @@
 import HoldfastResources
+import Leases
 import RPC
 
 // Errors that clients distinguish by their code. The codes are the same as in Juju, and so are the messages that Juju's
@@ -39,10 +40,6 @@ extension RPCFailure {
     }
 
     static func tooManyLogins(retryAfter: Int) -> RPCFailure { .tryAgain("too many log-ins", retryAfter: retryAfter) }
-
-    static func tooManyConnections(_ limit: Int) -> RPCFailure {
-        .tryAgain("the account has reached its limit of \(limit) connections", retryAfter: 1_000)
-    }
 
     /// - Parameter retryAfter: how long the client should wait, in milliseconds.
     static func tryAgain(_ problem: String, retryAfter: Int?) -> RPCFailure {

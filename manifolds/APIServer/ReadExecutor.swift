@@ -7,12 +7,12 @@ import Utilities
 /// Runs the tasks of API calls, such as lists, on a few threads with a low priority. So they cannot delay operations, Raft or the
 /// handling of signals.
 ///
-/// Each account has its own executor for scans. An executor runs one job at a time, so the accounts take turns.
+/// Each account has its own executors. An executor runs one job at a time, so the accounts take turns.
 final class ReadExecutor: TaskExecutor {
-    /// The executor for short calls. It has its own thread, so these never wait for scans.
-    static let short = ReadExecutor(charging: nil, on: .started(threads: 1))
-    /// The executor for the scans of clients without a quota.
-    static let unlimited = ReadExecutor(charging: nil)
+    /// Short calls have their own thread, so they never wait for scans.
+    static let shortThreads = NIOThreadPool.started(threads: 1)
+    /// The executor for short work that belongs to no account.
+    static let short = ReadExecutor(charging: nil, on: shortThreads)
     /// The cost of starting a scan or a watch, in the bytes of `ClientBudget`.
     static let startBytes = 32 << 10
     /// The cost of one second of a thread's time.
@@ -58,5 +58,14 @@ final class ReadExecutor: TaskExecutor {
                 self.runNext()
             }
         }
+    }
+}
+
+extension NIOThreadPool {
+    /// Returns a running pool with at least one thread.
+    static func started(threads: Int) -> NIOThreadPool {
+        let pool = NIOThreadPool(numberOfThreads: max(threads, 1))
+        pool.start()
+        return pool
     }
 }

@@ -1,6 +1,7 @@
 package import DependencyEngine
-package import HoldfastResources
+import HoldfastResources
 import Leases
+package import Timing
 import Utilities
 
 extension Manifold {

@@ -1,6 +1,7 @@
 package import DependencyEngine
 import HoldfastResources
 package import Prometheus
+import Timing
 import Utilities
 
 extension Manifold {

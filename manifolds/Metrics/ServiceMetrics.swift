@@ -1,3 +1,4 @@
+import Forwarding
 import FoundationEssentials
 import HoldfastResources
 import LeaseQueue
@@ -79,7 +80,7 @@ enum LeaseMetrics {
             build.gauge("lease_calls_open", "Calls to the lease manager that are not answered yet.") { $0.openCalls },
             build.gauge(
                 "lease_extensions_waiting",
-                "Extensions of bulk calls that are not sent to the leader yet, because too many others are in flight."
+                "Due renewals that wait in this controller's outbox."
             ) {
                 $0.waitingExtensions
             },
@@ -130,9 +131,6 @@ enum QueueMetrics {
             byClass("queue_admitted", .counter, "Accepted operations.") { MetricSample($0, count: $1.accepted) },
             byClass("queue_sealed", .counter, "Operations proposed in log entries.") {
                 MetricSample($0, count: $1.proposed)
-            },
-            byClass("queue_coalesced", .counter, "Extensions that were merged with another one of the same lease.") {
-                MetricSample($0, count: $1.merged)
             },
             build.family("shed", .counter, "Operations rejected before they were in a log entry.", self.shed),
             byClass("queue_wait_seconds", .histogram, "The time that operations were queued.") {
@@ -211,7 +209,6 @@ enum TransportMetrics {
             build.counter("reconnects", "Connections to other controllers after the first one to each.") {
                 $0.reconnects
             },
-            build.counter("dropped", "Operations rejected because the transport's queue was full.") { $0.dropped },
             build.counter("stray_answers", "Responses that matched no request in flight.") { $0.strayResponses },
             build.gauge("queued", "Operations that are not sent yet.") { $0.queued },
             build.gauge("in_flight", "Operations that are sent but not answered yet.") { $0.inFlight },

@@ -1,5 +1,6 @@
 package import DependencyEngine
 import HoldfastResources
+import Leases
 import Logging
 package import NIOCore
 import Systemd

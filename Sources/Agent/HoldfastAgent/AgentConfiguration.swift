@@ -224,7 +224,7 @@ private struct Setting: Sendable {
         Setting("limits.connection-waits", \.limits.server.concurrentWaits, 1...1_000_000),
         Setting("limits.slow-reader-timeout-ms", \.limits.server.slowReaderTimeout.wholeMilliseconds, 100...600_000),
         Setting("limits.account-connections", \.limits.accountConnections, 1...1_000_000),
-        Setting("limits.account-bytes-per-second", \.limits.accountBytesPerSecond, 16 << 10...1 << 30),
+        Setting("limits.account-bytes-per-second", \.limits.accountBytesPerSecond, 0...1 << 30),
         Setting("limits.account-scan-bytes-per-second", \.limits.accountScanBytesPerSecond, 64 << 10...1 << 30),
         Setting("limits.account-memory-bytes", \.limits.accountMemoryBytes, 16 << 20...1 << 40),
         Setting("limits.account-waits", \.limits.accountWaits, 1...1_000_000),

@@ -6,6 +6,7 @@ import Holding
 import Leases
 import NIOCore
 import RPC
+import Utilities
 
 /// The leases of the cluster, for plugins. All operations use this controller's lease manager.
 ///
@@ -117,6 +118,9 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
             .revoke($0, holder: holder, force: request.force)
         }
     }
+
+    /// Does nothing, because the claims of plugins are short.
+    func resolve(_ claim: ClaimRequest, timeout: Duration) {}
 
     /// Does nothing, because plugins use only their own controller.
     func useAnotherController() {}

@@ -81,8 +81,6 @@ package enum RPCResult: Sendable {
     /// A closure that appends the result to a buffer as JSON text. The server calls it on the connection's event loop.
     /// So the thread that answers the call does not have to encode the result.
     case writing(@Sendable (inout JSONWriter) -> Void)
-    /// Like `writing`, but the closure also receives `index`. The results of several calls can then share one closure.
-    case sharedWriting(@Sendable (inout JSONWriter, Int) -> Void, index: Int)
 
     /// The result as JSON text.
     package var text: ByteBuffer {
@@ -91,7 +89,6 @@ package enum RPCResult: Sendable {
         case .value(let value): text.writeJSON(value)
         case .text(let encoded): return encoded
         case .writing(let write): text.writeJSON(with: write)
-        case .sharedWriting(let write, let index): text.writeJSON { write(&$0, index) }
         }
         return text
     }
@@ -152,43 +149,6 @@ extension RPCMessage {
             }
         }
         return try result.get()
-    }
-}
-
-/// A request in its usual form, which can be read without creating a `JSONValue`: it has the members `request-id`, `type`, `version`
-/// and `request` in any order, and then `params`.
-struct PlainRequest {
-    let id: UInt64
-    let name: RPCCallName
-    /// The text from the start of the parameters up to the closing brace of the message. It is not checked, so it can be invalid
-    /// or contain further members.
-    let parameters: UnsafeBufferPointer<UInt8>
-
-    /// Returns `nil` if the message has another form. The result is valid only as long as `bytes`.
-    init?(_ bytes: UnsafeBufferPointer<UInt8>) {
-        var reader = JSONReader(bytes)
-        var (id, version): (Int64?, Int64?)
-        var (facade, method): (UnsafeBufferPointer<UInt8>?, UnsafeBufferPointer<UInt8>?)
-        guard reader.skip(UInt8(ascii: "{")) else { return nil }
-        // If a member is repeated or unknown, one of the four values remains `nil`.
-        for _ in 0..<4 {
-            guard let key = reader.plainKey() else { return nil }
-            if key.equals("request-id") { id = reader.wholeNumber() }
-            if key.equals("type") { facade = reader.plainString() }
-            if key.equals("version") { version = reader.wholeNumber() }
-            if key.equals("request") { method = reader.plainString() }
-            guard reader.skip(UInt8(ascii: ",")) else { return nil }
-        }
-        guard let id, id > 0, let version, let facade, let method, reader.plainKey()?.equals("params") == true,
-            let parameters = reader.restBeforeLastBrace
-        else { return nil }
-        self.id = UInt64(id)
-        self.name = RPCCallName(
-            facade: String(decoding: facade, as: UTF8.self),
-            version: Int(clamping: version),
-            method: String(decoding: method, as: UTF8.self)
-        )
-        self.parameters = parameters
     }
 }
 
@@ -315,7 +275,6 @@ extension JSONWriter {
             case .value(let value): self.writeJSON(value.isNull ? [:] : value)
             case .text(let text): text.withUnsafeReadableBytes { self.writeBytes($0) }
             case .writing(let write): write(&self)
-            case .sharedWriting(let write, let index): write(&self, index)
             }
         case .failure(let failure):
             self.writeStaticString(isKebab ? ",\"error\":" : ",\"Error\":")

@@ -4,6 +4,7 @@ import Leases
 import NIOCore
 import RPC
 import Testing
+import Utilities
 
 @testable import APIServerManifold
 
@@ -69,16 +70,6 @@ import Testing
             RPCResult.writing { $0.writeOutcome(outcome, of: operation, isBrief: isBrief) }.text
         }
         #expect(texts[0] == texts[1])
-    }
-
-    @Test("a grant without a holder is encoded with the holder of its operation")
-    func omittedHolder() throws {
-        let key = LeaseKey(namespace: "lease", model: "m", name: "db")
-        let command = LeaseCommand.claim(key, holder: Holder("a", instance: "i", value: "v"), milliseconds: 2_000)
-        let operation = LeaseOperation(id: .random(), notAfter: .zero, command: command)
-        let grant = Grant(holder: "", token: FencingToken(1), remainingMilliseconds: 2_000)
-        let result = try RPCResult.writing { $0.writeOutcome(.applied(.granted(grant), index: 1), of: operation) }.value
-        #expect([result["holder"], result["instance"], result["value"]] == ["a", "i", "v"])
     }
 
     @Test(

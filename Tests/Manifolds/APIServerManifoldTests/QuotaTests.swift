@@ -61,15 +61,6 @@ import Testing
         _ = try await agent.session().logIn("user-a", token)
     }
 
-    @Test("an account that has exceeded its rate cannot avoid the delay with new connections")
-    func loginOverRate() async throws {
-        let agent = try self.services { _ in }
-        let token = agent.setAccount("user-a", .user)
-        _ = try await agent.session().logIn("user-a", token)
-        _ = agent.services.accounts.quotas["user-a"]?.requests.charge(1 << 40)
-        #expect(await failure { try await agent.session().logIn("user-a", token) }?.code == "try again")
-    }
-
     @Test("each lease of a wait counts against the account's limit until the wait ends")
     func waits() async throws {
         let leases = FakeLeases { $0.isFree = nil }
@@ -85,39 +76,62 @@ import Testing
         #expect(await failure { try await second.lease("Watch", ["limit": 1_050]) }?.code == "try again")
     }
 
-    @Test("when users together have too many waits, each of them can still have a few, and operators are not affected")
-    func sharedWaits() async throws {
-        let leases = FakeLeases { $0.isFree = nil }
-        let agent = try self.services(leases) { ($0.accountWaits, $0.usersAtFullRate) = (100, 1) }
-        let (first, second) = (
-            try await agent.loggedIn(as: "user-a", .user), try await agent.loggedIn(as: "user-b", .user)
-        )
-        async let waiting = failure { try await first.lease("Wait", self.items(100)) }
-        _ = await leases.waits.first { _ in true }
-        #expect(await failure { try await second.lease("Watch", ["limit": 100]) }?.code == "try again")
-        _ = try await second.lease("Watch", ["limit": 50])
-        _ = try await agent.loggedIn(as: "user-c", .operator).lease("Watch", ["limit": 100])
-        try await first.close()
-        _ = await waiting
-        _ = try await second.lease("Watch", ["limit": 100])
+    @Test("busy accounts leave waits and connections for another one")
+    func sharedWaits() throws {
+        var limits = APILimits()
+        (limits.accountWaits, limits.server.connections) = (100, 1_000)
+        let shared = SharedQuota(limits)
+        let quotas = (0...50).map { AccountQuota($0, role: .user, limits, sharing: shared) }
+        for _ in 0..<100 {
+            for quota in quotas.dropFirst() { _ = (try? quota.addWaits(1), try? quota.addConnection()) }
+        }
+        #expect(throws: RPCFailure.self) { try quotas[1].addWaits(1) }
+        #expect(throws: RPCFailure.self) { try quotas[1].addConnection() }
+        try quotas[0].addWaits(1)
+        try quotas[0].addConnection()
     }
 
-    @Test("an account gets only so many leases and pins, can still extend, and gets more when they are free")
+    @Test("an account has a rate only if the operator sets one", arguments: [0, 1_000])
+    func rate(bytesPerSecond: Int) async throws {
+        let session = try await self.services { $0.accountBytesPerSecond = bytesPerSecond }.loggedIn(
+            as: "user-a",
+            .user
+        )
+        let claims = self.items(1_000, ["holder": "a", "duration-ms": 5_000])
+        _ = try await session.lease("Claim", claims)
+        #expect(
+            await failure { try await session.lease("Claim", claims) }?.code
+                == (bytesPerSecond == 0 ? nil : "try again")
+        )
+    }
+
+    @Test("a quota counts what the account holds, and what it has requested until the replica contains the outcome")
+    func reservations() throws {
+        var (limits, one) = (APILimits(), Usage())
+        (limits.accountLeases, one.leases) = (2, 1)
+        let quota = AccountQuota(1, role: .user, limits, sharing: SharedQuota(limits))
+        try quota.reserve(one, held: one, appliedIndex: 1)
+        #expect(throws: RPCFailure.self) { try quota.reserve(one, held: one, appliedIndex: 1) }
+        quota.endReservation(one, after: [.rejected(Rejection(.overloaded))])
+        try quota.reserve(one, held: one, appliedIndex: 1)
+        quota.endReservation(one, after: [.applied(.notHeld, index: 3)])
+        #expect(throws: RPCFailure.self) { try quota.reserve(one, held: one, appliedIndex: 2) }
+        try quota.reserve(one, held: one, appliedIndex: 3)
+    }
+
+    @Test("an account gets only so many leases and pins, and can still extend")
     func leasesAndPins() async throws {
         let agent = try self.services { ($0.accountLeases, $0.accountPins) = (3, 2) }
         let session = try await agent.loggedIn(as: "user-a", .operator)
         let claim: JSONObject = ["holder": "a", "duration-ms": 5_000]
-        for _ in 1...2 {
-            for (method, limit, fields) in [("Claim", 3, claim), ("Pin", 2, ["entity": "backup"])] {
-                _ = try await session.lease(method, self.items(limit, fields))
-                #expect(
-                    await failure { try await session.lease(method, self.items(1, fields)) }?.code
-                        == "quota limit exceeded"
-                )
-            }
-            _ = try await session.lease("Extend", self.items(1, claim))
-            await agent.services.checkQuotas()
+        for (method, limit, fields) in [("Claim", 3, claim), ("Pin", 2, ["entity": "backup"])] {
+            #expect(
+                await failure { try await session.lease(method, self.items(limit + 1, fields)) }?.code
+                    == "quota limit exceeded"
+            )
+            _ = try await session.lease(method, self.items(limit, fields))
         }
+        _ = try await session.lease("Extend", self.items(4, claim))
         #expect(agent.audited.all.contains { $0.contains("a pin for a/backup") })
     }
 
@@ -126,57 +140,14 @@ import Testing
         let leases = FakeLeases()
         let agent = try self.services(leases) { _ in }
         let session = try await agent.loggedIn(as: "user-a", .user)
-        _ = agent.services.accounts.quotas["user-a"]?.scans.charge(1 << 40)
+        _ = agent.services.accounts.quotas["user-a"]?.scans?.charge(1 << 40)
         for (method, parameters) in [("List", [:]), ("Watch", [:]), ("Check", self.items(17))] {
             #expect(await failure { try await session.lease(method, parameters) }?.code == "try again")
         }
         _ = try await session.lease("Check", self.items(16))
         _ = try await session.lease("Extend", self.items(1, ["holder": "a", "duration-ms": 5_000]))
-        await agent.services.checkQuotas()
+        agent.services.logThrottledAccounts()
         #expect(leases.queries.isEmpty && agent.audited.all.last?.contains("account-scan-bytes-per-second") == true)
-    }
-
-    @Test("a user's bulk call is performed in parts, and its results keep their order")
-    func parts() async throws {
-        let leases = FakeLeases()
-        let session = try await self.services(leases) { _ in }.loggedIn(as: "user-a", .user)
-        let items = (0..<1_000).map { ["lease": "\($0)", "holder": "a", "duration-ms": 5_000] as JSONValue }
-        let results = try await session.lease("Claim", ["leases": .array(items)])["results"]?.array
-        #expect(results?.map { $0["lease"] } == items.map { $0["lease"] })
-        let parts = leases.timeouts.count
-        #expect(parts > 5)
-        // A finished call does not make the parts of the next one smaller.
-        _ = try await session.lease("Claim", ["leases": .array(items)])
-        #expect(leases.timeouts.count == 2 * parts)
-    }
-
-    @Test("the parts are smaller while other bulk calls are in progress")
-    func concurrentParts() throws {
-        let leases = FakeLeases { $0.completes = false }
-        let services = try self.services(leases) { _ in }.services
-        let key = LeaseKey(namespace: "lease", model: "model", name: "db")
-        let id = OperationID(high: 1, low: 1)
-        let claim = LeaseOperation(id: id, notAfter: .zero, command: .claim(key, holder: "a", milliseconds: 5_000))
-        let operations = [LeaseOperation](repeating: claim, count: 1_000)
-        let sizes = (1...8).map { _ in
-            let before = leases.operations.count
-            services.performInParts(LeaseCall(operations: operations, timeout: .seconds(5)) { _, _ in })
-            return leases.operations.count - before
-        }
-        #expect((1...sizes[0] / 4).contains(sizes[7]))
-    }
-
-    @Test("accounts that have to wait continue at the same time")
-    func commonSteps() {
-        let ends = [1_000, 2_000].flatMap { excess in
-            let (limits, now) = (APILimits(), Duration.milliseconds(1_010))
-            let quota = AccountQuota(limits, sharing: nil)
-            return [
-                now + quota.requests.charge(2 * limits.accountBytesPerSecond + excess, now: now),
-                now + quota.scans.charge(2 * limits.accountScanBytesPerSecond + excess, now: now),
-            ]
-        }
-        #expect(Set(ends) == [.milliseconds(1_050)])
     }
 
     @Test("a page of a list ends after 1 MiB")

@@ -11,7 +11,12 @@ import Testing
     }
 
     private func client(_ tag: String) throws -> APIClient {
-        APIClient(tag: try #require(EntityTag(tag)), account: nil, quota: nil, address: "")
+        APIClient(
+            tag: try #require(EntityTag(tag)),
+            account: nil,
+            quota: AccountQuota(1, role: .admin, APILimits(), sharing: SharedQuota(APILimits())),
+            address: ""
+        )
     }
 
     @Test("a connection without a login is closed after 10 seconds")

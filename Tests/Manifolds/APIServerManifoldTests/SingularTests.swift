@@ -3,6 +3,7 @@ import HoldfastResources
 import Leases
 import RPC
 import Testing
+import Utilities
 
 @testable import APIServerManifold
 

@@ -1,4 +1,5 @@
 import HoldfastResources
+import Leases
 import Testing
 
 @testable import ServiceNotifierManifold

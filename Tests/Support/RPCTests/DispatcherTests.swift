@@ -7,24 +7,16 @@ import Utilities
 
 @Suite("Passing requests to a handler")
 struct DispatcherTests {
-    /// Reads only empty parameters as a frequent call. Each response names the method of the handler that has answered.
     private struct Handler: RPCHandler {
         func handle(_ request: RPCRequest, reply: RPCReply) { reply.succeed(["by": "handle"]) }
-
-        func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> (
-            @Sendable (RPCReply) -> Void
-        )? {
-            guard parameters.equals("{}") else { return nil }
-            return { $0.succeed(["by": "readFrequentCall"]) }
-        }
 
         func connectionClosed() {}
     }
 
     @Test(
-        "a request that is not a frequent call is parsed completely, and none is started while the connection drains",
+        "a request is not started if it is invalid or the connection drains",
         arguments: [
-            ("{}", false, "readFrequentCall"), (#"{"a":1}"#, false, "handle"), (#"{},"params":{}"#, false, "not valid"),
+            ("{}", false, "handle"), (#"{"a":1}"#, false, "handle"), (#"{},"params":{}"#, false, "not valid"),
             ("{}", true, "try again"), (#"{"a":1}"#, true, "try again"),
         ]
     )
@@ -36,7 +28,7 @@ struct DispatcherTests {
         }
         let dispatcher = RPCDispatcher(connection: 1, handler: Handler(), responses: queue, limits: JSONLimits())
         let text = #"{"request-id":7,"type":"F","version":2,"request":"M","params":\#(parameters)}"#
-        _ = dispatcher.handle(dispatcher.parse(ByteBuffer(string: text)), isDraining: isDraining)
+        _ = dispatcher.handle(ByteBuffer(string: text), isDraining: isDraining, isAlone: true)
         loop.run()
         let response = try #require(responses.withLock { $0.first })
         #expect(response.id == 7)

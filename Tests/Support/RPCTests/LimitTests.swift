@@ -104,19 +104,6 @@ struct LimitTests {
         #expect(budgets[2].map { $0.charge(ClientBudget.connectionBytes) } == [.zero, .zero])
     }
 
-    @Test("requests above the rate of their account are delayed, but all are answered")
-    func rate() async throws {
-        let budget = ClientBudget(bytesPerSecond: 1 << 20)
-        try await ServerFixture.with(router: ServerFixture.serving(budget: budget) { _ in Holding() }) { fixture in
-            let client = try await fixture.client()
-            try await eventually("a request is delayed") {
-                _ = budget.charge(1 << 20)
-                _ = try await client.call(facade: "F", version: 1, method: "M")
-                return budget.takeDelayCount() > 1
-            }
-        }
-    }
-
     @Test("the budgets of a group share its rate equally, and get their own rate again when the others are idle")
     func group() {
         let group = BudgetGroup(atFullRate: 2)
@@ -129,38 +116,10 @@ struct LimitTests {
         #expect(budgets[0].charge(3_000, now: .zero + .seconds(60)) == .seconds(1))
     }
 
-    @Test("a client that waits for its budget is pinged, so that the server notices when it has gone")
-    func pingWhilePaused() async throws {
-        let budget = ClientBudget(bytesPerSecond: 1 << 20)
-        var limits = HTTPServerLimits()
-        limits.pingInterval = .hours(1)
-        let router = ServerFixture.serving(budget: budget) { _ in Holding() }
-        try await ServerFixture.with(limits: limits, router: router) { fixture in
-            let socket = try await fixture.webSocket()
-            _ = budget.charge(1 << 40)
-            try await socket.send(.text, self.request(1, "Hold"))
-            #expect(await socket.next()?.opcode == .ping)
-        }
-    }
-
-    @Test("a client that waits for its budget causes no work")
-    func paused() async throws {
-        let (budget, handler) = (ClientBudget(bytesPerSecond: 1 << 20), Holding())
-        try await ServerFixture.with(router: ServerFixture.serving(budget: budget) { _ in handler }) { fixture in
-            let socket = try await fixture.webSocket()
-            _ = budget.charge(1 << 40)
-            _ = budget.takeDelayCount()
-            try await socket.send(.text, self.request(1, "Hold"))
-            try await eventually { budget.takeDelayCount() > 0 }
-            await fixture.server.close(grace: .zero)
-            #expect(handler.replies.values.isEmpty)
-        }
-    }
-
     @Test("a connection with much unfinished data is closed if its account uses too much memory")
     func memory() async throws {
-        let budget = ClientBudget(bytesPerSecond: 1 << 30, memoryBytes: 100_000)
-        try await ServerFixture.with(router: ServerFixture.serving(budget: budget) { _ in Holding() }) { fixture in
+        let account = ConnectionGroup(id: 1, memoryBytes: 100_000)
+        try await ServerFixture.with(router: ServerFixture.serving(account: account) { _ in Holding() }) { fixture in
             let (small, large) = (try await fixture.webSocket(), try await fixture.webSocket())
             var frame = ByteBuffer()
             frame.writeWebSocketFrame(.text, ByteBuffer(string: self.request(1, bytes: 200_000)))
@@ -184,20 +143,6 @@ struct LimitTests {
                 #expect(handler.replies.values.count == count)
                 handler.replies.values.last?.succeed()
             }
-        }
-    }
-
-    @Test("large messages are handled outside the event loop, and keep their order")
-    func largeMessages() async throws {
-        let router = ServerFixture.serving { info in
-            ClosureHandler { $1.succeed(["loop": .bool(info.eventLoop.inEventLoop)]) }
-        }
-        try await ServerFixture.with(router: router) { fixture in
-            let socket = try await fixture.webSocket()
-            try await socket.send(.text, self.request(1, bytes: 16 << 10 + 1))
-            try await socket.send(.text, self.request(2, bytes: 16 << 10))
-            #expect(await socket.next()?.text == #"{"request-id":1,"response":{"loop":false}}"#)
-            #expect(await socket.next()?.text == #"{"request-id":2,"response":{"loop":true}}"#)
         }
     }
 
@@ -274,5 +219,15 @@ struct LimitTests {
             let answer = try await RawHTTP.exchange(port: fixture.port, request)
             #expect(answer.hasPrefix("HTTP/1.1 \(status)"))
         }
+    }
+
+    @Test("only clients that do not log in use up the budget of their address")
+    func refund() {
+        let budget = ClientBudget(bytesPerSecond: ClientBudget.connectionBytes)
+        for _ in 0..<100 {
+            #expect(budget.charge(ClientBudget.connectionBytes, now: .zero) == .zero)
+            budget.refundLogin()
+        }
+        #expect(budget.charge(3 * ClientBudget.connectionBytes, now: .zero) > .zero)
     }
 }

@@ -25,30 +25,6 @@ struct MessageTests {
         #expect(message == RPCMessage(request: expected))
     }
 
-    @Test(
-        "only requests in the usual form are read as plain requests",
-        arguments: [
-            (#"{"request-id":7,"type":"F","version":2,"request":"M","params":{"a":1}}"#, #"{"a":1}"#),
-            (#" { "request":"M", "version": 2, "type":"F", "request-id":7, "params":{} } "#, "{} "),
-            (#"{"request-id":7,"type":"F","version":2,"request":"M","params":{},"a":1}"#, #"{},"a":1"#),
-            (#"{"request-id":7,"type":"F","version":2,"params":{},"request":"M"}"#, nil),
-            (#"{"request-id":7,"type":"F","version":2,"id":"e","request":"M","params":{}}"#, nil),
-            (#"{"request-id":7,"request-id":7,"version":2,"request":"M","params":{}}"#, nil),
-            (#"{"request-id":0,"type":"F","version":2,"request":"M","params":{}}"#, nil),
-            (#"{"request-id":7.5,"type":"F","version":2,"request":"M","params":{}}"#, nil),
-            (#"{"request-id":1000000000000000000,"type":"F","version":2,"request":"M","params":{}}"#, nil),
-            (#"{"request-id":7,"type":"F","version":2,"request":"M","params":{"#, nil),
-        ] as [(String, String?)]
-    )
-    func plainRequest(text: String, parameters: String?) {
-        Array(text.utf8).withUnsafeBufferPointer { bytes in
-            let request = PlainRequest(bytes)
-            #expect(request.map { String(decoding: $0.parameters, as: UTF8.self) } == parameters)
-            guard let request else { return }
-            #expect(request.id == 7 && request.name == RPCCallName(facade: "F", version: 2, method: "M"))
-        }
-    }
-
     @Test("missing and null parameters are an empty object")
     func noParams() throws {
         let expected = RPCMessage(request: RPCRequest(id: 1, facade: "P", version: 1, method: "Ping"))

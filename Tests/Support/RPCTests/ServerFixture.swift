@@ -87,16 +87,16 @@ struct ServerFixture {
     }
 
     /// Returns a router that accepts RPC connections on `/api` and answers `/health`. It calls `handler` for each RPC
-    /// connection. Clients on `/api` are logged in with `budget`, but those on `/anonymous` are not.
+    /// connection. Clients on `/api` are logged in as `account`, but those on `/anonymous` are not.
     static func serving(
-        budget: ClientBudget? = nil,
+        account: ConnectionGroup? = nil,
         _ handler: @escaping @Sendable (RPCConnectionInfo) -> any RPCHandler
     ) -> HTTPRouter {
         { request in
             switch request.path {
             case "/api":
                 .rpc { info in
-                    info.logIn(budget)
+                    info.logIn(account)
                     return handler(info)
                 }
             case "/anonymous": .rpc(handler)

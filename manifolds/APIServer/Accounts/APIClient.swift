@@ -8,7 +8,7 @@ final class APIClient: Sendable {
     let tag: EntityTag
     /// `nil` for a controller, which logs in with its certificate.
     let account: APIAccount?
-    let quota: AccountQuota?
+    let quota: AccountQuota
     /// The client's IP address.
     let address: String
     let operationIDs = OperationIDs()
@@ -21,7 +21,7 @@ final class APIClient: Sendable {
     /// Whether the results of granted claims and extensions leave out the fields that repeat the request.
     let wantsBriefResults: Bool
 
-    init(tag: EntityTag, account: APIAccount?, quota: AccountQuota?, address: String, wantsBriefResults: Bool = false) {
+    init(tag: EntityTag, account: APIAccount?, quota: AccountQuota, address: String, wantsBriefResults: Bool = false) {
         self.tag = tag
         self.account = account
         self.isJoining = account?.joiningID != nil
@@ -42,30 +42,49 @@ final class APIClient: Sendable {
     }
 
     /// Throws unless the client may perform all these operations of the `Lease` facade.
-    func authorize(_ operations: [LeaseOperation], raft: @autoclosure () -> (any RaftService)?) throws(RPCFailure) {
-        guard let quota = self.quota else { return }
-        // An operation costs more than its request, because each controller keeps it in its log, its history and its state.
-        _ = quota.requests.charge(4 * operations[...].approximateBytes)
-        for operation in operations { try self.authorize(operation) }
-        guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return }
-        // Without the replica, the checks below are impossible.
-        guard let raft = raft() else { throw .tryAgain(Rejection(.tryAgain)) }
-        let leases = raft.read { state in operations.map { state.lease($0.command.key) } }
-        if self.role == .user { try self.checkSessions(of: operations, raft) }
+    ///
+    /// - Returns: the leases and pins that are now reserved. The caller must pass them to `AccountQuota.endReservation`.
+    func authorize(_ operations: [LeaseOperation], raft: (any RaftService)?) throws(RPCFailure) -> Usage {
         var new = Usage()
-        for (operation, lease) in zip(operations, leases) {
+        guard self.role != .admin else { return new }
+        for operation in operations { try self.authorize(operation) }
+        try self.checkRate(of: operations, raft: raft)
+        guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return new }
+        // Without the replica, the checks below are impossible.
+        guard let raft else { throw .tryAgain(Rejection(.tryAgain)) }
+        if self.role == .user { try self.checkSessions(of: operations, raft) }
+
+        for operation in operations {
             switch operation.command {
-            case .claim where lease == nil: new.leases += 1
-            case .candidate(_, let holder, _, _, let requestsHandover) where lease?.holder != holder:
-                if requestsHandover, self.role == .user, let lease, !self.owns(lease.holder.text) {
+            case .claim(let key, _, _): if raft.read({ $0.lease(key) == nil }) { new.leases += 1 }
+            case .candidate(let key, let holder, _, _, let requestsHandover):
+                let (current, candidates) = raft.read { ($0.lease(key)?.holder, $0.candidates(for: key)) }
+                if requestsHandover, self.role == .user, let current, !self.owns(current.text) {
                     throw .permissionDenied("only operators can request a lease from another account")
                 }
-                new.leases += 1
-            case .pin: new.pins += 1
+                if current != holder, !candidates.contains(holder) { new.leases += 1 }
+            case .pin(let key, let entity): if !raft.read({ $0.pins(key) }).contains(entity) { new.pins += 1 }
             default: break
             }
         }
-        try quota.add(new)
+        let appliedIndex = raft.status.appliedIndex
+        try self.quota.reserve(new, held: raft.read { $0.usage(of: self.tag.name) }, appliedIndex: appliedIndex)
+        return new
+    }
+
+    /// Throws if the account has exceeded the rate that the operator has set. Due operations do not count, so the rate ends no lease.
+    func checkRate(of operations: [LeaseOperation], raft: (any RaftService)?) throws(RPCFailure) {
+        guard let budget = self.quota.operations, let raft else { return }
+        let counted = raft.read { state in operations.filter { state.assess($0).rank == .claim } }
+        guard !counted.isEmpty else { return }
+        let delay = budget.charge(0)
+        guard delay == .zero else {
+            throw .tryAgain(
+                "the account has exceeded \"limits.account-bytes-per-second\"",
+                retryAfter: Int(delay.wholeMilliseconds) + 1
+            )
+        }
+        _ = budget.charge(counted.reduce(1_024) { $0 + 4 * $1.approximateBytes })
     }
 
     /// Throws if an operation would add a lease to the session of another account.
@@ -82,7 +101,7 @@ final class APIClient: Sendable {
     }
 
     private func authorize(_ operation: LeaseOperation) throws(RPCFailure) {
-        let namespace = operation.namespace
+        let namespace = operation.command.key.namespace
         let isReserved = [LeaseNamespace.singularController, LeaseNamespace.applicationLeadership].contains(namespace)
         guard !isReserved || self.role == .operator && !operation.kind.requestsLease else {
             throw .permissionDenied("the namespace \(namespace) is reserved for Juju's agents")

@@ -18,15 +18,22 @@ final class AccountDirectory: Sendable {
     }
 
     private let limits: APILimits
-    private let users: SharedQuota
+    private let shared: SharedQuota
+    /// The quota of the clients that log in with a certificate.
+    private let controllers: AccountQuota
     private let state: Locked<State>
 
     init(initial: [Account], limits: APILimits) {
         self.limits = limits
-        self.users = SharedQuota(limits)
-        let bucket = TokenBucket(capacity: limits.loginBurst, interval: .milliseconds(limits.loginIntervalMilliseconds))
-        self.state = .init(
-            State(accounts: Accounts(AccountTable(), initial: initial), agentLogins: bucket, failedLogins: bucket)
+        self.shared = SharedQuota(limits)
+        self.controllers = AccountQuota(.controllers, role: .admin, limits, sharing: self.shared)
+        let interval = Duration.milliseconds(limits.loginIntervalMilliseconds)
+        self.state = Locked(
+            State(
+                accounts: Accounts(AccountTable(), initial: initial),
+                agentLogins: TokenBucket(capacity: limits.loginBurst, interval: interval),
+                failedLogins: TokenBucket(capacity: limits.loginBurst == 0 ? 10 : limits.loginBurst, interval: interval)
+            )
         )
     }
 
@@ -47,32 +54,27 @@ final class AccountDirectory: Sendable {
         end: @escaping @Sendable (_ reason: String) -> Void
     ) throws(RPCFailure) -> APIClient? {
         guard let tag = EntityTag(login.tag) else { return nil }
-        let result = self.state.withLock { state -> Result<APIClient?, RPCFailure> in
-            var (account, quota): (APIAccount?, AccountQuota?)
+        return try self.state.withLock { state throws(RPCFailure) -> APIClient? in
+            var (account, quota): (APIAccount?, AccountQuota) = (nil, self.controllers)
             if tag.kind == .controller {
-                guard let controller, tag.name == "\(controller)" else { return .success(nil) }
+                guard let controller, tag.name == "\(controller)" else { return nil }
             } else {
                 account = state.accounts.accounts(token: login.token).first { $0.permitsLogin(as: tag) }
-                guard let account else { return .success(nil) }
-                if account.role != .admin {
-                    quota =
-                        state.quotas[account.name]
-                        ?? AccountQuota(self.limits, sharing: account.role == .user ? self.users : nil)
-                }
+                guard let account else { return nil }
+                quota =
+                    state.quotas[account.name]
+                    ?? AccountQuota(
+                        AccountID(accountName: account.name),
+                        role: account.role,
+                        self.limits,
+                        sharing: self.shared
+                    )
                 state.quotas[account.name] = quota
                 guard !tag.isAgent || self.limits.loginBurst == 0 || state.agentLogins.take(now: .sinceBoot()) else {
-                    return .failure(.tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds))
-                }
-                // The log-in and one HTTP request would run even if the account has used up its budget.
-                if let delay = quota?.requests.charge(0), delay > .seconds(1) {
-                    return .failure(
-                        .tryAgain("the account has exceeded its rate", retryAfter: Int(delay.wholeMilliseconds))
-                    )
-                }
-                guard quota?.addConnection() ?? true else {
-                    return .failure(.tooManyConnections(self.limits.accountConnections))
+                    throw .tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds)
                 }
             }
+            try quota.addConnection()
             let client = APIClient(
                 tag: tag,
                 account: account,
@@ -81,20 +83,19 @@ final class AccountDirectory: Sendable {
                 wantsBriefResults: login.wantsBriefResults
             )
             state.clients[connection.id] = (client, end)
-            return .success(client)
+            return client
         }
-        return try result.get()
     }
 
     /// Counts a log-in with wrong credentials, and returns its error. Correct log-ins do not count against the same limit, because
     /// anyone could then lock out all clients.
     func loginFailed() -> RPCFailure {
-        self.limits.loginBurst == 0 || self.state.withLock { $0.failedLogins.take(now: .sinceBoot()) }
+        self.state.withLock { $0.failedLogins.take(now: .sinceBoot()) }
             ? .wrongCredentials : .tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds)
     }
 
     func connectionClosed(_ id: UInt64) {
-        self.state.withLock { $0.clients.removeValue(forKey: id) }?.client.quota?.removeConnection()
+        self.state.withLock { $0.clients.removeValue(forKey: id) }?.client.quota.removeConnection()
     }
 
     /// Disconnects the clients that have logged in with a certificate.
@@ -117,7 +118,7 @@ final class AccountDirectory: Sendable {
                 initial: initial ?? old.initial
             )
             state.accounts = accounts
-            state.quotas = state.quotas.filter { accounts.byName[$0.key] != nil }
+            state.quotas = state.quotas.filter { accounts.byName[$0.key]?.role == $0.value.role }
             // A joining host needs the response of the call that removes its account. That call checks the account itself.
             return state.clients.values.filter {
                 !$0.client.isJoining && $0.client.account.map { accounts.byName[$0.name] != $0 } ?? false

@@ -1,121 +1,132 @@
+import DequeModule
+import Fairness
 import Leases
 import RPC
-import Synchronization
 import Utilities
 
-/// What all accounts of the role `user` use together on this controller. Thread-safe.
+/// What all accounts use together on this controller. Thread-safe.
 final class SharedQuota: Sendable {
-    fileprivate let requests: BudgetGroup
-    fileprivate let scans: BudgetGroup
-    fileprivate let waits = Atomic(0)
+    /// All accounts together can have this many times the waits of one.
+    fileprivate static let accountsWithAllWaits = 10
 
-    init(_ limits: APILimits) {
-        self.requests = BudgetGroup(atFullRate: limits.usersAtFullRate)
-        self.scans = BudgetGroup(atFullRate: limits.usersAtFullRate)
-    }
+    /// The scans of the accounts with the role `user`.
+    fileprivate let scans: BudgetGroup
+    fileprivate let connections = Locked(AccountUsage())
+    fileprivate let waits = Locked(AccountUsage())
+
+    init(_ limits: APILimits) { self.scans = BudgetGroup(atFullRate: limits.usersAtFullRate) }
 }
 
-/// What all connections of one account use on this controller. Administrators have no quota. Thread-safe.
+/// What all connections of one account use on this controller. Thread-safe.
 final class AccountQuota: Sendable {
-    private struct State {
-        var connections = 0
-        var waits = 0
-        /// An estimate of the account's current usage: `counted`, plus what the account has requested since then.
-        var usage = Usage()
-        /// The account's usage when this controller last counted it, or `nil` if it has not done so yet.
-        var counted: Usage?
-        var wasRejected = false
+    /// The leases and pins that the account has requested, but that the local replica does not contain yet.
+    private struct Reservations {
+        var total = Usage()
+        /// The reservations of finished calls. Each ends when the replica has applied the log entry at `index`.
+        var finished = Deque<(index: UInt64, usage: Usage)>()
+
+        mutating func remove(_ usage: Usage) {
+            self.total.leases -= usage.leases
+            self.total.pins -= usage.pins
+        }
     }
 
-    /// Accounts that had to wait continue together at this interval, so that their operations and reads share log entries.
-    /// Otherwise they could cause hundreds of entries a second, and each operation of another client would wait for one.
-    private static let step = Duration.milliseconds(50)
-
-    let requests: ClientBudget
-    /// Scans have their own budget, so that they do not delay the account's extensions.
-    let scans: ClientBudget
+    let id: AccountID
+    let role: Role
+    let connections: ConnectionGroup
+    /// The rate for operations, if the operator has set one.
+    let operations: ClientBudget?
+    let scans: ClientBudget?
     /// Runs the account's scans, and charges their time to `scans`.
-    let executor: ReadExecutor
-    private let shared: SharedQuota?
+    let scanExecutor: ReadExecutor
+    let shortExecutor = ReadExecutor(charging: nil, on: ReadExecutor.shortThreads)
+    private let shared: SharedQuota
     private let limits: APILimits
-    private let state = Locked(State())
+    private let reservations = Locked(Reservations())
 
-    init(_ limits: APILimits, sharing shared: SharedQuota?) {
+    init(_ id: AccountID, role: Role, _ limits: APILimits, sharing shared: SharedQuota) {
+        self.id = id
+        self.role = role
         self.shared = shared
         self.limits = limits
-        self.requests = ClientBudget(
-            bytesPerSecond: limits.accountBytesPerSecond,
-            memoryBytes: limits.accountMemoryBytes,
-            group: shared?.requests,
-            step: Self.step
-        )
-        self.scans = ClientBudget(
+        self.connections = ConnectionGroup(id: id, memoryBytes: limits.accountMemoryBytes)
+        let hasRate = role != .admin && limits.accountBytesPerSecond > 0
+        self.operations = hasRate ? ClientBudget(bytesPerSecond: limits.accountBytesPerSecond) : nil
+        // Scans that had to wait continue together, so that they share a read index.
+        let scans = ClientBudget(
             bytesPerSecond: limits.accountScanBytesPerSecond,
-            group: shared?.scans,
-            step: Self.step
+            group: role == .user ? shared.scans : nil,
+            step: .milliseconds(50)
         )
-        self.executor = ReadExecutor(charging: self.scans)
+        self.scans = role == .admin ? nil : scans
+        self.scanExecutor = ReadExecutor(charging: self.scans)
     }
 
-    var isShared: Bool { self.shared != nil }
+    /// Counts a connection, or throws if there are too many.
+    func addConnection() throws(RPCFailure) {
+        guard self.role != .admin else { return }
+        try self.add(
+            1,
+            "connections",
+            to: self.shared.connections,
+            limit: self.limits.accountConnections,
+            total: self.limits.server.connections
+        )
+    }
 
-    /// Counts a connection, or returns false if there are too many.
-    func addConnection() -> Bool { self.add(1, to: \.connections, limit: self.limits.accountConnections) }
+    func removeConnection() { if self.role != .admin { self.shared.connections.withLock { $0.add(-1, to: self.id) } } }
 
-    func removeConnection() { self.state.withLock { $0.connections -= 1 } }
-
-    /// Counts waits, or throws if there are too many. The account can always use a hundredth of its limit, whatever other users do.
+    /// Counts waits, or throws if there are too many.
     func addWaits(_ count: Int) throws(RPCFailure) {
-        let isExhausted =
-            (self.shared?.waits.load(ordering: .relaxed) ?? 0) >= self.limits.usersAtFullRate * self.limits.accountWaits
-        let limit = isExhausted ? self.limits.accountWaits / 100 : self.limits.accountWaits
-        guard self.add(count, to: \.waits, limit: limit) else {
-            throw .tryAgain(
-                isExhausted
-                    ? "the users of this controller have too many waits"
-                    : "the account has reached its limit of \(limit) waits",
-                retryAfter: 5_000
-            )
-        }
-        self.shared?.waits.add(count, ordering: .relaxed)
+        let limit = self.limits.accountWaits
+        try self.add(
+            count,
+            "waits",
+            to: self.shared.waits,
+            limit: limit,
+            total: SharedQuota.accountsWithAllWaits * limit
+        )
     }
 
-    func removeWaits(_ count: Int) {
-        self.state.withLock { $0.waits -= count }
-        self.shared?.waits.subtract(count, ordering: .relaxed)
-    }
+    func removeWaits(_ count: Int) { self.shared.waits.withLock { $0.add(-count, to: self.id) } }
 
-    /// Counts new leases and pins before they are requested. Throws if the account would have too many.
-    func add(_ new: Usage) throws(RPCFailure) {
-        guard self.add(new.leases, to: \.usage.leases, limit: self.limits.accountLeases) else {
-            self.state.withLock { $0.wasRejected = true }
-            throw .quotaExceeded(self.limits.accountLeases, "leases", setting: "account-leases")
-        }
-        guard self.add(new.pins, to: \.usage.pins, limit: self.limits.accountPins) else {
-            self.state.withLock { $0.wasRejected = true }
-            throw .quotaExceeded(self.limits.accountPins, "pins", setting: "account-pins")
+    private func add(_ count: Int, _ unit: String, to usage: Locked<AccountUsage>, limit: Int, total: Int)
+        throws(RPCFailure)
+    {
+        try usage.withLock { usage throws(RPCFailure) in
+            guard usage[self.id] + count <= limit else {
+                throw .tryAgain("the account has reached its limit of \(limit) \(unit)", retryAfter: 1_000)
+            }
+            guard isWithinFairShare(usage[self.id] + count - 1, free: total - usage.total - count + 1) else {
+                throw .tryAgain("the account uses its whole share of this controller's \(unit)", retryAfter: 1_000)
+            }
+            usage.add(count, to: self.id)
         }
     }
 
-    /// Whether the account's leases and pins should be counted. This reads all leases, so it is done only after the first request,
-    /// after a rejected one, and after requests for a twentieth of a limit.
-    var needsCount: Bool {
-        self.state.withLock { state in
-            guard let counted = state.counted else { return state.wasRejected || state.usage != Usage() }
-            return state.wasRejected || state.usage.leases - counted.leases > self.limits.accountLeases / 20
-                || state.usage.pins - counted.pins > self.limits.accountPins / 20
+    /// Reserves new leases and pins before they are requested. Throws if the account would have too many.
+    ///
+    /// - Parameter held: what the account holds according to a replica that has applied the log entry at `appliedIndex`.
+    func reserve(_ new: Usage, held: Usage, appliedIndex: UInt64) throws(RPCFailure) {
+        try self.reservations.withLock { reserved throws(RPCFailure) in
+            while let first = reserved.finished.first, first.index <= appliedIndex {
+                reserved.remove(reserved.finished.removeFirst().usage)
+            }
+            if new.leases > 0, held.leases + reserved.total.leases + new.leases > self.limits.accountLeases {
+                throw .quotaExceeded(self.limits.accountLeases, "leases", setting: "account-leases")
+            }
+            if new.pins > 0, held.pins + reserved.total.pins + new.pins > self.limits.accountPins {
+                throw .quotaExceeded(self.limits.accountPins, "pins", setting: "account-pins")
+            }
+            reserved.total.leases += new.leases
+            reserved.total.pins += new.pins
         }
     }
 
-    func setUsage(_ usage: Usage) {
-        self.state.withLock { ($0.usage, $0.counted, $0.wasRejected) = (usage, usage, false) }
-    }
-
-    private func add(_ count: Int, to value: WritableKeyPath<State, Int>, limit: Int) -> Bool {
-        self.state.withLock { state in
-            guard count == 0 || state[keyPath: value] + count <= limit else { return false }
-            state[keyPath: value] += count
-            return true
-        }
+    /// Ends the reservation of a call as soon as the local replica contains its outcomes.
+    func endReservation(_ usage: Usage, after outcomes: [OperationOutcome]) {
+        guard usage != Usage() else { return }
+        let index = outcomes.lazy.compactMap { if case .applied(_, let index) = $0 { index } else { nil } }.max()
+        self.reservations.withLock { if let index { $0.finished.append((index, usage)) } else { $0.remove(usage) } }
     }
 }

@@ -46,7 +46,7 @@ extension Facade.Method {
     /// - Parameter action: describes the change in the audit log. `nil` if the method changes nothing.
     fileprivate static func certificates(
         _ action: String?,
-        knowing known: Set<String> = [],
+        knowing known: [String] = [],
         _ body: @escaping @Sendable (CertificateStore, Fields) throws -> Void
     ) -> Self {
         .task { call async throws(RPCFailure) in

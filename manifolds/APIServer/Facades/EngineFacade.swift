@@ -38,7 +38,7 @@ extension Facade.Method {
     ///   - injectsFault: whether the method is available only if the configuration allows fault injection.
     fileprivate static func engine(
         _ method: String,
-        knowing known: Set<String>,
+        knowing known: [String],
         requiring required: String? = nil,
         injectsFault: Bool = false
     ) -> Self {

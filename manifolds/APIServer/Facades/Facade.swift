@@ -1,6 +1,7 @@
 import HoldfastResources
 import NIOCore
 import RPC
+import Utilities
 
 /// A group of API methods with a name and a version. As in Juju, clients name the facade, its version and the method in
 /// each call.

@@ -1,4 +1,5 @@
 import ClusterIdentity
+import DependencyEngine
 import HoldfastResources
 import Leases
 import NIOCore
@@ -122,20 +123,16 @@ extension Leadership {
         }
         let key = LeaseKey(namespace: Self.namespace, model: call.model, name: application)
         let operation = LeaseOperation(id: call.client.operationIDs.next(), notAfter: .zero, command: command(key))
-        call.services.perform(
-            LeaseCall(operations: [operation], timeout: .seconds(5), cancellation: call.cancellation) {
-                operations,
-                outcomes in
-                call.services.audit.record(operations, outcomes, call.client)
-                var result = JSONObject()
-                switch outcomes[0] {
-                case .applied(.pinned, _): break
-                case let outcome: result = RPCFailure(claim: outcome, denied: "")?.asItem ?? [:]
-                }
-                result["application-name"] = .string(application)
-                reply.succeed(["results": [.object(result)]])
+        call.perform([operation], timeout: .seconds(5)) { operations, outcomes in
+            call.services.audit.record(operations, outcomes, call.client)
+            var result = JSONObject()
+            switch outcomes[0] {
+            case .applied(.pinned, _): break
+            case let outcome: result = RPCFailure(claim: outcome, denied: "")?.asItem ?? [:]
             }
-        )
+            result["application-name"] = .string(application)
+            reply.succeed(["results": [.object(result)]])
+        }
     }
 
     /// Returns the entities that pin each application. An agent receives only its own application.
@@ -218,17 +215,15 @@ extension FacadeCall {
                 method: list == "claims" ? "Singular.Claim" : "ClaimLeadership"
             )
         }
+        try self.client.checkRate(of: operations, raft: self.services.raft.current)
         // Juju's clients send no time-out, so all their claims get this one.
-        let call = LeaseCall(operations: operations, timeout: .seconds(5), cancellation: self.cancellation) {
-            _,
-            outcomes in
+        self.perform(operations, timeout: .seconds(5)) { _, outcomes in
             reply.succeed {
                 $0.writeResults(outcomes, invalid) { text, outcome in
                     text.writeJSON(.object(RPCFailure(claim: outcome, denied: denied)?.asItem ?? [:]))
                 }
             }
         }
-        self.services.perform(call)
     }
 }
 

@@ -60,11 +60,11 @@ extension Facade.Method {
     ///     and `not-after-ms` of an item then describe the earlier operation, not the new one.
     ///   - command: creates the command of an operation from an item.
     fileprivate static func operations(
-        knowing known: Set<String>,
+        knowing known: [String],
         isQuery: Bool = false,
         _ command: @escaping @Sendable (LeaseItem, FacadeCall) throws(RPCFailure) -> LeaseCommand
     ) -> Self {
-        let known = known.union(["operation-id", "not-after-ms"])
+        let known = known + ["operation-id", "not-after-ms"]
         return .callback { call, reply throws(RPCFailure) in
             let bulk = try BulkParameters(call.parameters)
             let globalTime = call.services.globalTime
@@ -77,55 +77,76 @@ extension Facade.Method {
                     token: try item.fields.token()
                 )
             }
-            try call.client.authorize(operations, raft: call.services.raft.current)
-            call.services.perform(
-                operations,
-                invalid,
-                by: call.client,
-                timeout: bulk.timeout,
-                cancellation: call.cancellation,
-                reply
-            )
+            do throws(RPCFailure) {
+                try call.perform(operations, invalid, timeout: bulk.timeout, reply)
+            } catch  where error.code == RPCFailure.quotaCode {
+                // The local replica may lack a recent revoke, so decide again when it is up to date.
+                Task(executorPreference: call.client.quota.shortExecutor) {
+                    let deadline = ContinuousClock.now + bulk.timeout
+                    do throws(RPCFailure) {
+                        _ = try await call.services.read(timeout: bulk.timeout) { try await $0.check([], timeout: $1) }
+                        try call.perform(operations, invalid, timeout: deadline - .now, reply)
+                    } catch {
+                        call.services.audit.record(
+                            error,
+                            call.client,
+                            method: operations[0].kind == .pin ? "Lease.Pin" : "Lease.Claim"
+                        )
+                        reply.fail(error)
+                    }
+                }
+            }
         }
     }
 }
 
-extension APIServices {
-    /// Performs operations that are already authorized, and replies with the outcomes of all items.
-    func perform(
+extension FacadeCall {
+    /// Authorizes and performs operations, and replies with the outcomes of all items.
+    fileprivate func perform(
         _ operations: [LeaseOperation],
-        _ invalid: InvalidItems = InvalidItems(),
-        by client: APIClient,
+        _ invalid: InvalidItems,
         timeout: Duration,
-        cancellation: CancellationToken,
         _ reply: RPCReply
-    ) {
-        // Check the kind first, because the call of `includes` copies the operation.
-        let isAudited = operations.indices.contains {
-            !operations[$0].kind.requestsLease && AuditLog.includes(operations[$0])
-        }
-        let isBrief = client.wantsBriefResults
-        let call = LeaseCall(operations: operations, timeout: timeout, cancellation: cancellation) {
-            operations,
-            outcomes in
+    ) throws(RPCFailure) {
+        let (client, services) = (self.client, self.services)
+        let reserved = try client.authorize(operations, raft: services.raft.current)
+        let isAudited = operations.contains(where: AuditLog.includes)
+        self.perform(operations, timeout: timeout) { operations, outcomes in
+            client.quota.endReservation(reserved, after: outcomes)
             // Do not encode the response or log here, because the current thread is often Raft's event loop, which must
             // not be blocked. The closure runs later, on the event loop of the connection.
             let result = RPCResult.writing { text in
                 text.writeResults(
                     operations.indices,
                     invalid,
-                    globalTime: self.globalTime,
-                    lastID: self.currentIdentity.lastID
+                    globalTime: services.globalTime,
+                    lastID: services.currentIdentity.lastID
                 ) {
-                    $0.writeOutcome(outcomes[$1], of: operations[$1], isBrief: isBrief)
+                    $0.writeOutcome(outcomes[$1], of: operations[$1], isBrief: client.wantsBriefResults)
                 }
             }
             guard isAudited else { return reply.complete(.success(result)) }
-            Task(executorPreference: ReadExecutor.short) {
-                self.audit.record(operations, outcomes, client)
+            Task(executorPreference: client.quota.shortExecutor) {
+                services.audit.record(operations, outcomes, client)
                 reply.complete(.success(result))
             }
         }
-        if client.quota == nil { self.perform(call) } else { self.performInParts(call) }
+    }
+
+    /// Passes operations that are already authorized to the lease manager; see `LeaseCall`.
+    func perform(
+        _ operations: [LeaseOperation],
+        timeout: Duration,
+        completion: @escaping @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
+    ) {
+        self.services.perform(
+            LeaseCall(
+                operations: operations,
+                account: self.client.quota.id,
+                timeout: timeout,
+                cancellation: self.cancellation,
+                completion: completion
+            )
+        )
     }
 }

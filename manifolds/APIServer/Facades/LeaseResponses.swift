@@ -1,4 +1,4 @@
-package import HoldfastResources
+import HoldfastResources
 package import Leases
 import NIOCore
 package import RPC
@@ -117,26 +117,23 @@ extension JSONWriter {
 
     /// Appends the result of one operation, as a JSON object.
     ///
-    /// - Parameters:
-    ///   - operation: a closure, so that a brief result needs no copy of the operation.
-    ///   - isBrief: see `APIClient.wantsBriefResults`.
-    @inline(__always)
+    /// - Parameter isBrief: see `APIClient.wantsBriefResults`.
     package mutating func writeOutcome(
         _ outcome: OperationOutcome,
-        of operation: @autoclosure () -> LeaseOperation,
+        of operation: LeaseOperation,
         isBrief: Bool = false
     ) {
         guard isBrief, case .applied(.granted(let grant), _) = outcome else {
-            return self.writeCompleteOutcome(outcome, of: operation())
+            return self.writeCompleteOutcome(outcome, of: operation)
         }
         self.writeStaticString("{\"outcome\":\"applied\"")
         self.writeTerms(of: grant)
-        if operation().needsRenewal { self.writeNextRenewal(of: grant) }
+        if operation.needsRenewal { self.writeNextRenewal(of: grant) }
         self.writeStaticString("}")
     }
 
     private mutating func writeCompleteOutcome(_ outcome: OperationOutcome, of operation: LeaseOperation) {
-        self.writeMember("{\"lease\":", operation.leaseName)
+        self.writeMember("{\"lease\":", operation.command.key.name)
         var id = operation.id
         var notAfter: GlobalTime? = operation.notAfter == .zero ? nil : operation.notAfter
         if operation.kind == .resolve, case .resolve(_, let queried, _) = operation.command {
@@ -144,7 +141,7 @@ extension JSONWriter {
         }
         switch outcome {
         case .applied(let result, _):
-            self.writeResult(result?.completed(with: operation), of: operation)
+            self.writeResult(result, of: operation)
         case .rejected(let rejection):
             // If the query `Resolve` was rejected, the outcome of the operation that it asks about is still unknown.
             let rejected: StaticString =

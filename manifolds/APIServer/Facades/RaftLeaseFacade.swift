@@ -71,6 +71,7 @@ private enum RaftLease {
                 let (remaining, earlier) = (items, results)
                 let submission = Submission(
                     operation: operation,
+                    assessment: raft.read { $0.assess(operation) },
                     deadline: now + Self.commandTimeout,
                     cancellation: call.cancellation
                 ) { outcome in
@@ -85,7 +86,7 @@ private enum RaftLease {
                         )
                     }
                 }
-                return operations.submit([submission], expiriesFrom: raft, now: now)
+                return operations.submit([submission])
             } catch {
                 results.append(error)
             }

@@ -12,7 +12,7 @@ struct Fields: Sendable {
     ///   - known: the allowed fields. All other fields are rejected, so that a misspelt option is not ignored. `nil`
     ///     allows all fields. The facades for Juju's clients pass `nil`, because newer clients send additional fields.
     ///   - what: the name of the object in error messages.
-    init(_ value: JSONValue, knowing known: Set<String>?, of what: String = "the parameters") throws(RPCFailure) {
+    init(_ value: JSONValue, knowing known: [String]?, of what: String = "the parameters") throws(RPCFailure) {
         switch value {
         case .object(let object): self.object = object
         case .null: self.object = JSONObject()
@@ -26,7 +26,7 @@ struct Fields: Sendable {
     }
 
     private func value(_ key: String) -> JSONValue? {
-        guard let value = self.object[key], value != .null else { return nil }
+        guard let value = self.object[key], !value.isNull else { return nil }
         return value
     }
 
@@ -43,7 +43,7 @@ struct Fields: Sendable {
                     : "\"\(key)\" must have from \(bytes.lowerBound) to \(bytes.upperBound) bytes, not \(length)"
             )
         }
-        guard !text.unicodeScalars.contains(where: { $0.properties.generalCategory == .control }) else {
+        guard !text.unicodeScalars.contains(where: { $0.value < 0x20 || (0x7f...0x9f).contains($0.value) }) else {
             throw .notValid("\"\(key)\" must not contain control characters")
         }
         return text
@@ -58,7 +58,7 @@ struct Fields: Sendable {
     /// `unit` is a plural for error messages, for example `milliseconds`.
     func whole(_ key: String, in range: ClosedRange<Int64>, unit: String) throws(RPCFailure) -> Int64? {
         guard let value = self.value(key) else { return nil }
-        let outOfRange = "\"\(key)\" must be from \(range.lowerBound) to \(range.upperBound)"
+        var outOfRange: String { "\"\(key)\" must be from \(range.lowerBound) to \(range.upperBound)" }
         let number: Int64
         switch value {
         case .int(let int): number = int

@@ -52,11 +52,11 @@ struct PageParameters: Sendable {
         timeouts: ClosedRange<Int64>,
         defaultTimeout: Int64,
         unit: String,
-        knowing more: Set<String> = []
+        knowing more: [String] = []
     ) throws(RPCFailure) {
         let fields = try Fields(
             call.parameters,
-            knowing: more.union(["namespace", "model", "prefix", "after", "limit", "timeout-ms"])
+            knowing: more + ["namespace", "model", "prefix", "after", "limit", "timeout-ms"]
         )
         self.fields = fields
         self.timeout = try fields.timeout(in: timeouts, default: defaultTimeout)
@@ -81,8 +81,8 @@ struct LeaseItem: Sendable {
     /// - Parameters:
     ///   - known: the fields that are allowed in addition to `lease`, `namespace` and `model`.
     ///   - model: the cluster's only model. Throws if the item names another one.
-    init(_ value: JSONValue, knowing known: Set<String> = [], model: String) throws(RPCFailure) {
-        let known = known.union(["lease", "namespace", "model"])
+    init(_ value: JSONValue, knowing known: [String] = [], model: String) throws(RPCFailure) {
+        let known = ["lease", "namespace", "model"] + known
         let fields = try Fields(value, knowing: known, of: "an item of \"leases\"")
         self.key = try fields.leaseKey(model: model)
         self.fields = fields
@@ -113,7 +113,7 @@ struct LeaseItem: Sendable {
         return .changed(since: token.rawValue)
     }
 
-    static let claimFields: Set<String> = [
+    static let claimFields: [String] = [
         "holder", "instance", "value", "duration-ms", "session", "priority", "hand-over",
     ]
 
@@ -209,14 +209,9 @@ extension Fields {
         return name
     }
 
-    /// Returns the name, the instance or the value of a holder.
+    /// Returns the name, the instance or the value of a holder. It contains no separator, because those are control characters.
     func holderPart(_ key: String) throws(RPCFailure) -> String? {
-        let text = try self.text(key, bytes: LeaseCallLimits.nameBytes)
-        // A separator in the text would begin another part. The replicas reject all other control characters.
-        if let text, text.utf8.contains(where: Holder.isSeparator) {
-            throw .notValid("\"\(key)\" contains a control character")
-        }
-        return text
+        try self.text(key, bytes: LeaseCallLimits.nameBytes)
     }
 
     func token() throws(RPCFailure) -> FencingToken? {

@@ -26,7 +26,6 @@ final class APISession: RPCHandler {
     private let cancellation = CancellationToken()
     /// This token is cancelled when the connection closes or the server stops.
     private let waitCancellation = CancellationToken()
-    private let combiner: CallCombiner
     private let timer = Locked<Scheduled<Void>?>(nil)
 
     init(
@@ -43,9 +42,6 @@ final class APISession: RPCHandler {
         self.services = services
         self.registry = registry
         self.state = Locked(StateMachine(limits: limits, now: .now()))
-        self.combiner = CallCombiner(eventLoop: connection.eventLoop) { [cancellation] in
-            services.perform($0, cancellation: cancellation)
-        }
         services.meter.opened(route)
         self.checkTimeout()
         services.gate.add(connection.id) { [state, waitCancellation] in
@@ -57,7 +53,6 @@ final class APISession: RPCHandler {
     // MARK: Requests
 
     func handle(_ request: RPCRequest, reply: RPCReply) {
-        self.combiner.startWaiting()
         let name = RPCCallName(facade: request.facade, version: request.version, method: request.method)
         let reply = self.services.meter.counting(name, reply)
         guard self.services.gate.isOpen else { return reply.fail(.stopping) }
@@ -80,10 +75,9 @@ final class APISession: RPCHandler {
             let method = try self.registry.method(request, for: client)
             let kind = method.kind(of: request)
             var reply = reply
-            if kind == .wait, let quota = client.quota {
+            if kind == .wait {
+                let quota = client.quota
                 let count = method.waitCount(request.params)
-                // Even a rejected wait was parsed, which costs more than its few bytes.
-                _ = quota.requests.charge(128 * count)
                 try quota.addWaits(count)
                 reply = RPCReply { [reply] result in
                     quota.removeWaits(count)
@@ -105,32 +99,6 @@ final class APISession: RPCHandler {
 
     func kind(of request: RPCRequest) -> RPCCallKind {
         self.client.flatMap { try? self.registry.method(request, for: $0) }?.kind(of: request) ?? .ordinary
-    }
-
-    func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> (
-        @Sendable (RPCReply) -> Void
-    )? {
-        guard let method = BulkFastPath.Method(call), self.services.gate.isOpen, let client = self.client,
-            Facade.lease.admits(client)
-        else { return nil }
-        guard
-            let (operations, timeout) = BulkFastPath.read(
-                method,
-                parameters,
-                model: self.model,
-                now: self.services.globalTime,
-                ids: client.operationIDs
-            )
-        else { return nil }
-        return { reply in
-            do throws(RPCFailure) { try client.authorize(operations, raft: self.services.raft.current) } catch {
-                self.services.audit.record(error, client, method: "Lease.\(method.name.method)")
-                return self.services.meter.counting(method.name, reply).fail(error)
-            }
-            if self.combiner.add(operations, timeout: timeout, isBrief: client.wantsBriefResults, reply) { return }
-            let reply = self.services.meter.counting(method.name, reply)
-            self.services.perform(operations, by: client, timeout: timeout, cancellation: self.cancellation, reply)
-        }
     }
 
     // MARK: Plain HTTP
@@ -187,18 +155,15 @@ final class APISession: RPCHandler {
         }
         let login: Login
         do { login = try Login(request.params) } catch { return fail(error) }
-        // Large requests arrive on another thread, and `RPCConnectionInfo.logIn` needs the event loop.
-        self.connection.eventLoop.execute {
-            self.logIn(login) { result in
-                switch result {
-                case .success(let client):
-                    reply.succeed(
-                        .object(
-                            login.welcome(client, route: self.route, services: self.services, registry: self.registry)
-                        )
+        self.logIn(login) { result in
+            switch result {
+            case .success(let client):
+                reply.succeed(
+                    .object(
+                        login.welcome(client, route: self.route, services: self.services, registry: self.registry)
                     )
-                case .failure(let failure): fail(failure)
-                }
+                )
+            case .failure(let failure): fail(failure)
             }
         }
     }
@@ -237,7 +202,7 @@ final class APISession: RPCHandler {
                 throw .unknownModel(model)
             }
             self.state.withLock { $0.loggedIn(as: client, now: .now()) }
-            self.connection.logIn(client.quota?.requests)
+            self.connection.logIn(client.quota.connections)
             // The timer is still set to the time limit for the log-in. Set it again: an agent must now call
             // `Pinger.Ping` in time, and a user has no time limit.
             self.checkTimeout()
@@ -294,9 +259,9 @@ final class APISession: RPCHandler {
             return reply.fail(.stopping)
         }
         let (state, gate) = (self.state, self.services.gate)
-        let budget = kind == .ordinary ? nil : call.client.quota?.scans
+        let budget = kind == .ordinary ? nil : call.client.quota.scans
         let task = Task(
-            executorPreference: kind == .ordinary ? ReadExecutor.short : call.client.quota?.executor ?? .unlimited
+            executorPreference: kind == .ordinary ? call.client.quota.shortExecutor : call.client.quota.scanExecutor
         ) {
             do throws(RPCFailure) {
                 try await call.waitForScanBudget(budget, isWatch: kind == .wait)

@@ -182,17 +182,6 @@
     /// object and returns false.
     package mutating func moveToNextMember() throws(JSONError) -> Bool { try self.hasMore(closing: UInt8(ascii: "}")) }
 
-    /// The unread part of the text, without the closing brace at its end. `nil` if the text does not end with one.
-    var restBeforeLastBrace: UnsafeBufferPointer<UInt8>? {
-        guard let end = self.bytes.lastIndex(where: { !Self.isWhiteSpace($0) }),
-            end >= self.index, self.bytes[end] == UInt8(ascii: "}")
-        else { return nil }
-        return UnsafeBufferPointer(rebasing: self.bytes[self.index..<end])
-    }
-
-    /// The number of bytes that have not been read yet.
-    package var remainingCount: Int { self.bytes.count - self.index }
-
     /// Moves to the first element of an array or the first member of an object, and returns true. If the array or
     /// object is empty, moves to the position after it and returns false. `closing` is `]` for an array and `}` for an
     /// object.

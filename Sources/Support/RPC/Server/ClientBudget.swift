@@ -2,7 +2,7 @@ import HeapModule
 import Synchronization
 package import Utilities
 
-/// Limits the total rate of requests and the total memory of several connections, such as those of one account. Thread-safe.
+/// Limits the total rate of work of several connections, such as those from one address. Thread-safe.
 ///
 /// Work is measured in bytes. Requests and new connections count as a fixed number of bytes, in addition to their size.
 package final class ClientBudget: Sendable {
@@ -15,19 +15,19 @@ package final class ClientBudget: Sendable {
     private let bucket: Locked<TokenBucket>
     private let group: BudgetGroup?
     private let step: Duration?
-    private let memoryLimit: Int
-    private let memory = Atomic(0)
+    private let bytesPerSecond: Int
+    private let logins = Atomic(0)
     private let delays = Atomic(0)
 
     /// Creates a budget that allows bursts of two seconds' worth of bytes.
     ///
     /// - Parameter step: if set, `charge` lengthens each wait so that it ends when the system's uptime is a multiple of `step`.
     ///   Clients that wait then continue at the same moment.
-    package init(bytesPerSecond: Int, memoryBytes: Int = .max, group: BudgetGroup? = nil, step: Duration? = nil) {
+    package init(bytesPerSecond: Int, group: BudgetGroup? = nil, step: Duration? = nil) {
         self.bucket = .init(TokenBucket(capacity: 2 * bytesPerSecond, interval: .seconds(1) / bytesPerSecond))
         self.group = group
         self.step = step
-        self.memoryLimit = memoryBytes
+        self.bytesPerSecond = bytesPerSecond
     }
 
     /// Counts work, and returns how long the client must wait before it can continue.
@@ -42,6 +42,17 @@ package final class ClientBudget: Sendable {
 
     package func refund(_ bytes: Int) { self.bucket.withLock { $0.refund(bytes) } }
 
+    /// Refunds the cost of a connection whose client has logged in. So only clients without an account use up the budget.
+    func refundLogin() {
+        self.refund(Self.connectionBytes)
+        self.logins.add(1, ordering: .relaxed)
+    }
+
+    /// The total time that `refundLogin` has refunded. When it grows, the delays that `charge` has returned become that much shorter.
+    var refundedTime: Duration {
+        .seconds(Self.connectionBytes) / self.bytesPerSecond * self.logins.load(ordering: .relaxed)
+    }
+
     /// When the budget will be in the same state as a new one.
     fileprivate var fullAt: Uptime { self.bucket.withLock { $0.fullAt } }
 
@@ -50,12 +61,6 @@ package final class ClientBudget: Sendable {
 
     /// Returns how often a client had to wait since the last call.
     package func takeDelayCount() -> Int { self.delays.exchange(0, ordering: .relaxed) }
-
-    /// Changes the amount of used memory. Returns false if it is above the limit.
-    @discardableResult
-    func addMemory(_ bytes: Int) -> Bool {
-        self.memory.add(bytes, ordering: .relaxed).newValue <= self.memoryLimit
-    }
 }
 
 /// Limits the total rate of several budgets, and divides it equally among those that are in use. Thread-safe.

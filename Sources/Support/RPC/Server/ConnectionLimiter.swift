@@ -1,7 +1,7 @@
 import DequeModule
 import NIOCore
 
-/// Pauses a connection while its client has used up its budget. This handler comes before the TLS handler, so that it also
+/// Pauses a connection before its log-in while its address has used up its budget. This handler comes before the TLS handler, so that it also
 /// delays the work of TLS. Use it only on the channel's event loop.
 final class ConnectionLimiter: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
@@ -17,6 +17,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     /// The client's IP address.
     let address: String
     private(set) var isLoggedIn = false
+    private(set) var group: ConnectionGroup?
     private let server: ServerContext
     private var context: ChannelHandlerContext?
     /// The budgets that the client's work is charged to. The connection waits for one after the other. So a client that
@@ -39,7 +40,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
 
     var isPaused: Bool { self.pause != nil }
 
-    var hasBudget: Bool { !self.budgets.isEmpty }
+    private var hasBudget: Bool { !self.budgets.isEmpty }
 
     // MARK: Channel events
 
@@ -57,7 +58,6 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         let pause = self.pause.take()
         pause?.timer.cancel()
         if self.isLoggedIn {
-            _ = self.budgets.first?.charge(max(self.unpaidBytes, 0))
             self.server.loggedOut()
         } else {
             // The delayed work was not done. Without this refund, short connections could block their address for a long time.
@@ -92,12 +92,22 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     }
 
     private func pay(_ bytes: Int, to budgets: ArraySlice<ClientBudget>) {
-        guard let budget = budgets.first, let context = self.context else { return }
+        guard let budget = budgets.first else { return }
         let delay = budget.charge(bytes)
         guard delay > .zero else { return self.pay(bytes, to: budgets.dropFirst()) }
-        let timer = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(delay)) {
+        self.wait(for: budget, delay, bytes: bytes, thenPay: budgets.dropFirst())
+    }
+
+    /// Waits in short steps, because each log-in of another client shortens the delay.
+    private func wait(for budget: ClientBudget, _ delay: Duration, bytes: Int, thenPay others: ArraySlice<ClientBudget>)
+    {
+        guard let context = self.context else { return }
+        let (step, refunded) = (min(delay, .milliseconds(100)), budget.refundedTime)
+        let timer = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(step)) {
+            let rest = delay - step - (budget.refundedTime - refunded)
+            guard rest <= .zero else { return self.wait(for: budget, rest, bytes: bytes, thenPay: others) }
             self.pause = nil
-            self.pay(bytes, to: budgets.dropFirst())
+            self.pay(bytes, to: others)
             self.charge(0)
             if !self.isPaused { self.resume(context) }
         }
@@ -114,24 +124,21 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         if isReadPostponed { context.channel.read() }
     }
 
-    /// Ends the limits for clients that have not logged in. `budget` applies instead, and is charged for the handshake.
-    /// With `nil`, the connection is never paused.
-    func logIn(budget: ClientBudget?) {
+    /// Ends the limits for clients that have not logged in.
+    func logIn(group: ConnectionGroup?) {
         guard self.context != nil, !exchange(&self.isLoggedIn, with: true) else { return }
         self.server.anonymous.remove(self.id, from: self.address)
         self.server.loggedIn()
-        for budget in self.budgets { budget.refund(ClientBudget.connectionBytes) }
-        self.budgets = budget.map { [$0] } ?? []
-        self.unpaidBytes = 0
-        self.charge(ClientBudget.connectionBytes)
+        for budget in exchange(&self.budgets, with: []) { budget.refundLogin() }
+        self.group = group
     }
 
     /// Records how much memory the connection uses for requests and responses. Returns false if the connection must be closed,
     /// because its account uses too much.
     func setMemory(_ bytes: @autoclosure () -> Int) -> Bool {
-        guard self.isLoggedIn, let budget = self.budgets.first else { return true }
+        guard let group = self.group else { return true }
         let bytes = bytes()
-        return budget.addMemory(bytes - exchange(&self.memory, with: bytes)) || bytes <= Self.smallMemory
+        return group.addMemory(bytes - exchange(&self.memory, with: bytes)) || bytes <= Self.smallMemory
     }
 
     /// Closes the socket immediately. Closing the channel would first wait for the client to end the TLS session.

@@ -214,7 +214,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
             peerCertificate: certificate,
             eventLoop: eventLoop,
             close: close,
-            logIn: { limiter.value.logIn(budget: $0) }
+            logIn: { limiter.value.logIn(group: $0) }
         )
     }
 
@@ -324,7 +324,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
             return self.write(response, to: request)
         }
         self.switchProtocol(["upgrade": protocolName, "connection": "upgrade"], context: context) { channel in
-            self.limiter.logIn(budget: nil)
+            self.limiter.logIn(group: nil)
             self.server.release(id: self.id, on: channel.eventLoop)
             return attach(channel, certificate)
         }

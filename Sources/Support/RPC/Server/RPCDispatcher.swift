@@ -31,45 +31,13 @@ final class RPCDispatcher: Sendable {
         self.limits = limits
     }
 
-    struct ParsedMessage: Sendable {
-        enum Content: Sendable {
-            /// `execute` is the result of `RPCHandler.readFrequentCall`.
-            case frequentCall(id: UInt64, execute: @Sendable (RPCReply) -> Void)
-            indirect case other(Result<RPCMessage, RPCMessageError>)
-        }
-
-        var content: Content
-        var bytes: Int
-    }
-
-    func parse(_ text: ByteBuffer) -> ParsedMessage {
-        let frequent = text.withUnsafeReadableBytes { bytes -> ParsedMessage.Content? in
-            guard let request = PlainRequest(bytes.assumingMemoryBound(to: UInt8.self)),
-                let execute = self.handler.readFrequentCall(request.name, request.parameters)
-            else { return nil }
-            return .frequentCall(id: request.id, execute: execute)
-        }
-        let content =
-            frequent ?? .other(Result { () throws(RPCMessageError) in try RPCMessage.parse(text, limits: self.limits) })
-        return ParsedMessage(content: content, bytes: text.readableBytes)
-    }
-
     /// Starts a message if it is an ordinary request. If `isDraining` is true, rejects it instead.
     ///
     /// - Parameter isAlone: whether the connection has no other ordinary request. Its response is then not collected with others.
-    func handle(_ parsed: ParsedMessage, isDraining: Bool, isAlone: Bool = false) -> Outcome {
-        switch parsed.content {
-        case .frequentCall(let id, let execute):
-            let reply = self.reply(to: id, .kebab, bytes: parsed.bytes, isAlone: isAlone)
-            if isDraining { reply.fail(.shuttingDown) } else { execute(reply) }
-            return .started
-        case .other(let message): return self.handle(message, bytes: parsed.bytes, isDraining: isDraining)
-        }
-    }
-
-    private func handle(_ parsed: Result<RPCMessage, RPCMessageError>, bytes: Int, isDraining: Bool) -> Outcome {
+    func handle(_ text: ByteBuffer, isDraining: Bool, isAlone: Bool) -> Outcome {
+        let bytes = text.readableBytes
         let message: RPCMessage
-        do { message = try parsed.get() } catch {
+        do { message = try RPCMessage.parse(text, limits: self.limits) } catch {
             guard let id = error.id else {
                 return .invalid(WebSocketViolation(.dataInconsistentWithMessage, error.description))
             }
@@ -86,15 +54,16 @@ final class RPCDispatcher: Sendable {
             return .started
         }
         let kind = self.handler.kind(of: message.request)
-        return kind == .ordinary ? self.start(message, as: kind, bytes: bytes) : .notStarted(message, kind)
+        guard kind == .ordinary else { return .notStarted(message, kind) }
+        self.start(message, as: kind, bytes: bytes, isAlone: isAlone)
+        return .started
     }
 
-    func start(_ message: RPCMessage, as kind: RPCCallKind, bytes: Int) -> Outcome {
+    func start(_ message: RPCMessage, as kind: RPCCallKind, bytes: Int, isAlone: Bool = true) {
         self.handler.handle(
             message.request,
-            reply: self.reply(to: message.request.id, message.spelling, kind: kind, bytes: bytes)
+            reply: self.reply(to: message.request.id, message.spelling, kind: kind, bytes: bytes, isAlone: isAlone)
         )
-        return .started
     }
 
     /// Returns the reply to a request of this size.

@@ -6,22 +6,11 @@ import Synchronization
 /// Answers the requests that arrive on one connection. Each connection has its own handler. So a handler can store data
 /// about the client, such as its account.
 package protocol RPCHandler: Sendable {
-    /// Handles one request. Must not block. Requests are handled one at a time and in order, except for scans. Small ones are
-    /// handled on the connection's event loop, and large ones on another thread.
+    /// Handles one request. Must not block. Requests are handled one at a time and in order, except for scans. Called on the connection's event loop.
     ///
     /// Any thread may send the response with `reply`, immediately or later. Responses may be sent in another order than
     /// their requests.
     func handle(_ request: RPCRequest, reply: RPCReply)
-
-    /// Reads the parameters of a frequent call directly from their JSON text. This is faster than `handle`, because no
-    /// `JSONValue` is created.
-    ///
-    /// - Returns: a function that executes the call. The connection calls it before it reads the next message. Return `nil` for calls that
-    ///   this method does not support, and if `parameters` is not exactly one valid JSON object. The connection then
-    ///   reads the parameters as a `JSONValue` and calls `handle`.
-    func readFrequentCall(_ call: RPCCallName, _ parameters: UnsafeBufferPointer<UInt8>) -> (
-        @Sendable (RPCReply) -> Void
-    )?
 
     func kind(of request: RPCRequest) -> RPCCallKind
 
@@ -29,7 +18,7 @@ package protocol RPCHandler: Sendable {
     /// thread may call `send`, exactly once.
     func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void)
 
-    /// Called when the connection was closed, on the connection's event loop. A large request can still arrive after this.
+    /// Called when the connection was closed, on the connection's event loop.
     func connectionClosed()
 }
 
@@ -39,11 +28,6 @@ extension RPCHandler {
     package func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void) {
         send(HTTPResponse(.notFound, "not found"))
     }
-
-    package func readFrequentCall(
-        _ call: RPCCallName,
-        _ parameters: UnsafeBufferPointer<UInt8>
-    ) -> (@Sendable (RPCReply) -> Void)? { nil }
 }
 
 /// How the server schedules a request. Waits and scans have a limit of their own, so that they never delay ordinary requests.
@@ -80,9 +64,8 @@ package struct RPCConnectionInfo: Sendable {
     package var eventLoop: any EventLoop
     /// Closes the connection with WebSocket code 1008 and this reason. Any thread may call it, more than once.
     package var close: @Sendable (_ reason: String) -> Void
-    /// Ends the limits for clients that have not logged in. The connection then uses the budget, or has no limit for its rate
-    /// if that is `nil`. Call this on `eventLoop`.
-    package var logIn: @Sendable (ClientBudget?) -> Void
+    /// Ends the limits for clients that have not logged in. The connection then belongs to the group, if there is one. Call this on `eventLoop`.
+    package var logIn: @Sendable (ConnectionGroup?) -> Void
 
     package init(
         id: UInt64,
@@ -90,7 +73,7 @@ package struct RPCConnectionInfo: Sendable {
         peerCertificate: NIOSSLCertificate?,
         eventLoop: any EventLoop,
         close: @escaping @Sendable (_ reason: String) -> Void,
-        logIn: @escaping @Sendable (ClientBudget?) -> Void
+        logIn: @escaping @Sendable (ConnectionGroup?) -> Void
     ) {
         self.id = id
         self.peerCertificate = peerCertificate

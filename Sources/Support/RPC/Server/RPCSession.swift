@@ -1,7 +1,6 @@
 import DequeModule
 import Logging
 import NIOCore
-package import NIOPosix
 import NIOWebSocket
 import Utilities
 
@@ -10,7 +9,7 @@ import Utilities
 /// All state is used only on the channel's event loop. Any thread can provide a response, by adding it to the queue
 /// `ServerConnections.responses`. The event loop empties this queue, and sends the responses of each connection with one flush.
 ///
-/// The session takes the next request from its buffer only if `canHandle` is true, and reads only when that buffer is empty.
+/// The session takes the next request from its buffer only if `canHandle` is true, and only in its turn; see `SessionScheduler`.
 final class RPCSession: ChannelDuplexHandler {
     typealias InboundIn = Never
     typealias OutboundIn = Never
@@ -56,13 +55,10 @@ final class RPCSession: ChannelDuplexHandler {
         }
     }
 
-    /// Messages with more bytes than this are handled by `largeMessageThreads`, so that they do not delay other connections.
-    private static let largeMessageBytes = 16 << 10
-    private static let largeMessageThreads = NIOThreadPool.started(threads: System.coreCount / 2)
-    /// These threads parse the large messages of clients with a budget. They do not start the requests, because that needs locks
-    /// for which Raft could then wait.
-    private static let lowPriorityThreads = NIOThreadPool.started(threads: System.coreCount / 2)
+    /// While a session waits for its turn, it stops reading at this many bytes.
+    private static let readAheadBytes = 16 << 10
 
+    private let scheduler: SessionScheduler
     private let server: ServerContext
     private let limiter: ConnectionLimiter
     /// `nil` after the connection was closed.
@@ -74,7 +70,8 @@ final class RPCSession: ChannelDuplexHandler {
     private var waitsAndScans = Requests()
     private var queuedScans = Deque<(message: RPCMessage, bytes: Int)>()
     private var isScanning = false
-    private var isHandlingLargeMessage = false
+    /// Whether the received bytes may contain another message.
+    private var hasInput = false
     /// Responses that are not encoded yet, because the client has not read the earlier ones.
     private var responses = Deque<Response>()
     /// The total `encodedBytes` of `responses`.
@@ -98,6 +95,7 @@ final class RPCSession: ChannelDuplexHandler {
     ) {
         self.server = server
         self.limiter = limiter
+        self.scheduler = server.connections(on: eventLoop).scheduler
         self.socket = WebSocket(role: .server, messageBytes: 0, framesPerMessage: server.limits.framesPerMessage)
         let session = NIOLoopBound(self, eventLoop: eventLoop)
         self.dispatcher = RPCDispatcher(
@@ -130,11 +128,12 @@ final class RPCSession: ChannelDuplexHandler {
     func channelReadComplete(context: ChannelHandlerContext) {
         self.lastReceived = .now()
         self.isPingSent = false
+        self.hasInput = true
         self.proceed()
     }
 
     func read(context: ChannelHandlerContext) {
-        self.isReadPostponed = !self.canHandle
+        self.isReadPostponed = !self.canHandle || self.hasInput && self.socket.bufferedBytes > Self.readAheadBytes
         if !self.isReadPostponed { context.read() }
     }
 
@@ -164,17 +163,28 @@ final class RPCSession: ChannelDuplexHandler {
     private var requestBytes: Int { 4 * self.server.limits.messageBytes }
 
     private var canHandle: Bool {
-        guard self.context != nil, !self.limiter.isPaused, !self.isHandlingLargeMessage else { return false }
+        guard self.context != nil, !self.limiter.isPaused else { return false }
         if case .closing = self.state { return true }
         let limit = self.limiter.isLoggedIn ? self.server.limits.concurrentRequests : 1
-        return self.isWritable && self.ordinary.count < limit && self.ordinary.bytes < self.requestBytes
+        let byteLimit = self.limiter.group?.isShortOfMemory == true ? 4 << 10 : self.requestBytes
+        return self.isWritable && self.ordinary.count < limit && self.ordinary.bytes < byteLimit
     }
 
-    /// Sends responses, handles requests and reads, as far as the limits allow.
+    /// Handles requests until the end of this session's turn, but at least one.
+    func handleRequests(until end: NIODeadline) {
+        self.isProceeding = true
+        while self.canHandle, self.handleNext(), NIODeadline.now() < end {}
+        self.isProceeding = false
+        self.proceed()
+    }
+
+    /// Sends responses, asks for a turn to handle requests, and reads, as far as the limits allow.
     func proceed() {
         guard !exchange(&self.isProceeding, with: true) else { return }
         self.sendResponses()
-        while self.canHandle, self.handleNext() {}
+        if self.hasInput || !self.isScanning && !self.queuedScans.isEmpty, self.canHandle {
+            self.scheduler.schedule(self, id: self.limiter.id, group: self.limiter.group)
+        }
         self.isProceeding = false
         if case .draining = self.state, self.ordinary.count == 0, self.waitsAndScans.count == 0 { self.abort() }
         if self.isReadPostponed, let context = self.context { self.read(context: context) }
@@ -185,7 +195,7 @@ final class RPCSession: ChannelDuplexHandler {
     private func handleNext() -> Bool {
         if !self.isScanning, let (message, bytes) = self.queuedScans.popFirst() {
             self.isScanning = true
-            self.dispatch(bytes: bytes) { $0.start(message, as: .scan, bytes: bytes) }
+            self.dispatcher?.start(message, as: .scan, bytes: bytes)
             return true
         }
         self.socket.messageBytes =
@@ -195,6 +205,7 @@ final class RPCSession: ChannelDuplexHandler {
             self.close(error.code, error.reason)
             return true
         }
+        self.hasInput = event != nil
         guard let event else { return false }
         switch (event, self.state) {
         case (.close(let code), _):
@@ -204,42 +215,14 @@ final class RPCSession: ChannelDuplexHandler {
         case (.text(let message), let state):
             let isDraining = if case .draining = state { true } else { false }
             self.ordinary.add(1, bytes: message.readableBytes)
-            self.handle(message, isDraining: isDraining)
+            let isAlone = self.ordinary.count == 1 && self.socket.bufferedBytes == 0
+            guard let outcome = self.dispatcher?.handle(message, isDraining: isDraining, isAlone: isAlone) else {
+                break
+            }
+            self.finish(outcome, bytes: message.readableBytes)
         }
         self.limiter.charge(ClientBudget.requestBytes)
         return true
-    }
-
-    private func handle(_ message: ByteBuffer, isDraining: Bool) {
-        let bytes = message.readableBytes
-        guard let dispatcher = self.dispatcher else { return }
-        guard bytes > Self.largeMessageBytes else {
-            let isAlone = self.ordinary.count == 1 && self.socket.bufferedBytes == 0
-            let outcome = dispatcher.handle(dispatcher.parse(message), isDraining: isDraining, isAlone: isAlone)
-            return self.finish(outcome, bytes: bytes)
-        }
-        guard self.limiter.hasBudget, let eventLoop = self.context?.eventLoop
-        else { return self.dispatch(bytes: bytes) { $0.handle($0.parse(message), isDraining: isDraining) } }
-        self.isHandlingLargeMessage = true
-        Self.lowPriorityThreads.runIfActive(eventLoop: eventLoop) {
-            lowerThreadPriority(niceness: 10)
-            return dispatcher.parse(message)
-        }.assumeIsolated().whenSuccess { parsed in
-            self.dispatch(bytes: bytes) { $0.handle(parsed, isDraining: isDraining) }
-        }
-    }
-
-    /// Runs `work` for a message of this size. The work for a large message runs on another thread.
-    private func dispatch(bytes: Int, _ work: @escaping @Sendable (RPCDispatcher) -> RPCDispatcher.Outcome) {
-        guard let dispatcher = self.dispatcher, let eventLoop = self.context?.eventLoop else { return }
-        guard bytes > Self.largeMessageBytes else { return self.finish(work(dispatcher), bytes: bytes) }
-        self.isHandlingLargeMessage = true
-        Self.largeMessageThreads.runIfActive(eventLoop: eventLoop) { work(dispatcher) }.assumeIsolated().whenSuccess {
-            outcome in
-            self.isHandlingLargeMessage = false
-            self.finish(outcome, bytes: bytes)
-            self.proceed()
-        }
     }
 
     private func finish(_ outcome: RPCDispatcher.Outcome, bytes: Int) {
@@ -261,7 +244,7 @@ final class RPCSession: ChannelDuplexHandler {
             self.ordinary.add(-1, bytes: bytes)
             self.waitsAndScans.add(1, bytes: bytes)
             guard kind == .wait else { return self.queuedScans.append((message, bytes)) }
-            self.dispatch(bytes: bytes) { $0.start(message, as: .wait, bytes: bytes) }
+            self.dispatcher?.start(message, as: .wait, bytes: bytes)
         }
     }
 
@@ -298,8 +281,8 @@ final class RPCSession: ChannelDuplexHandler {
     private func checkMemory() {
         guard let channel = self.context?.channel else { return }
         var unsent: Int { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
-        // A parsed request needs several times the memory of its text.
-        var requests: Int { self.socket.bufferedBytes + 8 * (self.ordinary.bytes + self.waitsAndScans.bytes) }
+        // A parsed request needs several times the memory of its text. For ordinary requests, the handler limits that.
+        var requests: Int { self.socket.bufferedBytes + self.ordinary.bytes + 8 * self.waitsAndScans.bytes }
         guard !self.limiter.setMemory(unsent + requests + self.responseBytes) else { return }
         self.server.warn(
             "memory",
@@ -351,13 +334,4 @@ extension RPCSession: ServerConnection {
     func abort() { self.close(.goingAway, "the API server is stopping") }
 
     func closeChannel() { self.limiter.disconnect() }
-}
-
-extension NIOThreadPool {
-    /// Returns a running pool with at least one thread.
-    package static func started(threads: Int) -> NIOThreadPool {
-        let pool = NIOThreadPool(numberOfThreads: max(threads, 1))
-        pool.start()
-        return pool
-    }
 }

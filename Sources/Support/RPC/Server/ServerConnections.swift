@@ -22,6 +22,7 @@ protocol ServerConnection: AnyObject {
 final class ServerConnections {
     /// The queue that passes responses from any thread to this event loop.
     let responses: EventLoopQueue<RPCSession.Response>
+    let scheduler: SessionScheduler
     private let eventLoop: any EventLoop
     private var connections: [UInt64: any ServerConnection] = [:]
     /// A promise for each call of `close` that has not completed yet.
@@ -37,6 +38,7 @@ final class ServerConnections {
 
     init(eventLoop: any EventLoop) {
         self.eventLoop = eventLoop
+        self.scheduler = SessionScheduler(eventLoop: eventLoop)
         let target = NIOLoopBoundBox(Target(), eventLoop: eventLoop)
         self.responses = EventLoopQueue(eventLoop: eventLoop) { responses in
             target.value.connections?.send(responses)

@@ -28,7 +28,6 @@ final class FakeLeases: LeaseService {
         var isFree: Bool? = true
         /// Whether `perform` completes its calls.
         var completes = true
-        var performsTogether = true
     }
 
     private struct State {
@@ -63,12 +62,6 @@ final class FakeLeases: LeaseService {
     var watched: [WatchQuery] { self.state.withLock { $0.watched } }
     /// The cancellation tokens that were passed to `perform` and `whenFree`, in the order of the calls.
     var callers: [CancellationToken] { self.state.withLock { $0.callers } }
-
-    func performTogether(_ call: LeaseCall) -> Bool {
-        guard self.state.withLock({ $0.script.performsTogether }) else { return false }
-        self.perform(call)
-        return true
-    }
 
     func perform(_ call: LeaseCall) {
         let script = self.state.withLock { state in

@@ -66,7 +66,7 @@ struct FakeOperations: OperationHub {
     func submit(_ submissions: [Submission]) {}
     func attach(_ consumer: any OperationConsumer) {}
     func detach(_ consumer: any OperationConsumer) {}
-    func needsLeaseExpiries(for more: [Submission]) -> Bool { true }
+    var count: Int { 0 }
 
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch { SubmissionBatch() }
     var load: OperationLoad { OperationLoad() }

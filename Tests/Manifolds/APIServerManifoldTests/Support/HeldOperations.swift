@@ -39,9 +39,13 @@ final class HeldOperations: OperationHub {
 
     func attach(_ consumer: any OperationConsumer) {}
     func detach(_ consumer: any OperationConsumer) {}
-    func needsLeaseExpiries(for more: [Submission]) -> Bool { true }
+    var count: Int { self.held.count }
 
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch { SubmissionBatch() }
     func rejectAll(_ rejection: Rejection) {}
     var statistics: OperationStatistics { OperationStatistics() }
+}
+
+extension Submission {
+    func reply(_ outcome: OperationOutcome) { [self].reply(outcome) }
 }

@@ -154,15 +154,7 @@ struct TestSession {
         let result: Result<RPCResult, RPCFailure> = await withCheckedContinuation { continuation in
             eventLoop.execute {
                 let reply = RPCReply { continuation.resume(returning: $0) }
-                let name = RPCCallName(facade: facade, version: version, method: method)
-                // As in the server, `readFrequentCall` is tried first. It returns `nil` if only `handle` supports the
-                // call.
-                let execute = parameters.serialized.withUnsafeBufferPointer { session.readFrequentCall(name, $0) }
-                if let execute {
-                    execute(reply)
-                } else {
-                    session.handle(request, reply: reply)
-                }
+                session.handle(request, reply: reply)
             }
         }
         do {

@@ -69,9 +69,9 @@ import Utilities
             }
             let dispatcher = RPCDispatcher(connection: 1, handler: session, responses: responses, limits: JSONLimits())
             for line in input.split(separator: UInt8(ascii: "\n")) {
-                switch dispatcher.handle(dispatcher.parse(ByteBuffer(bytes: line)), isDraining: false) {
+                switch dispatcher.handle(ByteBuffer(bytes: line), isDraining: false, isAlone: true) {
                 case .invalid: continue
-                case .notStarted(let message, let kind): _ = dispatcher.start(message, as: kind, bytes: 0)
+                case .notStarted(let message, let kind): dispatcher.start(message, as: kind, bytes: 0)
                 case .started, .answeredWithError: break
                 }
                 // Some methods never answer.
