@@ -1,3 +1,4 @@
+import Timing
 import Utilities
 
 /// A lease that this process holds and extends. Thread-safe.
@@ -14,7 +15,8 @@ public final class HeldLease: Sendable {
 
     private struct State {
         var status: Status
-        var observers: [Int: AsyncStream<Void>.Continuation] = [:]
+        var observers: [Int: @Sendable () -> Void] = [:]
+        var timer: Timers.ID?
         var lastObserver = 0
     }
 
@@ -78,14 +80,7 @@ public final class HeldLease: Sendable {
     /// - Throws: `CancellationError`.
     @discardableResult
     public func untilLost() async throws -> String {
-        let timer = Task {
-            // Check the time again after each sleep, because an extension may have made `safeUntil` later.
-            while self.safeUntil - self.grace > .now {
-                try await Task.sleep(until: self.safeUntil - self.grace, clock: .continuous)
-            }
-            self.end(because: self.expiryReason)
-        }
-        defer { timer.cancel() }
+        self.endWhenUnsafe()
         for await _ in self.changes() { if let reason = self.status.endReason { return reason } }
         throw CancellationError()
     }
@@ -98,7 +93,7 @@ public final class HeldLease: Sendable {
     @discardableResult
     public func release() async -> Bool {
         self.end(because: "it was released", isLoss: false)
-        return await Task { await self.revoke(self) }.value
+        return await self.revoke(self)
     }
 
     /// Why the lease is lost if `safeUntil` passes.
@@ -111,19 +106,16 @@ public final class HeldLease: Sendable {
     package func run<Value: Sendable>(_ body: @escaping @Sendable (HeldLease) async throws -> Value) async throws
         -> Value
     {
-        let (result, lossReason) = await withThrowingTaskGroup(of: Value?.self) { group in
-            group.addTask { try await body(self) }
-            group.addTask {
-                _ = try? await self.untilLost()
-                return nil
-            }
-            var result = Result<Value, any Error>.failure(CancellationError())
-            while let next = await group.nextResult() {
-                group.cancelAll()
-                do { if let value = try next.get() { result = .success(value) } } catch { result = .failure(error) }
-            }
-            return (result, self.status.endReason)
+        self.endWhenUnsafe()
+        let task = Task { try await body(self) }
+        let observer = self.observe { if self.status.endReason != nil { task.cancel() } }
+        let result = await withTaskCancellationHandler {
+            await task.result
+        } onCancel: {
+            task.cancel()
         }
+        self.removeObserver(observer)
+        let lossReason = self.status.endReason
         await self.release()
         guard let lossReason else { return try result.get() }
         let lost = self.lease.namespace == "session" ? "session of \(self.holder)" : "lease \(self.lease)"
@@ -134,15 +126,34 @@ public final class HeldLease: Sendable {
 
     /// Returns a stream with one element now, and another one whenever `status` has changed.
     package func changes() -> AsyncStream<Void> {
-        AsyncStream(bufferingPolicy: .bufferingNewest(1)) { observer in
-            let id = self.state.withLock { state in
-                state.lastObserver += 1
-                state.observers[state.lastObserver] = observer
-                return state.lastObserver
-            }
-            observer.onTermination = { [state] _ in _ = state.withLock { $0.observers.removeValue(forKey: id) } }
-            observer.yield()
+        AsyncStream(bufferingPolicy: .bufferingNewest(1)) { continuation in
+            let observer = self.observe { continuation.yield() }
+            continuation.onTermination = { [weak self] _ in self?.removeObserver(observer) }
         }
+    }
+
+    /// Calls `observer` now, and whenever `status` has changed. Returns a number for `removeObserver`.
+    private func observe(_ observer: @escaping @Sendable () -> Void) -> Int {
+        defer { observer() }
+        return self.state.withLock { state in
+            state.lastObserver += 1
+            state.observers[state.lastObserver] = observer
+            return state.lastObserver
+        }
+    }
+
+    private func removeObserver(_ number: Int) { _ = self.state.withLock { $0.observers.removeValue(forKey: number) } }
+
+    /// Ends the lease `grace` before `safeUntil`. The timer checks the time again, because an extension may have made it later.
+    private func endWhenUnsafe() {
+        let isUnsafe = self.state.withLock { state in
+            state.timer.take().map(sharedTimers.cancel)
+            let timeLeft = state.status.safeUntil - self.grace - .now
+            guard state.status.endReason == nil, timeLeft > .zero else { return true }
+            state.timer = sharedTimers.schedule(after: timeLeft) { self.endWhenUnsafe() }
+            return false
+        }
+        if isUnsafe { self.end(because: self.expiryReason) }
     }
 
     func markRevoked() { self.change { $0.isRevoked = true } }
@@ -167,8 +178,9 @@ public final class HeldLease: Sendable {
     private func change(_ body: (inout Status) -> Void) {
         let observers = self.state.withLock { state in
             body(&state.status)
+            if state.status.endReason != nil { state.timer.take().map(sharedTimers.cancel) }
             return state.observers.values
         }
-        for observer in observers { observer.yield() }
+        for observer in observers { observer() }
     }
 }

@@ -1,4 +1,6 @@
 package import Holding
+import RPC
+import Timing
 import Utilities
 
 /// The operations with which one lease is held. `ControllerOperations` sends them to a controller. The agent performs them
@@ -7,6 +9,8 @@ package protocol HoldingOperations: Sendable {
     func claim(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult
     func extend(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult
     func revoke(_ request: RevokeRequest, timeout: Duration) async throws -> LeaseResult
+    /// Ensures that a claim is not applied after this call has returned. Throws if the cluster has not confirmed this.
+    func resolve(_ claim: ClaimRequest, timeout: Duration) async throws
     /// Waits for an event of the lease of `claim`. Returns false if the event has not happened in time.
     func wait(for event: LeaseHolding.Wait, of claim: ClaimRequest, timeout: Duration) async throws -> Bool
     /// Stops using the controller that has received the latest operation.
@@ -15,8 +19,11 @@ package protocol HoldingOperations: Sendable {
 
 extension HoldingOperations {
     /// Claims a lease and extends it until it is released, without log lines and metrics; see `LeaseClient.hold`.
+    /// All claims are short, so `resolve` is never called.
     package func hold(_ lease: Lease, as contender: Contender, waiting: Duration?) async throws -> HeldLease {
-        try await HoldingRunner(contender.claim(of: lease), contender.terms, waiting: waiting, self, .none).hold()
+        var terms = contender.terms
+        terms.claimsDirectly = false
+        return try await HoldingRunner(contender.claim(of: lease), terms, waiting: waiting, self, .none).hold()
     }
 }
 
@@ -33,14 +40,16 @@ actor HoldingRunner {
     private var held: HeldLease?
     private var waitReason: WaitReason?
     /// Receives the lease or an error. Nil as soon as `hold` has its result.
-    private var acquisition: AsyncThrowingStream<HeldLease, any Error>.Continuation?
-    private var timer: Task<Void, any Error>?
+    private var acquisition: FirstResult<HeldLease>?
+    private var timer: Timers.ID?
     private var wait: Task<Void, Never>?
-    private var attempts: [LeaseHolding.Attempt: Task<Void, Never>] = [:]
+    private var attempts: [Int: Task<Void, Never>] = [:]
+    /// The claims without a candidacy whose outcome is unknown, by the number of their attempt.
+    private var directClaims: [Int: ClaimRequest] = [:]
     /// The value of `LeaseHolding.Action.end`. Nil before the end.
     private var isFree: Bool?
-    /// Ends when `release` must return.
-    private var releaseTimer: Task<Void, any Error>?
+    /// The calls of `release` that wait for the end.
+    private var releases: [FirstResult<Bool>] = []
 
     init(
         _ claim: ClaimRequest,
@@ -61,11 +70,17 @@ actor HoldingRunner {
     /// Waits until the program may use the lease. Call this only once.
     func hold() async throws -> HeldLease {
         try Task.checkCancellation()
-        let results = AsyncThrowingStream<HeldLease, any Error> { self.acquisition = $0 }
+        let result = FirstResult<HeldLease>()
+        self.acquisition = result
         self.handle(.timer)
         do {
-            for try await held in results where !Task.isCancelled { return held }
-            throw CancellationError()
+            let held = try await withTaskCancellationHandler {
+                try await result.value()
+            } onCancel: {
+                result.complete(.failure(CancellationError()))
+            }
+            try Task.checkCancellation()
+            return held
         } catch {
             self.held?.end(because: "it was released", isLoss: false)
             _ = await self.release(within: LeaseClient.defaultTimeout)
@@ -76,28 +91,26 @@ actor HoldingRunner {
     private func release(within limit: Duration) async -> Bool {
         self.acquisition = nil
         self.handle(.release)
-        if self.isFree == nil, self.releaseTimer == nil {
-            self.releaseTimer = Task { try await Task.sleep(for: limit) }
-        }
-        _ = await self.releaseTimer?.result
-        return self.isFree ?? false
+        if let isFree = self.isFree { return isFree }
+        let result = FirstResult<Bool>()
+        self.releases.append(result)
+        let timer = sharedTimers.schedule(after: limit) { result.complete(.success(false)) }
+        defer { sharedTimers.cancel(timer) }
+        return (try? await result.value()) ?? false
     }
 
     private func handle(_ event: LeaseHolding.Event) {
         guard self.isFree == nil else { return }
         for action in self.holding.handle(event, now: .now - self.start) { self.perform(action) }
-        self.timer?.cancel()
+        self.timer.take().map(sharedTimers.cancel)
         self.timer = self.holding.deadline.map { deadline in
-            Task {
-                try await Task.sleep(until: self.start + deadline, clock: .continuous)
-                self.handle(.timer)
-            }
+            sharedTimers.schedule(after: self.start + deadline - .now) { Task { await self.handle(.timer) } }
         }
     }
 
     private func perform(_ action: LeaseHolding.Action) {
         switch action {
-        case .send(let attempt): self.attempts[attempt] = Task { await self.send(attempt) }
+        case .send(let attempt): self.attempts[attempt.number] = Task { await self.send(attempt) }
         case .wait(let event):
             self.wait?.cancel()
             self.wait = Task {
@@ -112,18 +125,17 @@ actor HoldingRunner {
                 await self.release(within: min(max($0.safeUntil - .now, .seconds(1)), LeaseClient.defaultTimeout))
             }
             self.held = held
-            self.acquisition?.yield(held)
-            self.acquisition.take()?.finish()
+            self.acquisition.take()?.complete(.success(held))
         case .reportRevoking: self.held?.markRevoked()
         case .lose(let reason): self.held?.end(because: reason)
         case .giveUp:
             let reason = self.waitReason ?? .unavailable("no controller has answered")
-            self.acquisition.take()?.finish(throwing: reason.error(for: self.claim.lease))
+            self.acquisition.take()?.complete(.failure(reason.error(for: self.claim.lease)))
         case .end(let isFree):
             (self.isFree, self.held) = (isFree, nil)
-            self.timer?.cancel()
+            self.timer.take().map(sharedTimers.cancel)
             self.wait?.cancel()
-            self.releaseTimer?.cancel()
+            for release in exchange(&self.releases, with: []) { release.complete(.success(isFree)) }
             for attempt in self.attempts.values { attempt.cancel() }
         }
     }
@@ -131,17 +143,17 @@ actor HoldingRunner {
     // MARK: Attempts
 
     private func send(_ attempt: LeaseHolding.Attempt) async {
-        defer { self.attempts[attempt] = nil }
+        defer { self.attempts[attempt.number] = nil }
         if attempt.needsAnotherController { await self.operations.useAnotherController() }
         let answer: LeaseHolding.Answer
         do {
-            answer = try await self.result(of: attempt).answer
+            answer = try await self.answer(to: attempt)
         } catch {
             guard !Task.isCancelled else { return }
             let failure = error as? LeaseClientError
             // If the program already uses the lease, repeat the attempt after any error. For example, the program can
             // replace a wrong token.
-            if failure?.isTransient != true { self.acquisition.take()?.finish(throwing: error) }
+            if failure?.isTransient != true { self.acquisition.take()?.complete(.failure(error)) }
             if failure?.code == .closed {
                 self.held?.end(because: "the client was closed")
                 return self.perform(.end(isFree: false))
@@ -156,19 +168,31 @@ actor HoldingRunner {
         case (.granted, .extend): self.monitor.extended(after: .now - self.start - attempt.sent)
         default: break
         }
+        if !answer.mayBeAppliedLater { self.directClaims[attempt.number] = nil }
         self.handle(.answered(attempt, answer))
     }
 
-    private func result(of attempt: LeaseHolding.Attempt) async throws -> LeaseResult {
+    private func answer(to attempt: LeaseHolding.Attempt) async throws -> LeaseHolding.Answer {
         var request = self.claim
         switch attempt.request {
         case .claim(let duration, let isCandidate):
             (request.duration, request.operation) = (duration, OperationID())
-            if !isCandidate { (request.priority, request.requestsHandover) = (nil, false) }
-            return try await self.operations.claim(request, timeout: attempt.timeout)
+            if !isCandidate {
+                (request.priority, request.requestsHandover) = (nil, false)
+                self.directClaims[attempt.number] = request
+            }
+            return try await self.operations.claim(request, timeout: attempt.timeout).answer
         case .extend(let token):
             (request.token, request.operation, request.mayWait) = (token, .forOneAttempt(), attempt.mayWait)
-            return try await self.operations.extend(request, timeout: attempt.timeout)
+            return try await self.operations.extend(request, timeout: attempt.timeout).answer
+        case .resolve(let number):
+            // End the claim's task first, because it may not have sent the claim yet.
+            self.attempts[number]?.cancel()
+            await self.attempts[number]?.value
+            if let claim = self.directClaims[number] {
+                try await self.operations.resolve(claim, timeout: attempt.timeout)
+            }
+            return .notHeld
         case .revoke:
             return try await self.operations.revoke(
                 RevokeRequest(
@@ -178,7 +202,7 @@ actor HoldingRunner {
                     operation: .forOneAttempt()
                 ),
                 timeout: attempt.timeout
-            )
+            ).answer
         }
     }
 
@@ -190,6 +214,9 @@ actor HoldingRunner {
 }
 
 extension LeaseResult {
+    /// Whether the operation cannot be applied later. The cluster forgets a result only after the operation's time limit.
+    var isFinal: Bool { self.outcome != .unknown || self.reason == "forgotten" }
+
     fileprivate var answer: LeaseHolding.Answer {
         switch (self.outcome, self.reason) {
         case (.applied, _):
@@ -219,6 +246,14 @@ struct ControllerOperations: HoldingOperations {
 
     func revoke(_ request: RevokeRequest, timeout: Duration) async throws -> LeaseResult {
         try await self.send("Revoke", request, timeout)
+    }
+
+    func resolve(_ claim: ClaimRequest, timeout: Duration) async throws {
+        guard claim.operation.sentLimit != nil else { return }
+        let connection = try await self.client.connector.connection()
+        self.latest.withLock { $0 = connection }
+        let result = try await self.client.resolve([(claim.lease, claim.operation)], timeout: timeout)[0]
+        guard result.isFinal else { throw LeaseClientError(.timedOut, result.explanation) }
     }
 
     private func send(_ method: String, _ request: some LeaseRequest, _ timeout: Duration) async throws -> LeaseResult {

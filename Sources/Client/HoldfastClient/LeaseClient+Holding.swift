@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Holding
+import Utilities
 
 /// A program that wants to hold a lease, with the settings for its claim.
 public struct Contender: Sendable, Hashable {
@@ -43,7 +44,11 @@ public struct Contender: Sendable, Hashable {
         self.value = value
     }
 
-    var terms: HoldingTerms { HoldingTerms(duration: self.duration, grace: self.grace) }
+    var terms: HoldingTerms {
+        var terms = HoldingTerms(duration: self.duration, grace: self.grace)
+        terms.claimsDirectly = self.priority == 0 && !self.requestsHandover
+        return terms
+    }
 
     /// Returns a claim with a new instance. So two programs with the same name never hold the lease at the same time.
     func claim(of lease: Lease) throws(LeaseClientError) -> ClaimRequest {
@@ -116,10 +121,19 @@ extension LeaseClient {
         waiting: Duration?,
         onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
     ) async throws -> HeldLease {
-        var claim = claim
+        var (claim, terms) = (claim, terms)
+        terms.expectsOtherHolder = self.contended.withLock { $0.remove(claim.lease) != nil }
         claim.holder = self.configuration.resolving(holder: claim.holder)
         let operations = ControllerOperations(client: self)
-        return try await HoldingRunner(claim, terms, waiting: waiting, operations, self.monitor, onWait: onWait).hold()
+        return try await HoldingRunner(claim, terms, waiting: waiting, operations, self.monitor) {
+            [lease = claim.lease] reason in
+            onWait(reason)
+            guard case .held = reason else { return }
+            self.contended.withLock { leases in
+                if leases.count >= 1_024 { leases.removeAll() }
+                leases.insert(lease)
+            }
+        }.hold()
     }
 
     /// Claims a lease, runs `body`, and then revokes the lease.

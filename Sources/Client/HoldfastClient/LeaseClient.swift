@@ -25,6 +25,8 @@ public final class LeaseClient: Sendable {
     let connector: ControllerConnector
     let monitor: ClientMonitor
     let retries = RetryBudget()
+    /// Leases for which the latest call of `hold` had to wait.
+    let contended = Locked<Set<Lease>>([])
 
     /// Creates a client without connecting.
     ///

@@ -94,7 +94,7 @@ public final class LeaseSession: Sendable {
                     // Wait for the result even if the current task is cancelled, so that the revoke follows the claim.
                     let result = try await Task { [request] in try await self.client.claim([request])[0].validated() }
                         .value
-                    isUnknown = result.outcome == .unknown && result.reason != "forgotten"
+                    isUnknown = !result.isFinal
                     try Task.checkCancellation()
                     if let held = self.add(request, result) { return held }
                     reason =
@@ -115,7 +115,7 @@ public final class LeaseSession: Sendable {
                 try await Task.sleep(for: min(pause, remaining), clock: .continuous)
             }
         } catch {
-            self.state.withLock { $0.leases.abandonClaim(request, isUnknown: isUnknown, now: .now) }
+            self.state.withLock { $0.leases.abandonClaim(request, isUnknown: isUnknown) }
             await self.sendRevocations()
             throw error
         }
@@ -192,7 +192,7 @@ public final class LeaseSession: Sendable {
                 } else {
                     self.state.withLock { state in
                         if result.outcome == .applied || result.outcome == .unknown {
-                            state.leases.abandonClaim(request, isUnknown: result.outcome == .unknown, now: .now)
+                            state.leases.abandonClaim(request, isUnknown: result.outcome == .unknown)
                         } else {
                             state.leases.denied(request.lease)
                         }
@@ -233,7 +233,7 @@ public final class LeaseSession: Sendable {
     @discardableResult
     public func revoke(_ held: [HeldLease]) async -> Bool {
         for lease in held { lease.end(because: "it was released", isLoss: false) }
-        self.state.withLock { state in for lease in held { state.leases.release(lease, now: .now) } }
+        self.state.withLock { state in for lease in held { state.leases.release(lease) } }
         await self.sendRevocations()
         return self.state.withLock { state in !held.contains { state.leases.isRevoking($0.lease) } }
     }
@@ -242,22 +242,40 @@ public final class LeaseSession: Sendable {
     private func sendRevocations() async {
         // This task is not cancelled with the current one, so that the leases become free.
         await Task {
-            let requests = self.state.withLock { $0.leases.revocations }
-            for start in stride(from: 0, to: requests.count, by: Self.leasesPerCall) {
-                let some = Array(requests[start..<min(start + Self.leasesPerCall, requests.count)])
-                guard let results = try? await self.client.revoke(some, timeout: .seconds(2)) else { return }
-                self.state.withLock { state in
-                    for (request, result) in zip(some, results) { state.leases.revoked(request, result, now: .now) }
-                }
-            }
+            await self.revokeUnused()
+            if await self.resolveClaims() { await self.revokeUnused() }
         }.value
         self.repeatRevocations()
+    }
+
+    private func revokeUnused() async {
+        let requests = self.state.withLock { $0.leases.revocations }
+        for start in stride(from: 0, to: requests.count, by: Self.leasesPerCall) {
+            let some = Array(requests[start..<min(start + Self.leasesPerCall, requests.count)])
+            guard let results = try? await self.client.revoke(some, timeout: .seconds(2)) else { return }
+            self.state.withLock { state in
+                for (request, result) in zip(some, results) { state.leases.revoked(request, result) }
+            }
+        }
+    }
+
+    /// Ensures that abandoned claims are not applied after their revokes. Returns false if there are none.
+    private func resolveClaims() async -> Bool {
+        let claims = self.state.withLock { $0.leases.unresolvedClaims }.prefix(Self.leasesPerCall)
+        let sent = claims.filter { $0.operation.sentLimit != nil }
+        let results = try? await self.client.resolve(sent.map { ($0.lease, $0.operation) })
+        self.state.withLock { state in
+            for claim in claims where claim.operation.sentLimit == nil { state.leases.resolved(claim) }
+            for (claim, result) in zip(sent, results ?? []) where result.isFinal { state.leases.resolved(claim) }
+        }
+        return !claims.isEmpty
     }
 
     /// Calls `sendRevocations` after a second, if there are leases to revoke.
     private func repeatRevocations() {
         let isNeeded = self.state.withLock {
-            !$0.leases.revocations.isEmpty && !exchange(&$0.isRepeatingRevocations, with: true)
+            !($0.leases.revocations.isEmpty && $0.leases.unresolvedClaims.isEmpty)
+                && !exchange(&$0.isRepeatingRevocations, with: true)
         }
         guard isNeeded, self.own.status.endReason == nil else { return }
         Task {
@@ -352,7 +370,7 @@ extension LeaseClient {
     ) async throws -> Value {
         var terms = HoldingTerms(duration: duration)
         // No other client wants this lease, so it does not have to be free soon after a cancelled claim.
-        terms.claimDuration = duration
+        (terms.claimDuration, terms.claimsDirectly) = (duration, false)
         let instance = newInstance()
         let claim = ClaimRequest(
             Lease(instance, namespace: "session"),

@@ -9,9 +9,13 @@ package func safeTime(ofGranted granted: Duration) -> Duration { granted * 0.99 
 package struct HoldingTerms: Sendable, Hashable {
     /// The duration of every extension.
     package let duration: Duration
-    /// The duration of a claim and of a candidacy. It is short, so that the lease is free soon if the client is killed or
-    /// cancelled while it claims or waits. The first extension follows immediately after the grant.
+    /// The duration of a candidacy. It is short, so that the lease is free soon if the client is killed while it waits.
     package var claimDuration: Duration
+    /// Whether the client claims a lease that may be free for its whole duration, which saves one operation. Such a claim has no
+    /// priority. Otherwise all claims have `claimDuration`, and an extension follows the grant.
+    package var claimsDirectly = true
+    /// Whether another client probably holds the lease. The first claim is then a candidacy.
+    package var expectsOtherHolder = false
     /// If the lease cannot be extended, the program is asked to stop this long before the end of the safe time.
     package let grace: Duration
     /// The time from one extension to the next.

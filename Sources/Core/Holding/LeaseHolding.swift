@@ -10,6 +10,8 @@ package struct LeaseHolding: Sendable {
     package enum Request: Sendable, Hashable {
         case claim(Duration, asCandidate: Bool)
         case extend(token: UInt64)
+        /// Ensures that the claim of the attempt with this number is not applied later. Success has the answer `notHeld`.
+        case resolve(attempt: Int)
         /// Ends the tenure or the candidacy.
         case revoke
     }
@@ -23,7 +25,7 @@ package struct LeaseHolding: Sendable {
         /// extension after which there is time for at least two more attempts.
         package let mayWait: Bool
         package let sent: Uptime
-        let number: Int
+        package let number: Int
     }
 
     package enum Answer: Sendable {
@@ -34,6 +36,10 @@ package struct LeaseHolding: Sendable {
         /// This client holds the lease, but cannot extend it any more.
         case revoking
         case failed(String, retryAfter: Duration? = nil, mayBeApplied: Bool = true)
+
+        package var mayBeAppliedLater: Bool {
+            if case .failed(_, _, let mayBeApplied) = self { mayBeApplied } else { false }
+        }
     }
 
     /// An event that a controller should report to the client. A free lease also ends each wait.
@@ -80,6 +86,8 @@ package struct LeaseHolding: Sendable {
 
     /// The time between two attempts to claim or revoke the lease, and between two equal waits.
     private static let interval = Duration.seconds(1)
+    /// How long a program holds a lease before the client begins to wait for a forced revoke. Short tenures then need no wait.
+    private static let watchDelay = Duration.milliseconds(100)
     /// How long a client that does not wait for other holders tries to reach the cluster.
     private static let answerTimeout = Duration.seconds(5)
 
@@ -98,11 +106,21 @@ package struct LeaseHolding: Sendable {
     /// How often the lease has expired between its grant and the first extension.
     private var expiredGrants = 0
     private var isHeldByOther = false
+    private var isCandidate = false
+    /// Whether the lease may be free or belong to this client, so that no candidacy is needed.
+    private var mayBeAvailable: Bool
+    /// The attempt with a direct claim that the cluster may still apply. It must be resolved before the last revoke.
+    private var unresolvedClaim: Int?
+    /// Revokes up to this attempt may have been applied before a direct claim.
+    private var lastEarlyRevoke = 0
+    private var heldSince = Uptime.zero
     private var safeUntil = Uptime.zero
     private var sessionVersion: UInt64 = 0
     private var lastWait: (wait: Wait, sent: Uptime, isActive: Bool)?
-    /// Whether the client has requested the lease for its whole duration.
-    package private(set) var hasRequestedDuration = false
+    private var mayHaveDuration = false
+
+    /// Whether the cluster may have granted the lease for its whole duration.
+    package var hasRequestedDuration: Bool { self.mayHaveDuration || self.unresolvedClaim != nil }
 
     /// Creates the state before the first claim.
     ///
@@ -112,6 +130,7 @@ package struct LeaseHolding: Sendable {
     package init(terms: HoldingTerms, waiting: Duration?, seed: UInt64, now: Uptime) {
         self.terms = terms
         self.start = now
+        self.mayBeAvailable = !terms.expectsOtherHolder || waiting == .zero
         self.waiting = waiting.map { max($0, .zero) }
         self.random = SeededGenerator(seed: seed)
         self.backoff = ExponentialBackoff(first: .milliseconds(50), longest: min(terms.attemptInterval, Self.interval))
@@ -134,7 +153,9 @@ package struct LeaseHolding: Sendable {
             guard wait == self.lastWait?.wait else { break }
             self.lastWait?.isActive = false
             // The controller's replica may be outdated. The next claim or extension returns the current state.
-            if hasHappened, wait == self.neededWait { (self.nextAttempt, self.lacksAnswer) = (now, false) }
+            if hasHappened, wait == self.neededWait {
+                (self.nextAttempt, self.lacksAnswer, self.mayBeAvailable) = (now, false, true)
+            }
         }
         if let limit = self.timeLimit, limit <= now {
             if case .releasing = self.phase { return actions + self.end(isFree: false) }
@@ -155,20 +176,28 @@ package struct LeaseHolding: Sendable {
         var (interval, timeout) = (Self.interval, Self.answerTimeout)
         var mayWait = false
         switch self.phase {
+        case .claiming where self.terms.claimsDirectly && self.mayBeAvailable && self.unresolvedClaim == nil:
+            request = .claim(self.terms.duration, asCandidate: false)
+            self.unresolvedClaim = self.attempts + 1
+            self.effectiveClaims += 1
         case .claiming:
             // If the cluster is too slow for short claims, request the whole duration.
             let duration = self.expiredGrants < 3 ? self.terms.claimDuration : self.terms.duration
             request = .claim(duration, asCandidate: self.waiting != .zero)
             self.effectiveClaims += 1
-            if duration == self.terms.duration { self.hasRequestedDuration = true }
+            if duration == self.terms.duration { self.mayHaveDuration = true }
         case .granted(let token):
             request = .extend(token: token)
-            self.hasRequestedDuration = true
+            self.mayHaveDuration = true
         case .holding(let token):
             request = .extend(token: token)
             (interval, timeout) = (self.terms.attemptInterval, self.terms.attemptInterval * 4)
             mayWait = interval >= .milliseconds(500) && now + interval * 3 <= self.safeUntil - self.terms.grace
-        case .releasing: request = .revoke
+        case .releasing:
+            // After a tenure, revoke first, because an overloaded cluster may refuse to resolve.
+            let revokesFirst = self.safeUntil > .zero && self.lastEarlyRevoke == 0
+            request = revokesFirst ? .revoke : self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .revoke
+            if request == .revoke, self.unresolvedClaim != nil { self.lastEarlyRevoke = self.attempts + 1 }
         case .ended: return nil
         }
         self.attempts += 1
@@ -186,7 +215,7 @@ package struct LeaseHolding: Sendable {
 
     private var neededWait: Wait? {
         switch self.phase {
-        case .claiming: self.isHeldByOther ? .granted : nil
+        case .claiming: self.isHeldByOther && self.isCandidate ? .granted : nil
         case .holding(let token): .changed(since: max(token, self.sessionVersion))
         case .granted, .releasing, .ended: nil
         }
@@ -194,7 +223,9 @@ package struct LeaseHolding: Sendable {
 
     private var nextWait: (wait: Wait, due: Uptime)? {
         guard let wait = self.neededWait else { return nil }
-        guard let last = self.lastWait, last.wait == wait else { return (wait, self.start) }
+        guard let last = self.lastWait, last.wait == wait else {
+            return (wait, wait == .granted ? self.start : self.heldSince + Self.watchDelay)
+        }
         return last.isActive ? nil : (wait, last.sent + Self.interval)
     }
 
@@ -206,6 +237,14 @@ package struct LeaseHolding: Sendable {
             self.effectiveClaims -= 1
         default: break
         }
+        if let claim = self.unresolvedClaim, self.resolves(claim, answer, to: attempt) {
+            self.unresolvedClaim = nil
+            if case .granted = answer { self.mayHaveDuration = true }
+            if case .releasing = self.phase {
+                (self.nextAttempt, self.lacksAnswer) = (now, false)
+                return self.effectiveClaims == 0 ? self.end(isFree: true) : []
+            }
+        }
         if case .failed(_, let retryAfter, _) = answer {
             if attempt.number == self.attempts, self.lacksAnswer { self.pause(retryAfter, now: now) }
             return []
@@ -214,9 +253,9 @@ package struct LeaseHolding: Sendable {
         case (.claiming, .claim): break
         case (.granted(let token), .extend(let extended)), (.holding(let token), .extend(let extended)):
             guard token == extended else { return [] }
-        case (.releasing, .revoke): return self.end(isFree: true)
-        case (.releasing, .claim) where attempt.number == self.attempts:
-            // The revoke has waited for this answer.
+        case (.releasing, .revoke) where attempt.number > self.lastEarlyRevoke: return self.end(isFree: true)
+        case (.releasing, _) where attempt.number == self.attempts:
+            // The next attempt has waited for this answer.
             (self.nextAttempt, self.lacksAnswer) = (now, false)
             return []
         default: return []
@@ -234,14 +273,21 @@ package struct LeaseHolding: Sendable {
             let reason = now < self.safeUntil ? "it was revoked" : "it has expired"
             return [.lose(reason: reason)] + self.end(isFree: true)
         case (.held, _):
-            (self.phase, self.isHeldByOther) = (.claiming, true)
-            // Repeat the claim before the candidacy ends.
-            self.nextAttempt = attempt.sent + self.terms.claimDuration * 0.4
+            (self.phase, self.isHeldByOther, self.mayBeAvailable) = (.claiming, true, false)
+            self.isCandidate = if case .claim(_, let isCandidate) = attempt.request { isCandidate } else { false }
+            // Become a candidate now, or repeat the claim before the candidacy ends.
+            self.nextAttempt = self.isCandidate ? attempt.sent + self.terms.claimDuration * 0.4 : now
         default:
             if case .notHeld = answer { self.expiredGrants += 1 }
             self.phase = .claiming
         }
         return []
+    }
+
+    /// Whether an answer shows that the claim of an earlier attempt cannot be applied later.
+    private func resolves(_ claim: Int, _ answer: Answer, to attempt: Attempt) -> Bool {
+        if case .notHeld = answer, attempt.request == .resolve(attempt: claim) { return true }
+        return attempt.number == claim && !answer.mayBeAppliedLater
     }
 
     private mutating func granted(_ token: UInt64, for remaining: Duration, _ attempt: Attempt, now: Uptime) -> [Action]
@@ -254,7 +300,7 @@ package struct LeaseHolding: Sendable {
                 (self.phase, self.nextAttempt, self.isHeldByOther) = (.granted(token: token), now, false)
                 return []
             }
-            self.phase = .holding(token: token)
+            (self.phase, self.heldSince) = (.holding(token: token), now)
         }
         self.safeUntil = max(self.safeUntil, safeUntil)
         // An overloaded cluster grants more time than requested, so that holders extend their leases less often.

@@ -156,7 +156,7 @@ struct HoldingTests {
             #expect(holder == "a")
             let claims = controller.received.filter { $0.method == "Claim" }
             let priorities = claims.map { $0.params["leases"]?.array?.first?["priority"]?.int }
-            #expect(priorities[0] == nil && priorities.last == 0, "only a client that waits becomes a candidate")
+            #expect(priorities[0] == nil && priorities.contains(0), "only a client that waits becomes a candidate")
         }
     }
 

@@ -9,9 +9,11 @@ struct LeaseHoldingTests {
         var now = Duration.zero
         var actions: [LeaseHolding.Action] = []
 
-        init(seconds: Int, waiting: Duration? = nil) {
+        init(seconds: Int, waiting: Duration? = nil, expectsOtherHolder: Bool = true) {
+            var terms = HoldingTerms(duration: .seconds(seconds))
+            terms.expectsOtherHolder = expectsOtherHolder
             self.holding = LeaseHolding(
-                terms: HoldingTerms(duration: .seconds(seconds)),
+                terms: terms,
                 waiting: waiting,
                 seed: 1,
                 now: .zero
@@ -23,6 +25,7 @@ struct LeaseHoldingTests {
             var client = Client(seconds: seconds)
             client.grant(seconds: 4)
             client.grant(seconds: seconds)
+            client.advance(toSecond: 0.1)
             client.actions = []
             return client
         }
@@ -51,7 +54,7 @@ struct LeaseHoldingTests {
         }
     }
 
-    @Test("a long lease is claimed for four seconds, and is used after its first extension")
+    @Test("a candidate claims a long lease for four seconds, and uses it after its first extension")
     func shortClaim() {
         var client = Client(seconds: 600)
         client.grant(seconds: 4)
@@ -141,5 +144,43 @@ struct LeaseHoldingTests {
         #expect(!client.actions.contains(.giveUp))
         client.advance(toSecond: 1)
         #expect(client.actions.contains(.giveUp) && client.attempts.last?.request == .revoke)
+    }
+
+    @Test("a free lease needs only a claim and a revoke")
+    func freeLease() {
+        var client = Client(seconds: 30, expectsOtherHolder: false)
+        client.grant(seconds: 30)
+        client.handle(.release)
+        #expect(client.attempts.map(\.request) == [.claim(.seconds(30), asCandidate: false), .revoke])
+        #expect(client.mayUseLease && !client.actions.contains(.wait(.changed(since: 7))))
+    }
+
+    @Test("the client becomes a candidate for a held lease, and claims the whole duration when it is its turn")
+    func heldLease() {
+        var client = Client(seconds: 30, expectsOtherHolder: false)
+        for _ in 1...2 { client.answer(.held(by: "b", token: 1)) }
+        client.handle(.waitEnded(.granted, hasHappened: true))
+        let direct = LeaseHolding.Request.claim(.seconds(30), asCandidate: false)
+        #expect(client.attempts.map(\.request) == [direct, .claim(.seconds(4), asCandidate: true), direct])
+    }
+
+    @Test("a cancelled claim of the whole duration that has no answer is resolved before the revoke")
+    func unansweredClaim() {
+        var client = Client(seconds: 600, expectsOtherHolder: false)
+        client.handle(.release)
+        client.advance(toSecond: 1)
+        client.answer(.notHeld)
+        #expect(client.attempts.dropFirst().map(\.request) == [.resolve(attempt: 1), .revoke])
+    }
+
+    @Test("after a tenure, the revoke does not wait for an unanswered claim, but is repeated when that is resolved")
+    func revokeFirst() {
+        var client = Client(seconds: 600, expectsOtherHolder: false)
+        client.advance(toSecond: 1)
+        for seconds in [4, 600] { client.grant(seconds: seconds) }
+        client.handle(.release)
+        for _ in 1...3 { client.answer(.notHeld) }
+        #expect(client.attempts.suffix(3).map(\.request) == [.revoke, .resolve(attempt: 1), .revoke])
+        #expect(client.actions.last == .end(isFree: true))
     }
 }

@@ -23,26 +23,25 @@ struct SessionLeasesTests {
         let held = self.granted(token: 7)
         leases.granted(held)
         #expect(leases.held.count == 1)
-        leases.release(held, now: self.now)
+        leases.release(held)
         var isAccepted = leases.beginClaim(of: "db")
         #expect(!isAccepted && leases.held.isEmpty)
         let request = try #require(leases.revocations.first)
         #expect(request.token == 7)
-        leases.revoked(request, self.answer(.applied, to: request), now: self.now)
+        leases.revoked(request, self.answer(.applied, to: request))
         isAccepted = leases.beginClaim(of: "db")
         #expect(isAccepted && leases.revocations.isEmpty)
     }
 
-    @Test("a claim with an unknown outcome is revoked until it can no longer be applied")
+    @Test("a claim with an unknown outcome is resolved before the lease is revoked")
     func unknownClaim() throws {
         var leases = SessionLeases()
         _ = leases.beginClaim(of: "db")
-        leases.abandonClaim(self.claim, now: self.now)
-        let first = try #require(leases.revocations.first)
-        leases.revoked(first, self.answer(.never, "not-held", to: first), now: self.now + .seconds(1))
-        let second = try #require(leases.revocations.first)
-        #expect(second.operation != first.operation, "the cluster would repeat the answer to the first request")
-        leases.revoked(second, self.answer(.never, "not-held", to: second), now: self.now + .seconds(60))
+        leases.abandonClaim(self.claim)
+        #expect(leases.unresolvedClaims == [self.claim] && leases.revocations.isEmpty)
+        leases.resolved(self.claim)
+        let request = try #require(leases.revocations.first)
+        leases.revoked(request, self.answer(.never, "not-held", to: request))
         #expect(leases.revocations.isEmpty)
     }
 
@@ -50,14 +49,14 @@ struct SessionLeasesTests {
     func unknownRevocation() throws {
         var leases = SessionLeases()
         _ = leases.beginClaim(of: "db")
-        leases.abandonClaim(self.claim, now: self.now)
+        leases.abandonClaim(self.claim, isUnknown: false)
         let request = try #require(leases.revocations.first)
-        leases.revoked(request, self.answer(.unknown, to: request), now: self.now)
+        leases.revoked(request, self.answer(.unknown, to: request))
         #expect(leases.revocations == [request])
         // Another task has sent the same request, and its answer arrives after the next claim.
-        leases.revoked(request, self.answer(.applied, to: request), now: self.now + .seconds(60))
+        leases.revoked(request, self.answer(.applied, to: request))
         _ = leases.beginClaim(of: "db")
-        leases.revoked(request, self.answer(.applied, to: request), now: self.now)
+        leases.revoked(request, self.answer(.applied, to: request))
         let isFree = leases.beginClaim(of: "db")
         #expect(!isFree, "the late answer must not end the new claim")
     }
@@ -70,7 +69,7 @@ struct SessionLeasesTests {
         leases.lost(old)
         _ = leases.beginClaim(of: "db")
         leases.granted(new)
-        leases.release(old, now: self.now)
+        leases.release(old)
         #expect(leases["db"] === new && leases.revocations.isEmpty)
     }
 }
