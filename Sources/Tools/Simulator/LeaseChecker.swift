@@ -262,21 +262,9 @@ struct LeaseChecker {
         if case .resolve(_, let id, let notAfter) = operation.command {
             return try self.resolved(id, notAfter: notAfter, by: operation, result)
         }
-        if !operation.covers.isEmpty, isForgotten {
-            // The result `forgotten` means that neither this extension nor those that it covers were applied now. That
-            // is only allowed if one of them already had an outcome, or if `operation.notAfter` has passed.
-            let isKnown = ([id] + operation.covers).contains {
-                self.results[$0] != nil || self.neverAppliedByState.contains($0)
-            }
-            guard isKnown || operation.notAfter < self.globalTime else {
-                throw Violation("a group of new operations was forgotten")
-            }
-            return
-        }
-        let newCovers = operation.covers.filter { self.results[$0] == nil && !self.neverAppliedByState.contains($0) }
         if let first = self.results[id] {
             self.totals[.repeated] += 1
-            if newCovers.isEmpty { return try self.repeated(operation, first, result) }
+            return try self.repeated(operation, first, result)
         }
         if result == .expired || isForgotten {
             guard operation.notAfter < self.globalTime || self.neverAppliedByState.contains(id) else {
@@ -288,13 +276,6 @@ struct LeaseChecker {
         }
         guard operation.notAfter >= self.globalTime else { throw Violation("operation \(id.low) was applied too late") }
         if self.results[id] == nil, !self.neverAppliedByState.contains(id) { self.results[id] = result }
-        for id in newCovers {
-            guard !self.neverApplied.contains(id) else {
-                throw Violation("guarantee 3: operation \(id.low) was reported as never applied, but is covered")
-            }
-            self.results[id] = result
-            self.totals[.covered] += 1
-        }
         if let token = operation.token, token != self.held[operation.command.key]?.token {
             guard result == .notHeld else {
                 throw Violation("an operation for another tenure had the result \(result)")

@@ -1,26 +1,24 @@
 import Consensus
+import Forwarding
 import LeaseQueue
 import Leases
+import Utilities
 
 /// One simulated controller. Its disk survives a crash. Its `Node`, which contains Raft and the leases, does not.
 ///
 /// This is a class, because a `Node` cannot be copied. Only the thread of the simulation may use it.
 final class SimulatedController {
-    /// A client's operation that has no result yet. It is being sent to a controller, waits in the queue, or is in a
-    /// log entry.
-    struct ClientOperation: QueuedPayload {
+    /// An operation that a client has sent to a controller.
+    struct ClientOperation {
         var client: Int
         var operation: LeaseOperation
-        /// How often a controller has forwarded the operation to the controller that it considered the leader.
-        var hops = 0
-        /// The clients and ids of older extensions that the queue has merged into this one. These clients get the same
-        /// result. See `LeaseOperation.covers`.
-        var covered: [(client: Int, id: OperationID)] = []
+    }
 
-        /// Always false, because clients never cancel an operation.
-        var isCancelled: Bool { false }
-
-        func extendsSame(as other: ClientOperation) -> Bool { self.operation.extendsSame(as: other.operation) }
+    /// Outcomes that have reached a `ReplyReceiver` or the completion of a call.
+    enum Delivery {
+        case toOutbox([IndexedOutcome])
+        case toFollower(Int, LeaseResponse)
+        case toClient(ClientOperation, OperationOutcome)
     }
 
     let index: Int
@@ -47,6 +45,8 @@ final class SimulatedController {
     var isDiskBusy = false
     /// The disk completes no write before this time.
     var hungUntil: UInt64 = 0
+    /// When a proposal has last failed, for example during a transfer of the leadership.
+    var lastFailedProposal: UInt64 = 0
     /// When the write of the latest vote ends. Messages and other writes wait until then.
     var savingUntil: UInt64 = 0
     /// The longest time that a write can take, in milliseconds.
@@ -62,11 +62,19 @@ final class SimulatedController {
     var lastApplied: LogIndex = 0
     var ledTerm: Term = 0
 
+    // The work of the lease manager and the lease transport
+    var outbox = Outbox(seed: 0)
+    var requests = PendingRequests(firstID: 0)
+    /// The lock is never contended. It only lets `Sendable` closures add elements.
+    var deliveries = Locked<[Delivery]>([])
+    /// The virtual time of the next `Simulation.Event.deadline`.
+    var nextDeadline = UInt64.max
+
     // The work of a leader
-    var operations = OperationQueue<ClientOperation>()
-    /// The operations that this leader has proposed and that have no result yet. The key is the tag of the proposal, a
-    /// number that the node returns with the result.
-    var inFlight: [UInt64: [ClientOperation]] = [:]
+    var operations = OperationQueue<Submission>()
+    /// How many outcomes are missing for each request of a follower.
+    var missingOutcomes: [UInt64: Int] = [:]
+    var inFlight = Pipeline()
     var nextTag: UInt64 = 0
     /// Computes the global time for new log entries. Nil while the controller does not serve as the leader.
     var leaseClock: ClockBase?

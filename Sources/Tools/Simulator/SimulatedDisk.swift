@@ -182,7 +182,6 @@ extension Simulation {
         }
         controller.isFailing = false
         controller.isStopping = false
-        controller.inFlight = [:]
         controller.leaseClock = nil
         let longest = self.now >= self.healAt ? 100 : self.random.choose([150, 150, 800, 3000] as [UInt64])
         let restart = self.now + self.random.pick(5...longest)

@@ -56,7 +56,6 @@ extension SimulatedLeaseMachine {
                 id.high ^= 1 << 61
                 batch.operations[index].command = .resolve(key, id, notAfter: notAfter)
             }
-        case .forgetCovers: for index in batch.operations.indices { batch.operations[index].covers = [] }
         case .ignoreDurationPercent: batch.durationPercent = 100
         case .grantHeld: return try self.applyGrantingAll(batch)
         case .expirePinned: try self.unpinExpired(batch.clock)

@@ -22,8 +22,7 @@ extension Simulation {
             let waiting = SimulatedController.ClientOperation(client: index, operation: current.operation)
             self.queue.schedule(.request(current.target, waiting), at: self.arrival())
         }
-        // Choose a random controller for the next attempt. If a reply names the leader, the client uses the leader
-        // instead.
+        // Choose a random controller for the next attempt.
         self.clients[index].current?.target = self.randomMember()
         self.sleep(index, self.random.pick(300...1500))
     }
@@ -120,9 +119,8 @@ extension Simulation {
             self.clients[index].current = nil
             if case .granted(let grant) = result { try self.hold(index, current, grant) }
             self.sleep(index, self.random.pick(20...400))
-        case .never(let leader):
+        case .never:
             self.clients[index].current?.rejections += 1
-            if let leader { self.clients[index].current?.target = Int(leader.rawValue) - 1 }
             self.sleep(index, self.random.pick(20...150))
         case .unknown: self.sleep(index, self.random.pick(20...150))
         }

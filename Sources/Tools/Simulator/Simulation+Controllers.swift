@@ -12,7 +12,7 @@ extension Simulation {
             throw Violation("\(controller.server.id) would be rejected as an old copy, but has its own disk")
         }
         controller.startCount += 1
-        controller.operations = OperationQueue(limits: self.limits)
+        self.resetForwarding(controller)
         if self.random.chance(permille: 500) { controller.clock = SimulatedClock(random: &self.random) }
         var options = self.nodeOptions
         options.core.seed = UInt32(truncatingIfNeeded: self.random.next())
@@ -51,7 +51,7 @@ extension Simulation {
         }
         try self.perform(actions, controller)
         try self.checkStatus(controller)
-        try self.proposeQueued(controller)
+        try self.forward(controller)
     }
 
     func timer(_ controller: SimulatedController) throws(Violation) {
@@ -167,11 +167,11 @@ extension Simulation {
         }
         controller.lastApplied = index
         try self.updatePrograms(controller)
-        if let tag, let waiting = controller.inFlight.removeValue(forKey: tag) {
+        if let tag, let waiting = controller.inFlight.remove(tag)?.submissions {
             guard waiting.count == output.results.count else {
                 throw Violation("\(id) returned entry \(index) for proposal \(tag), which is another one")
             }
-            for (one, result) in zip(waiting, output.results) { self.answer(one, .applied(result), controller) }
+            waiting.reply(output.results, index: index)
         }
     }
 

@@ -195,7 +195,7 @@ extension Simulation {
             guard let entry = log.entry(at: index), let batch = try? LeaseBatch(decoding: entry.payload) else {
                 continue
             }
-            for id in batch.operations.flatMap({ [$0.id] + $0.covers })
+            for id in batch.operations.map(\.id)
             where self.leases.neverApplied.contains(id) && !self.leases.neverAppliedByState.contains(id) {
                 throw Violation(
                     "guarantee 3: operation \(id.low) was reported as not applied and is in a log at \(index)"

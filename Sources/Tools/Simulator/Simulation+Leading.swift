@@ -15,92 +15,31 @@ extension Simulation {
         } else {
             controller.leaseClock = nil
         }
-        guard status.role != .leader else { return }
-        self.answerDropped(controller, alsoQueued: true)
+        if status.role != .leader { controller.operations.removeAll().reply(.rejected(Rejection(.notLeader))) }
     }
 
     func failed(_ tag: UInt64, _ failure: ProposalFailure, _ controller: SimulatedController) {
-        for waiting in controller.inFlight.removeValue(forKey: tag) ?? [] {
+        let outcome: OperationOutcome =
             switch failure {
-            case .unknown:
-                let isSabotaged = self.options.sabotage == .hurriedNever
-                self.answer(waiting, isSabotaged ? .never(nil) : .unknown, controller)
-            case .notLeader(let leader): self.answer(waiting, .never(leader), controller)
-            case .overloaded, .tooLarge, .draining: self.answer(waiting, .never(nil), controller)
+            case .unknown where self.options.sabotage != .hurriedNever: .unknown(Rejection(.tryAgain))
+            case .notLeader, .draining: .rejected(Rejection(.notLeader))
+            case .unknown, .overloaded, .tooLarge: .rejected(Rejection(.overloaded))
             }
-        }
+        controller.lastFailedProposal = self.now
+        controller.inFlight.remove(tag)?.submissions.reply(outcome)
     }
 
-    func request(_ controller: SimulatedController, _ waiting: SimulatedController.ClientOperation) throws(Violation) {
-        guard let status = controller.node?.status else { return }
-        if status.role != .leader, let leader = status.leader, waiting.hops < 2 {
-            // Forward the operation to the leader, which replies to the client.
-            var waiting = waiting
-            waiting.hops += 1
-            guard !self.random.chance(permille: self.faults.loss / 2) else { return }
-            self.queue.schedule(.request(Int(leader.rawValue) - 1, waiting), at: self.arrival())
-            return
-        }
-        guard status.role == .leader else { return self.answer(waiting, .never(status.leader), controller) }
-        let deadline = self.now + self.random.pick(50...1_500)
-        let operation = QueuedOperation(
-            waiting.operation,
-            leaseExpiry: self.leaseExpiry(waiting.operation, controller),
-            deadline: .milliseconds(deadline)
-        )
-        do {
-            try controller.operations.enqueue(waiting, operation, now: .milliseconds(self.now))
-            self.queue.schedule(.deadline(controller.index, startCount: controller.startCount), at: deadline)
-        } catch {
-            self.reject(waiting, controller)
-        }
-        try self.proposeQueued(controller)
+    /// When the leader may propose its queued operations. Nil if there are none, or if it must wait for an entry in flight.
+    func nextProposal(_ controller: SimulatedController) -> Uptime? {
+        guard !controller.operations.isEmpty, controller.leaseClock != nil else { return nil }
+        return controller.inFlight.nextProposal(queued: controller.operations.count, limit: self.batchLimit)
     }
 
-    /// If the operation extends a held lease, returns the time at which the leader expects the lease to expire.
-    /// Otherwise returns nil.
-    private func leaseExpiry(_ operation: LeaseOperation, _ controller: SimulatedController) -> Duration? {
-        guard case .extend(let key, _, _) = operation.command, let lease = controller.node?.machine.state.lease(key)
-        else { return nil }
-        return .milliseconds(self.now + lease.remainingMilliseconds)
-    }
-
-    /// Rejects the queued operations whose deadline has passed.
-    func deadline(_ controller: SimulatedController) {
-        controller.operations.rejectExpired(now: .milliseconds(self.now))
-        self.answerDropped(controller)
-    }
-
-    private func reject(_ waiting: SimulatedController.ClientOperation, _ controller: SimulatedController) {
-        self.report.totals[.rejectedByQueue] += 1
-        self.answer(waiting, .never(controller.node?.status.leader), controller)
-    }
-
-    /// Replies to the operations that the queue has rejected. If `alsoQueued` is true, this first removes all other
-    /// operations from the queue and rejects them too.
-    private func answerDropped(_ controller: SimulatedController, alsoQueued: Bool = false) {
-        let queued = alsoQueued ? controller.operations.removeAll() : []
-        for waiting in controller.operations.takeRejected().map(\.payload) + queued { self.reject(waiting, controller) }
-    }
-
-    /// Proposes queued operations as one log entry, if this controller is the leader and does not wait for the results
-    /// of too many earlier entries. Also replies to the operations that the queue has rejected.
     func proposeQueued(_ controller: SimulatedController) throws(Violation) {
-        self.answerDropped(controller)
-        guard !controller.operations.isEmpty, controller.leaseClock != nil,
-            controller.inFlight.count < self.maximumInFlightEntries
-        else { return }
-        var batch: [SimulatedController.ClientOperation] = []
-        controller.operations.nextBatch(limit: 16, byteLimit: self.byteLimit, now: .milliseconds(self.now)) {
-            newest,
-            merged in
-            var waiting = newest
-            waiting.operation = waiting.operation.merged(with: merged.lazy.map(\.operation))
-            waiting.covered = merged.map { ($0.client, $0.operation.id) }
-            batch.append(waiting)
-        }
-        self.answerDropped(controller)
-        if !batch.isEmpty { try self.propose(batch, controller) }
+        guard let time = self.nextProposal(controller), time <= self.uptime else { return }
+        let batch = controller.operations.takeBatch(limit: self.batchLimit, byteLimit: self.byteLimit, now: self.uptime)
+        if !controller.inFlight.isEmpty { self.report.totals[.pipelinedEntries] += 1 }
+        if !batch.submissions.isEmpty { try self.propose(batch, controller) }
     }
 
     /// Proposes an empty entry, so that global time advances and leases expire. This is not necessary while another
@@ -108,7 +47,7 @@ extension Simulation {
     func tick(_ controller: SimulatedController) throws(Violation) {
         guard controller.leaseClock != nil, controller.nextTick <= self.now, self.now < self.quietAt else { return }
         try self.checkLag(controller)
-        if controller.inFlight.isEmpty { try self.propose([], controller) }
+        if controller.inFlight.isEmpty { try self.propose(SubmissionBatch(), controller) }
         self.scheduleTick(controller)
     }
 
@@ -118,12 +57,14 @@ extension Simulation {
     /// waits for the result of another one. This method allows a delay of two intervals and half a second, which is
     /// more than the cluster needs without faults.
     private func checkLag(_ controller: SimulatedController) throws(Violation) {
-        guard self.now > self.healAt + 6_000, let clock = controller.leaseClock,
+        // A transfer that has begun with slow disks has a long time limit, which can end well after the faults.
+        guard self.now > max(self.healAt + 6_000, controller.lastFailedProposal + 2 * self.tickInterval),
+            let clock = controller.leaseClock,
             let state = controller.node?.machine.state, self.leader === controller
         else { return }
         let lag = state.globalTime.milliseconds(until: clock.globalTime(at: self.reading(controller)))
         let commitTime = self.options.slowness.write + 2 * self.options.slowness.link
-        let slowCommits = 2 * UInt64(self.maximumInFlightEntries + 1) * commitTime
+        let slowCommits = 10 * commitTime
         guard lag <= 2 * self.tickInterval + 500 + slowCommits else {
             throw Violation("the lease clock lags by \(lag) ms")
         }
@@ -135,7 +76,7 @@ extension Simulation {
     }
 
     private func propose(
-        _ waiting: [SimulatedController.ClientOperation],
+        _ waiting: SubmissionBatch,
         _ controller: SimulatedController
     ) throws(Violation) {
         guard let clock = controller.leaseClock else { return }
@@ -143,11 +84,11 @@ extension Simulation {
             clock: self.options.sabotage == .laggingClock && self.now > self.healAt
                 ? (controller.node?.machine.state.globalTime ?? .zero).advanced(byMilliseconds: 1)
                 : clock.globalTime(at: self.reading(controller)),
-            durationPercent: max(self.faults.durationPercent, controller.operations.durationPercent),
-            operations: waiting.map(\.operation)
+            durationPercent: max(self.faults.durationPercent, waiting.durationPercent),
+            operations: waiting.operations
         )
         controller.nextTag += 1
-        controller.inFlight[controller.nextTag] = waiting
+        controller.inFlight.add(waiting.submissions, tag: controller.nextTag, now: self.uptime)
         try self.drive(controller, .propose(batch.encoded(), tag: controller.nextTag))
     }
 
@@ -155,16 +96,5 @@ extension Simulation {
     private func reading(_ controller: SimulatedController) -> Duration {
         let milliseconds = controller.clock.reading(at: self.now)
         return .milliseconds(self.options.sabotage == .hastyClock ? milliseconds + milliseconds / 5 : milliseconds)
-    }
-
-    func answer(
-        _ waiting: SimulatedController.ClientOperation,
-        _ outcome: Reply.Outcome,
-        _ controller: SimulatedController
-    ) {
-        guard !self.random.chance(permille: self.faults.loss / 2) else { return }
-        let reply = Reply(outcome: outcome, globalTime: controller.node?.machine.state.globalTime ?? .zero)
-        self.queue.schedule(.reply(waiting.client, waiting.operation.id, reply), at: self.arrival())
-        for (client, id) in waiting.covered { self.queue.schedule(.reply(client, id, reply), at: self.arrival()) }
     }
 }

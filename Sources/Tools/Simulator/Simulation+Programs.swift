@@ -22,6 +22,8 @@ final class SimulatedProgram {
     var holding: LeaseHolding
     /// All attempts. The position of each is part of its operation's id.
     var attempts: [LeaseHolding.Attempt] = []
+    /// The operations that have reached the network, by the number of their attempt.
+    var operations: [Int: LeaseOperation] = [:]
     var wait: LeaseHolding.Wait?
     var timerNumber = 0
     /// The index of the controller that the program uses.
@@ -39,7 +41,9 @@ final class SimulatedProgram {
         self.index = index
         self.holder = Holder(name, instance: "run-\(index)")
         self.key = key
-        self.terms = HoldingTerms(duration: .seconds(random.choose([2, 5, 5, 8, 12])))
+        var terms = HoldingTerms(duration: .seconds(random.choose([2, 5, 5, 8, 12])))
+        terms.claimsDirectly = random.chance(permille: 800)
+        self.terms = terms
         self.clock = SimulatedClock(random: &random)
         self.holding = LeaseHolding(
             terms: self.terms,
@@ -169,6 +173,14 @@ extension Simulation {
         case .extend(let expected):
             command = .extend(key, holder: holder, milliseconds: UInt64(program.terms.duration.wholeMilliseconds))
             token = FencingToken(expected)
+        case .resolve(let number):
+            guard let claim = program.operations[number] else {
+                return self.queue.schedule(
+                    .program(program.index, .input(.answered(attempt, .notHeld))),
+                    at: self.arrival()
+                )
+            }
+            command = .resolve(key, claim.id, notAfter: claim.notAfter)
         case .revoke: command = .revoke(key, holder: holder, force: false)
         }
         let operation = LeaseOperation(
@@ -177,6 +189,7 @@ extension Simulation {
             command: command,
             token: token
         )
+        program.operations[attempt.number] = operation
         self.queue.schedule(
             .request(program.controller, .init(client: client, operation: operation)),
             at: self.arrival()
@@ -260,7 +273,7 @@ extension Simulation.Reply {
                 sessionVersion: 0
             )
         case .applied(.held(let grant)): .held(by: grant.holder.name, token: grant.token.rawValue)
-        case .applied(.notHeld), .applied(.revoked): .notHeld
+        case .applied(.notHeld), .applied(.revoked), .applied(.resolved): .notHeld
         case .applied(.revoking): .revoking
         case .never: .failed("rejected", mayBeApplied: false)
         case .applied, .unknown: .failed("unknown")

@@ -1,4 +1,5 @@
 import Consensus
+import Forwarding
 import LeaseQueue
 import Leases
 import Utilities
@@ -7,7 +8,7 @@ import Utilities
 /// to the time of the next event without waiting. All random choices depend on the seed, so a run can be repeated
 /// exactly.
 ///
-/// The controllers run the same `Node`, `OperationQueue` and `LeaseState` as real controllers. Everything else is
+/// The controllers run the same `Node`, `Outbox`, `PendingRequests`, `OperationQueue`, `Pipeline` and `LeaseState` as real controllers. Everything else is
 /// simulated.
 ///
 /// Not thread-safe: only the thread that runs the simulation may use it.
@@ -31,6 +32,9 @@ package final class Simulation {
         case changeMembers
         case heal
         case request(Int, SimulatedController.ClientOperation)
+        case flood
+        case leaseRequest(LeaseRequest, from: Int, to: Int)
+        case leaseResponse(LeaseResponse, from: Int, to: Int)
         case reply(Int, OperationID, Reply)
         case client(Int, wake: Int)
         case program(Int, SimulatedProgram.Event)
@@ -40,9 +44,8 @@ package final class Simulation {
     struct Reply {
         enum Outcome {
             case applied(OperationResult)
-            /// This attempt was rejected, and did not add the operation to a log. Contains the leader if the
-            /// controller has reported one.
-            case never(ServerID?)
+            /// This attempt was rejected, and did not add the operation to a log.
+            case never
             case unknown
         }
         var outcome: Outcome
@@ -53,8 +56,9 @@ package final class Simulation {
     let configuration: ClusterConfiguration
     let nodeOptions: NodeOptions
     let keys: [LeaseKey]
-    /// How many log entries a leader can propose before it must wait for the result of one of them.
-    let maximumInFlightEntries: Int
+    /// The maximum number of operations in one log entry.
+    let batchLimit: Int
+    let outboxLimits: Outbox.Limits
     /// The capacity of a leader's queue. It is often so small that operations are rejected.
     let limits: OperationLimits
     /// The maximum size of the operations in one log entry, in bytes. An entry with only one operation can be larger.
@@ -117,11 +121,16 @@ package final class Simulation {
         node.snapshotAnswerTimeout = random.choose([500, 5_000])
         self.nodeOptions = node
         self.keys = (0..<12).map { LeaseKey(namespace: "lease", model: "simulated", name: "key-\($0)") }
-        self.maximumInFlightEntries = random.choose([1, 1, 1, 2, 4])
+        self.batchLimit = random.choose([4, 16, 16, 256])
+        var outboxLimits = Outbox.Limits()
+        outboxLimits.window = random.choose([4, outboxLimits.window])
+        outboxLimits.bytes = random.choose([16 << 10, outboxLimits.bytes])
+        self.outboxLimits = outboxLimits
         var limits = OperationLimits()
         limits.critical = random.choose([2, 8, 1_024])
-        limits.extensions = random.choose([2, 65_536, 65_536])
-        limits.claims = random.choose([1, 2, 8_192])
+        limits.extensions = random.choose([8, 65_536, 65_536])
+        limits.claims = random.choose([4, 16, 8_192])
+        limits.storedResults = random.choose([1_000, limits.storedResults])
         self.limits = limits
         self.byteLimit = random.choose([128, 512, 1 << 20])
         self.tickInterval = 200 + UInt64(random.below(800))
@@ -150,7 +159,7 @@ package final class Simulation {
         if options.changesMembers, self.random.chance(permille: 500) {
             for controller in self.controllers { controller.isOlder = true }
         }
-        // Several clients have the same name, so that the leader can merge their extensions. In half of the runs, some
+        // Several clients have the same name. In half of the runs, some
         // clients also have an instance of their own.
         let instances = self.random.choose([0, 6])
         for index in 0..<10 {
@@ -181,6 +190,7 @@ package final class Simulation {
         }
         if self.options.runsPrograms { self.startPrograms() }
         if !self.options.isCalm { self.queue.schedule(.changeFaults, at: self.random.pick(500...2000)) }
+        if !self.options.isCalm, self.random.chance(permille: 300) { self.queue.schedule(.flood, at: 1_000) }
         if self.options.changesMembers { self.queue.schedule(.changeMembers, at: 1_000) }
         self.queue.schedule(.heal, at: self.options.isCalm ? self.quietAt : self.healAt)
         while let (time, event) = self.queue.next(until: self.endAt) {
@@ -214,7 +224,7 @@ package final class Simulation {
         case .tick(let index, let startCount):
             if let controller = self.running(index, startCount) { try self.tick(controller) }
         case .deadline(let index, let startCount):
-            if let controller = self.running(index, startCount) { self.deadline(controller) }
+            if let controller = self.running(index, startCount) { try self.deadline(controller) }
         case .stop(let index, let startCount):
             if let controller = self.running(index, startCount) { try self.crash(controller) }
         case .restart(let index, let startCount):
@@ -226,6 +236,11 @@ package final class Simulation {
         case .changeFaults: try self.changeFaults()
         case .changeMembers: try self.changeMembers()
         case .heal: self.heal()
+        case .flood: try self.flood()
+        case .leaseRequest(let request, let from, let to):
+            try self.receive(request, from: from, at: self.controllers[to])
+        case .leaseResponse(let response, let from, let to):
+            try self.receive(response, from: from, at: self.controllers[to])
         case .request(let index, let waiting): try self.request(self.controllers[index], waiting)
         case .program(let index, let event): try self.handle(event, self.programs[index])
         case .reply(let client, let id, let reply) where client >= self.clients.count:

@@ -64,9 +64,6 @@ package enum Sabotage: String, CaseIterable, Sendable {
     /// A `resolve` asks whether an earlier operation was applied. With this fault, the answer is about a different
     /// operation.
     case resolveOther = "resolve-other"
-    /// The queue merges several extensions of a lease into one, which *covers* the others. With this fault, the lease
-    /// state does not store the result for the covered extensions.
-    case forgetCovers = "forget-covers"
     /// A leader reports operations as not applied although their outcome is unknown.
     case hurriedNever = "hurried-never"
     /// The lease state ignores `LeaseBatch.durationPercent`, so leases do not get longer during an overload.
@@ -126,11 +123,14 @@ package struct SimulationTotals: Sendable, Hashable {
         /// The number of operations for which a client received a result. Operations that were never applied, or whose
         /// outcome is unknown, are counted by `never` and `unknown` instead.
         case applied = "operations applied"
-        case never, unknown, covered
+        case never, unknown, retries
         case resolvedApplied = "resolved to applied"
         case resolvedNever = "resolved to never"
         /// The number of operations that a leader's queue rejected, for example because of overload or a new leader.
         case rejectedByQueue = "rejected by the queue"
+        case rejectedByOutbox = "rejected by the outbox"
+        case delayedRenewals = "delayed renewals"
+        case pipelinedEntries = "pipelined entries"
         case programTenures = "tenures of programs"
         case cancelledPrograms = "cancelled programs"
         case killedPrograms = "killed programs"

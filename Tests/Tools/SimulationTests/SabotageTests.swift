@@ -52,11 +52,6 @@ import Testing
         #expect(try #require(self.caught(.resolveOther)).contains("guarantee 3"))
     }
 
-    @Test("guarantee 3: missing results of covered operations are detected")
-    func forgetCovers() throws {
-        _ = try #require(self.caught(.forgetCovers))
-    }
-
     @Test("guarantee 3: a leader that reports unknown outcomes as never is detected")
     func hurriedNever() throws {
         #expect(try #require(self.caught(.hurriedNever)).contains("reported as never applied"))

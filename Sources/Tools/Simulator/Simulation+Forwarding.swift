@@ -1,0 +1,205 @@
+import Consensus
+import Forwarding
+import LeaseQueue
+import Leases
+import Utilities
+
+/// The path of an operation from a client's controller to the leader's queue, and back. In a real controller, the lease manager, the
+/// lease transport and the operation hub connect the same values.
+extension Simulation {
+    var uptime: Uptime { .milliseconds(self.now) }
+
+    func resetForwarding(_ controller: SimulatedController) {
+        controller.outbox = Outbox(limits: self.outboxLimits, seed: self.random.next())
+        controller.requests = PendingRequests(firstID: self.random.next())
+        controller.operations = OperationQueue(limits: self.limits)
+        (controller.inFlight, controller.missingOutcomes) = (Pipeline(), [:])
+        (controller.deliveries, controller.nextDeadline) = (Locked([]), .max)
+    }
+
+    func request(_ controller: SimulatedController, _ sent: SimulatedController.ClientOperation) throws(Violation) {
+        // The programs share one account, and the other clients three.
+        let account = AccountID(sent.client < self.clients.count ? sent.client % 3 + 1 : 4)
+        let commitTime = self.slowness.write + 2 * self.slowness.link
+        let timeout = Duration.milliseconds(self.random.pick(50...1_500) + 4 * commitTime)
+        let call = LeaseCall(operations: [sent.operation], account: account, timeout: timeout) {
+            [deliveries = controller.deliveries] _, outcomes in
+            deliveries.withLock { $0.append(.toClient(sent, outcomes[0])) }
+        }
+        try self.add(call, to: controller)
+    }
+
+    /// Sends a burst of claims or extensions from one of two hostile accounts. Nobody reads the results.
+    func flood() throws(Violation) {
+        guard self.now < self.quietAt - 2_000 else { return }
+        let (number, isClaim) = (self.random.below(2), self.random.chance(permille: 500))
+        let operations = (0..<24).map { index in
+            let key = LeaseKey(namespace: "lease", model: "simulated", name: "flood-\(number)-\(index % 3)")
+            return LeaseOperation(
+                id: OperationID(high: .max - self.now, low: UInt64(index)),
+                notAfter: .zero,
+                command: isClaim
+                    ? .claim(key, holder: "flood", milliseconds: 2_000)
+                    : .extend(key, holder: "flood", milliseconds: 2_000)
+            )
+        }
+        let call = LeaseCall(operations: operations, account: AccountID(5 + number), timeout: .seconds(1)) { _, _ in }
+        try self.add(call, to: self.controllers[self.randomMember()])
+        self.queue.schedule(.flood, at: self.now + self.random.choose([5, 50, 2_000]))
+    }
+
+    private func add(_ call: LeaseCall, to controller: SimulatedController) throws(Violation) {
+        guard let index = controller.node?.status.appliedIndex,
+            let assessed = (controller.node?.machine.state).map({ AssessedCall(call, by: $0, appliedIndex: index) })
+        else { return }
+        controller.outbox.add(assessed, now: self.uptime)
+        try self.forward(controller)
+        if controller.outbox.route != nil, controller.outbox.waitingCount(.extend) > 0 {
+            self.report.totals[.delayedRenewals] += 1
+        }
+        guard controller.outbox.isConsistent else {
+            throw Violation("the outbox of \(controller.server.id) has wrong counts")
+        }
+    }
+
+    func receive(_ request: LeaseRequest, from follower: Int, at controller: SimulatedController) throws(Violation) {
+        guard let role = controller.node?.status.role else { return }
+        guard !request.items.isEmpty else {
+            guard controller.missingOutcomes[request.id] == nil else { return }
+            return self.respond(LeaseResponse(id: request.id, outcomes: []), from: controller, to: follower)
+        }
+        controller.missingOutcomes[request.id] = request.items.count
+        let receiver = ReplyReceiver { [deliveries = controller.deliveries] outcomes in
+            deliveries.withLock { $0.append(.toFollower(follower, LeaseResponse(id: request.id, outcomes: outcomes))) }
+        }
+        let submissions =
+            (controller.node?.machine.state).map {
+                request.submissions(replyingTo: receiver, state: $0, now: self.uptime)
+            } ?? []
+        if role == .leader {
+            controller.operations.submit(submissions, now: self.uptime)
+        } else {
+            submissions.reply(.rejected(Rejection(.notLeader)))
+        }
+        try self.forward(controller)
+    }
+
+    func receive(_ response: LeaseResponse, from leader: Int, at controller: SimulatedController) throws(Violation) {
+        controller.requests.receive(response, from: self.controllers[leader].server.id.rawValue, now: self.uptime)
+        try self.forward(controller)
+    }
+
+    func deadline(_ controller: SimulatedController) throws(Violation) {
+        guard controller.nextDeadline <= self.now else { return }
+        controller.nextDeadline = .max
+        controller.operations.rejectExpired(now: self.uptime)
+        for (question, leader) in controller.requests.check(now: self.uptime) {
+            self.send(question, from: controller, to: leader)
+        }
+        try self.forward(controller)
+    }
+
+    /// Passes on all operations and outcomes that are due, and sets the timer for the next ones.
+    func forward(_ controller: SimulatedController) throws(Violation) {
+        self.sendOutbox(controller)
+        try self.proposeQueued(controller)
+        guard controller.isUp else { return }
+        while self.deliver(controller) {}
+
+        let question = controller.requests.hasRequestsInFlight ? self.uptime + PendingRequests.checkInterval : nil
+        for case let deadline? in [
+            controller.outbox.deadline, controller.operations.nextExpiry, self.nextProposal(controller), question,
+        ] {
+            let time = max(UInt64(clamping: deadline.wholeMilliseconds), self.now + 1)
+            guard time < controller.nextDeadline else { continue }
+            controller.nextDeadline = time
+            self.queue.schedule(.deadline(controller.index, startCount: controller.startCount), at: time)
+        }
+    }
+
+    private func sendOutbox(_ controller: SimulatedController) {
+        guard let status = controller.node?.status, let globalTime = controller.node?.machine.state.globalTime else {
+            return
+        }
+        let leader = status.leader.flatMap { $0 == status.id ? nil : Leader(id: $0.rawValue, address: "") }
+        controller.outbox.setRoute(status.isServing ? .here : leader.map(Route.to))
+        guard let deadline = controller.outbox.deadline, deadline <= self.uptime else { return }
+
+        let receiver = ReplyReceiver { [deliveries = controller.deliveries] outcomes in
+            deliveries.withLock { $0.append(.toOutbox(outcomes)) }
+        }
+        let before = controller.outbox.counts
+        let submissions = controller.outbox.takeSubmissions(
+            replyingTo: receiver,
+            globalTime: globalTime,
+            now: self.uptime
+        )
+        self.report.totals[.rejectedByOutbox] += Int(controller.outbox.counts.rejectedLocally - before.rejectedLocally)
+        self.report.totals[.retries] += Int(controller.outbox.counts.retries - before.retries)
+        guard let leader else { return controller.operations.submit(submissions, now: self.uptime) }
+        guard controller.requests.submit(submissions, to: leader, now: self.uptime) else { return }
+        for request in controller.requests.nextRequests(now: self.uptime).requests {
+            self.send(request, from: controller, to: leader.id)
+        }
+    }
+
+    /// Moves each outcome one step towards its client. Returns false if there was none.
+    private func deliver(_ controller: SimulatedController) -> Bool {
+        controller.operations.takeReplies().flush()
+        controller.requests.takeReplies().flush()
+        for (call, outcomes) in controller.outbox.takeFinished() { call.completion(call.operations, outcomes) }
+        let deliveries = controller.deliveries.withLock { exchange(&$0, with: []) }
+        for delivery in deliveries {
+            switch delivery {
+            case .toOutbox(let outcomes):
+                for case .rejected(let rejection) in outcomes.map(\.outcome) where rejection.reason == .overloaded {
+                    self.report.totals[.rejectedByQueue] += 1
+                }
+                controller.outbox.receive(outcomes, now: self.uptime)
+            case .toFollower(let follower, let response):
+                let missing = (controller.missingOutcomes[response.id] ?? 0) - response.outcomes.count
+                controller.missingOutcomes[response.id] = missing > 0 ? missing : nil
+                self.respond(response, from: controller, to: follower)
+            case .toClient(let sent, let outcome): self.answer(sent, outcome, controller)
+            }
+        }
+        return !deliveries.isEmpty
+    }
+
+    private func answer(
+        _ sent: SimulatedController.ClientOperation,
+        _ outcome: OperationOutcome,
+        _ controller: SimulatedController
+    ) {
+        guard !self.random.chance(permille: self.faults.loss / 2) else { return }
+        let outcome: Reply.Outcome =
+            switch outcome {
+            case .applied(let result?, _): .applied(result)
+            case .rejected: .never
+            case .applied, .unknown: .unknown
+            }
+        let reply = Reply(outcome: outcome, globalTime: controller.node?.machine.state.globalTime ?? .zero)
+        self.queue.schedule(.reply(sent.client, sent.operation.id, reply), at: self.arrival())
+    }
+
+    // MARK: Messages between controllers
+
+    private func send(_ request: LeaseRequest, from controller: SimulatedController, to leader: UInt64) {
+        self.transmit(
+            .leaseRequest(request, from: controller.index, to: Int(leader) - 1),
+            from: controller,
+            to: Int(leader) - 1
+        )
+    }
+
+    private func respond(_ response: LeaseResponse, from controller: SimulatedController, to follower: Int) {
+        self.transmit(.leaseResponse(response, from: controller.index, to: follower), from: controller, to: follower)
+    }
+
+    private func transmit(_ message: Event, from controller: SimulatedController, to peer: Int) {
+        guard !self.faults.blocked[controller.index][peer], !self.random.chance(permille: self.faults.loss / 2) else {
+            return
+        }
+        self.queue.schedule(message, at: self.arrival() + self.slowness.link)
+    }
+}
