@@ -29,6 +29,7 @@ struct ClusterSettings: Sendable {
     var isDetached = false
     /// Whether to keep the controllers off the first core. Requires at least two cores.
     var leavesFirstCoreFree = false
+    var hasDefaultQuotas = false
 
     /// The programs and arguments that come before a controller's command.
     var commandPrefix: [String] {
@@ -43,8 +44,13 @@ struct ClusterSettings: Sendable {
             throw BenchmarkError("a controller's configuration is not a JSON object")
         }
         file["lease-transport"] = .string(self.transport.rawValue)
-        // Thousands of Juju's units log in at once.
-        file["agent-ratelimit-max"] = 0
+        // One account stands for all clients of a large installation.
+        if !self.hasDefaultQuotas {
+            file["limits"] = [
+                "account-leases": 2_000_000, "account-connections": 16_000, "account-waits": 1_000_000,
+                "account-memory-bytes": 1_073_741_824,
+            ]
+        }
         if let milliseconds = self.appendMilliseconds {
             file["fault-injection"] = true
             file["fault-injection-append-ms"] = .int(Int64(milliseconds))
@@ -104,6 +110,7 @@ actor LocalCluster {
         do {
             for id in 1...settings.controllers { try await cluster.startController(id) }
             _ = try await cluster.leader()
+            try await cluster.addUser()
             let value = try await body(cluster)
             await cluster.stop()
             return value
@@ -111,6 +118,20 @@ actor LocalCluster {
             await cluster.stop(keepingLogs: true)
             throw error
         }
+    }
+
+    /// Adds the account `bench` with the role `user`.
+    private func addUser() async throws {
+        let command = [
+            try Self.program("holdfast"), "account", "add", "bench", "--role", "user", "--save",
+            self.file("bench.json"),
+        ]
+        let child = try await self.children.spawn(
+            command,
+            log: self.file("account.log"),
+            environment: ["HOLDFAST_CONFIG": self.administratorFile]
+        )
+        guard await self.children.status(of: child) == 0 else { throw BenchmarkError("cannot add an account") }
     }
 
     func startController(_ id: Int) async throws {
@@ -156,12 +177,16 @@ actor LocalCluster {
 
     // MARK: The state of the controllers
 
-    /// The configuration file for clients. Programs find it through the environment variable `HOLDFAST_CONFIG`.
-    nonisolated var clientFile: String { "\(self.directory)/cluster/client.json" }
+    nonisolated var administratorFile: String { self.file("cluster/client.json") }
+
+    /// The configuration file for clients. Its account has the role `user`, except in a cluster that has not had a leader yet.
+    nonisolated var clientFile: String {
+        access(self.file("bench.json"), F_OK) == 0 ? self.file("bench.json") : self.administratorFile
+    }
 
     /// Writes a configuration file for clients that names only one controller, and returns its path.
     nonisolated func clientFile(of id: Int) throws -> String {
-        let path = "\(self.directory)/cluster/client-\(id).json"
+        let path = self.file("bench-\(id).json")
         guard case .object(var file) = try JSONValue.parse(Array(Data(contentsOf: URL(filePath: self.clientFile))))
         else {
             throw BenchmarkError("the clients' configuration is not a JSON object")
@@ -201,7 +226,7 @@ actor LocalCluster {
 
     /// Creates a client that uses only the controllers with these ids. Close the client when you no longer need it.
     nonisolated func client(of ids: [Int]) throws -> LeaseClient {
-        var configuration = self.configuration
+        var configuration = try ClientConfiguration.load(path: self.clientFile)
         configuration.controllers = ids.map { "\(self.hosts[$0 - 1]):\(self.ports[$0 - 1])" }
         return try LeaseClient(configuration)
     }

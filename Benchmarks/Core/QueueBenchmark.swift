@@ -9,7 +9,6 @@ struct QueueBenchmark {
     private struct Payload: QueuedPayload {
         var index: Int
         var isCancelled: Bool { false }
-        func extendsSame(as other: Payload) -> Bool { self.index == other.index }
     }
 
     func measure() -> [Figure] {
@@ -45,7 +44,7 @@ struct QueueBenchmark {
                     try? queue.enqueue(Payload(index: index), operation, now: now)
                 }
                 now += .milliseconds(20)
-                queue.nextBatch(limit: Self.operations, byteLimit: 1 << 20, now: now) { _, _ in proposed += 1 }
+                proposed += queue.nextBatch(limit: Self.operations, byteLimit: 1 << 20, now: now).count
             }
         }
         return duration.inMilliseconds * 1e6 / Double(max(proposed, 1))
@@ -67,14 +66,12 @@ struct QueueBenchmark {
 
     private static func operation(_ operationClass: OperationClass, _ index: Int, _ now: Duration) -> QueuedOperation {
         let hash = UInt64(truncatingIfNeeded: index) &* 0x9E37_79B9_7F4A_7C15
+        var assessment = Assessment(operationClass, bytes: 120)
+        if operationClass == .extend { assessment.remainingMilliseconds = hash % 30_000 }
         return QueuedOperation(
-            operationClass,
-            bytes: 120,
+            assessment,
+            account: hash % 16,
             sheddingBucket: UInt8(hash >> 57),
-            modelHash: hash % 16,
-            leaseAndHolderHash: operationClass == .extend ? hash | 1 : 0,
-            notAfter: 1 << 40,
-            leaseExpiry: now + .milliseconds(Int64(hash % 30_000)),
             deadline: now + .seconds(5)
         )
     }

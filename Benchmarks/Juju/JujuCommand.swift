@@ -142,13 +142,13 @@ extension OverloadResult {
     fileprivate var table: Table {
         Table(
             [
-                "phase", "sent/s", "claims/s", "extends/s", "critical/s", "not granted/s", "p99 ms, worst second",
+                "phase", "sent/s", "claims/s", "extends/s", "not granted/s", "p99 ms, worst second",
                 "refusals' p99 ms, median second", "worst", "lost", "controllers MB", "load MB", "controllers %",
                 "load %",
             ],
             self.phases.map { phase in
                 let numbers: [Double?] = [
-                    phase.sent, phase.granted["claim"], phase.granted["extend"], phase.granted["critical"],
+                    phase.sent, phase.granted["claim"], phase.granted["extend"],
                     phase.notGranted, phase.p99, phase.rejectionP99?.median, phase.rejectionP99?.worst,
                     Double(phase.lost), Double(phase.controllers.bytes) / 1e6, Double(phase.load.bytes) / 1e6,
                     phase.controllers.cpuPercent, phase.load.cpuPercent,

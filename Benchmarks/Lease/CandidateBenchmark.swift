@@ -22,7 +22,7 @@ struct CandidateBenchmark {
                 for (client, leases) in zip(holders, leases) {
                     group.addTask {
                         // This throws an error when the client is closed.
-                        try? await client.withSession(holder: "holder", for: Self.duration) { session in
+                        try? await client.withSession(holder: "bench", for: Self.duration) { session in
                             try await session.claimAll(leases)
                             sessions.withLock { $0.append(session) }
                             try await Task.sleep(for: .seconds(3_600), clock: .continuous)
@@ -32,7 +32,7 @@ struct CandidateBenchmark {
                 let count = Double(Self.holders * Self.leasesPerHolder)
                 try await Self.wait(cluster, for: "holdfast_leases", ["namespace": "lease"]) { $0 == count }
                 let candidates = try cluster.client(of: [1, 2, 3])
-                for holder in ["candidate-1", "candidate-2"] {
+                for holder in ["bench/1", "bench/2"] {
                     for leases in leases { try await Self.wait(for: leases, as: holder, candidates) }
                 }
                 try await Self.wait(cluster, for: "holdfast_candidates") { $0 == 2 * count }

@@ -10,12 +10,12 @@ struct LoadProcess: Sendable {
     private let log: String
 
     /// Starts `leaseclaimer`, which sends operations to the cluster. It also measures the memory and processor time of
-    /// the controllers. With `id`, it connects only to this controller. With `usesOneCore`, it runs only on the first core.
+    /// the controllers. `file` replaces the cluster's `clientFile`. With `usesOneCore`, it runs only on the first core.
     init(
         _ arguments: [String],
         label: String = "",
         on cluster: LocalCluster,
-        only id: Int? = nil,
+        file: String? = nil,
         usesOneCore: Bool = false,
         _ children: ChildProcesses
     ) async throws {
@@ -29,13 +29,13 @@ struct LoadProcess: Sendable {
                 try LocalCluster.program("leaseclaimer"), "run", "--output", self.output, "--label", label,
             ]
             + ["--watch-pids", pids] + arguments
-        let environment = ["HOLDFAST_CONFIG": try id.map(cluster.clientFile(of:)) ?? cluster.clientFile]
+        let environment = ["HOLDFAST_CONFIG": file ?? cluster.clientFile]
         self.child = try await children.spawn(self.command, log: self.log, environment: environment)
     }
 
     /// Starts `leaseclaimer` with arguments that are separated by spaces.
-    init(_ arguments: String, on cluster: LocalCluster, only id: Int? = nil, _ children: ChildProcesses) async throws {
-        try await self.init(arguments.split(separator: " ").map(String.init), on: cluster, only: id, children)
+    init(_ arguments: String, on cluster: LocalCluster, file: String? = nil, _ children: ChildProcesses) async throws {
+        try await self.init(arguments.split(separator: " ").map(String.init), on: cluster, file: file, children)
     }
 
     /// Waits until `leaseclaimer` has ended, and returns its result.

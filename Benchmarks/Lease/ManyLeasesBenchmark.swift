@@ -92,7 +92,7 @@ struct ManyLeasesBenchmark {
         through client: LeaseClient
     ) async throws {
         var open = leases.map { number in
-            ClaimRequest(Lease("many-\(number)"), holder: "bench-\(number % Self.bulk)/0", for: .seconds(3_600))
+            ClaimRequest(Lease("many-\(number)"), holder: "bench/\(number % Self.bulk)/0", for: .seconds(3_600))
         }
         // Repeat the operations that were not applied, because of overload or because the controllers store the maximum number of results.
         // In the second case, an operation needs a new id, and there is space again within 35 s.

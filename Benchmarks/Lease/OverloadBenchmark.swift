@@ -35,13 +35,13 @@ struct Overload: Sendable {
                 usesOneCore: usesOneCore,
                 self.children
             ).result()
-            let capacity = probe.grantedPerSecond(of: "claim", "extend", "critical", after: 2)
+            let capacity = probe.grantedPerSecond(of: "claim", "extend", after: 2)
             guard capacity > 10 else { throw BenchmarkError("the cluster granted \(capacity) operations per second") }
             let (before, during, after) = self.isQuick ? (4, 6, 5) : (10, 30, 20)
             let (light, heavy) = (Int(capacity / 2), Int(capacity * 10))
             // Hold only as many leases as the light load can extend in about seven seconds. So each lease is extended
             // long before it expires.
-            let leases = max(Int(capacity / 2 * 0.29 * 7), 16 * self.bulk)
+            let leases = max(Int(capacity / 2 * 0.3 * 7), 16 * self.bulk)
             let load = try await LoadProcess(
                 self.commonArguments(leases: leases) + [
                     "--schedule", "\(before)s:\(light),\(during)s:\(heavy),\(after)s:\(light)", "--outstanding",
@@ -50,6 +50,13 @@ struct Overload: Sendable {
                 label: label,
                 on: cluster,
                 usesOneCore: usesOneCore,
+                self.children
+            )
+            // Only agents and administrators can claim the controllers' own leases.
+            let critical = try await LoadProcess(
+                "--mix critical=1 --rate 10 --for \(before + during + after)s",
+                on: cluster,
+                file: cluster.administratorFile,
                 self.children
             )
             let middle = Double(before) + Double(during) / 2
@@ -73,6 +80,7 @@ struct Overload: Sendable {
                 start: Double(before),
                 end: Double(before + during),
                 crash: self.killsLeader ? middle : nil,
+                rejectedCritical: try await critical.result().seconds.reduce(0) { $0 + $1.sum(\.rejections) },
                 result: try await load.result()
             )
         }
@@ -90,7 +98,7 @@ struct Overload: Sendable {
 
     private func commonArguments(leases: Int) -> [String] {
         [
-            "--mix", "claim=70,extend=29,critical=1", "--leases", "\(leases)", "--claim-time", "30s",
+            "--mix", "claim=70,extend=30", "--leases", "\(leases)", "--claim-time", "30s",
             "--connections", "96", "--bulk", "\(self.bulk)", "--timeout", "3s", "--fresh-time", "5s",
         ]
     }
@@ -105,11 +113,12 @@ struct OverloadResult: Sendable {
     let end: Double
     /// When the leader crashed, or `nil` if it did not.
     let crash: Double?
+    let rejectedCritical: Int
     let result: LoadResult
 
     struct Phase: Sendable {
         var name: String
-        /// Granted operations per second, for each of `claim`, `extend` and `critical`.
+        /// Granted operations per second, for `claim` and for `extend`.
         var granted: [String: Double]
         /// Operations per second that were sent.
         var sent: Double
@@ -160,7 +169,7 @@ struct OverloadResult: Sendable {
         let rejections = seconds.flatMap { $0.classes.values.compactMap(\.rejectionP99) }.sorted()
         return Phase(
             name: name,
-            granted: ["claim", "extend", "critical"].reduce(into: [:]) { granted, name in
+            granted: ["claim", "extend"].reduce(into: [:]) { granted, name in
                 granted[name] = mean { Double($0.classes[name]?.granted ?? 0) }
             },
             sent: mean { Double($0.sum(\.started)) },
@@ -181,8 +190,6 @@ struct OverloadResult: Sendable {
 
     /// How many operations per second were granted during the overload, in percent of the capacity of the cluster.
     var grantedPercent: Double { 100 * (self.overload?.totalGranted ?? 0) / self.capacity }
-
-    var rejectedCritical: Int { self.result.seconds.reduce(0) { $0 + ($1.classes["critical"]?.rejections ?? 0) } }
 
     /// The time from the end of the overload to the first second in which all operations are granted and the latency is
     /// at most twice as high as before the overload. `nil` if no such second was found.

@@ -2,7 +2,7 @@ import FoundationEssentials
 import HoldfastClient
 import LoadReport
 
-/// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes.
+/// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes. Holdfast's clients have the role `user`.
 ///
 /// `etcd` and `etcdbench` must be on the `PATH`; see `Scripts/bench-peers`.
 struct PeerBenchmark {
@@ -10,10 +10,12 @@ struct PeerBenchmark {
     let children: ChildProcesses
 
     private enum Client {
-        /// The client library takes and releases leases with the role `user`. It knows all controllers.
+        /// The client library takes and releases leases. It knows all controllers.
         case library(tasks: Int, leases: Int)
-        /// `leaseclaimer` runs with these arguments and the role `admin`. It has 16 connections to the leader.
+        /// `leaseclaimer` runs with these arguments. It has 16 connections to the leader.
         case generator(String)
+        /// `holdfast lease run` runs `true`, again and again.
+        case command
     }
 
     private struct Work {
@@ -29,6 +31,7 @@ struct PeerBenchmark {
         Work(name: "locks-1", etcd: "lock:1", holdfast: .library(tasks: 1, leases: 1)),
         Work(name: "locks-256", etcd: "lock:256", holdfast: .library(tasks: 256, leases: 256)),
         Work(name: "locks-shared", etcd: "lockshared:8", holdfast: .library(tasks: 8, leases: 1)),
+        Work(name: "locks-command", etcd: "lockcommand:1", holdfast: .command),
         Work(name: "claims", etcd: "claim:256", holdfast: .generator("--mix claim=1 --in-flight 256")),
         Work(name: "extensions", etcd: "extend:256", holdfast: .generator("--mix extend=1 --in-flight 256")),
         Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
@@ -74,9 +77,11 @@ struct PeerBenchmark {
     }
 
     private func measureHoldfast(_ work: Work) async throws -> Double {
-        try await LocalCluster.with(self.children) { cluster in
+        let isGenerator = if case .generator = work.holdfast { true } else { false }
+        return try await LocalCluster.with(self.children, ClusterSettings(hasDefaultQuotas: !isGenerator)) { cluster in
             switch work.holdfast {
             case .library(let tasks, let leases): try await self.lockCycles(tasks: tasks, leases: leases, on: cluster)
+            case .command: try await self.commandRuns(on: cluster)
             case .generator(let flags): try await self.generateLoad(flags, isLatency: work.isLatency, on: cluster)
             }
         }
@@ -84,19 +89,7 @@ struct PeerBenchmark {
 
     /// Returns how often the tasks take and release a lease in a second. As with etcd, the first second is not measured.
     private func lockCycles(tasks: Int, leases: Int, on cluster: LocalCluster) async throws -> Double {
-        let (file, log) = (cluster.file("alice.json"), cluster.file("account.log"))
-        let command = [
-            try LocalCluster.program("holdfast"), "account", "add", "alice", "--role", "user", "--save", file,
-        ]
-        let child = try await self.children.spawn(
-            command,
-            log: log,
-            environment: ["HOLDFAST_CONFIG": cluster.clientFile]
-        )
-        guard await self.children.status(of: child) == 0 else {
-            throw BenchmarkError("cannot add an account: see \(log)")
-        }
-        let clients = try (0..<min(tasks, 16)).map { _ in try LeaseClient(.load(path: file)) }
+        let clients = try (0..<min(tasks, 16)).map { _ in try LeaseClient(.load(path: cluster.clientFile)) }
         let start = ContinuousClock.now + .seconds(1)
         let measured = start..<start + .seconds(Self.seconds)
         let cycles = try await withThrowingTaskGroup(of: Int.self) { group in
@@ -118,11 +111,32 @@ struct PeerBenchmark {
         return Double(cycles) / Double(Self.seconds)
     }
 
+    /// Returns how often the command runs in a second.
+    private func commandRuns(on cluster: LocalCluster) async throws -> Double {
+        let (count, start) = (100, ContinuousClock.now)
+        let command = [
+            "/bin/sh", "-ec", #"for _ in $(seq \#(count)); do "$0" lease run job -- true; done"#,
+            try LocalCluster.program("holdfast"),
+        ]
+        let child = try await self.children.spawn(
+            command,
+            log: cluster.file("command.log"),
+            environment: ["HOLDFAST_CONFIG": cluster.clientFile]
+        )
+        guard await self.children.status(of: child) == 0 else { throw BenchmarkError("lease run failed") }
+        return Double(count) / ((.now - start) / .seconds(1))
+    }
+
     private func generateLoad(_ flags: String, isLatency: Bool, on cluster: LocalCluster) async throws -> Double {
         func run(_ more: String) async throws -> LoadResult {
             // As with etcd, no lease expires during a run.
             let arguments = "\(flags) --leases 10000 --claim-time 1h --fresh-time 1h --connections 16 \(more)"
-            return try await LoadProcess(arguments, on: cluster, only: cluster.leader(), self.children).result()
+            return try await LoadProcess(
+                arguments,
+                on: cluster,
+                file: cluster.clientFile(of: cluster.leader()),
+                self.children
+            ).result()
         }
         // As with etcd, the first second is not measured. `grantedPerSecond` also leaves out the last one.
         guard isLatency else {

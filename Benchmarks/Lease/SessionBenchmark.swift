@@ -55,7 +55,7 @@ struct SessionBenchmark {
         let client = try cluster.client(of: [1 + number % 3])
         let isStopped = number.isMultiple(of: 2)
         do {
-            try await client.withSession(holder: "bench-\(number)", for: Self.duration) { session in
+            try await client.withSession(holder: "bench/\(number)", for: Self.duration) { session in
                 try await session.claimAll((0..<Self.leasesPerClient).map { Lease("many-\(number)-\($0)") })
                 run.ready.withLock { $0 += 1 }
                 try await run.wait { $0 == .holding || !isStopped && $0 == .halfStopped }

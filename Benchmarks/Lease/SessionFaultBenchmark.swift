@@ -20,7 +20,7 @@ struct SessionFaultBenchmark {
                     group.addTask {
                         let client = try cluster.client(of: [1, 2, 3])
                         do {
-                            try await client.withSession(holder: "bench-\(number)") { session in
+                            try await client.withSession(holder: "bench/\(number)") { session in
                                 let leases = (0..<Self.leasesPerClient).map { Lease("many-\(number)-\($0)") }
                                 try await session.claimAll(leases)
                                 ready.withLock { $0 += 1 }

@@ -46,7 +46,8 @@ final class BusyOperations: OperationHub {
     var load: OperationLoad { OperationLoad() }
     var statistics: OperationStatistics { OperationStatistics() }
 
-    func needsLeaseExpiries(for more: [Submission]) -> Bool { true }
+    /// A backlog, as during an overload.
+    var count: Int { self.state.withLock { $0.size > 0 ? 1 << 20 : 0 } }
 
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch {
         let (first, size) = self.state.withLock { state in

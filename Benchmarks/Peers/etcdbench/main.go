@@ -7,6 +7,7 @@
 //	keepalive  a message on an open stream; the leader answers from memory, and replicates nothing
 //	lock       takes and releases a mutex of the worker's own; the clients know all three servers
 //	lockshared the same with one mutex for all workers
+//	lockcommand runs "etcdctl lock"
 package main
 
 import (
@@ -174,6 +175,10 @@ func (b *bench) worker(op string, w int) (func() error, int) {
 				return err
 			}
 			return mutex.Unlock(ctx)
+		}, 1
+	case "lockcommand":
+		return func() error {
+			return exec.Command("etcdctl", "--endpoints="+strings.Join(cli.Endpoints(), ","), "lock", "job", "true").Run()
 		}, 1
 	case "keepalive":
 		s, err := pb.NewLeaseClient(cli.ActiveConnection()).LeaseKeepAlive(ctx)

@@ -34,6 +34,7 @@ struct ConnectionTests {
         group: String = ""
     ) throws -> JSONValue {
         var writer = LeaseRequestWriter(
+            account: "u",
             prefix: prefix,
             runID: "r",
             namespace: namespace,
@@ -60,7 +61,7 @@ struct ConnectionTests {
         let items = try #require(json["params"]?["leases"]?.array)
         #expect(items.count == Int(count))
         #expect(items.last?["lease"]?.string == "a\"b\\c-\(count - 1)")
-        #expect(items.last?["holder"]?.string == "a\"b\\c-\(count - 1)/2@r")
+        #expect(items.last?["holder"]?.string == "u/a\"b\\c-\(count - 1)/2@r")
         #expect(items.last?["namespace"]?.string == "n")
         #expect(items.last?["duration-ms"]?.int == 5_000)
     }
@@ -84,12 +85,12 @@ struct ConnectionTests {
         let claim = try self.request(self.call(.claim), areCandidates: true)
         #expect(claim["params"]?["leases"]?.array?.first?["priority"]?.int == 0)
         let wait = try self.request(self.call(.wait), areCandidates: true)
-        #expect(wait["params"]?["leases"]?.array?.first?["holder"]?.string == "p-0/2@r")
+        #expect(wait["params"]?["leases"]?.array?.first?["holder"]?.string == "u/p-0/2@r")
     }
 
     @Test("each request has its own group and duration")
     func changedTerms() throws {
-        var writer = LeaseRequestWriter(prefix: "p", runID: "r", namespace: "", areCandidates: false)
+        var writer = LeaseRequestWriter(account: "u", prefix: "p", runID: "r", namespace: "", areCandidates: false)
         for (group, milliseconds) in [("x", 5_000), ("c", 5_000), ("c", 7_000)] as [(String, Int64)] {
             let terms = LeaseRequestWriter.Terms(group: group, duration: .milliseconds(milliseconds))
             var buffer = ByteBuffer()

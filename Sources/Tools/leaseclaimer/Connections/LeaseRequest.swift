@@ -40,6 +40,7 @@ struct LeaseRequestWriter: Sendable {
 
     /// The template of the latest call of each `LoadOperation`.
     private var templates: [Template?] = LoadOperation.allCases.map { _ in nil }
+    private let account: String
     private let prefix: String
     private let runID: String
     private let namespace: String
@@ -48,13 +49,15 @@ struct LeaseRequestWriter: Sendable {
     /// Creates a writer for the calls of one run.
     ///
     /// - Parameters:
+    ///   - account: the start of every holder's name, as the role `user` requires.
     ///   - prefix: the start of every lease's name.
     ///   - runID: a part of every holder's name, so that the holders of different runs have different names.
     ///   - namespace: the namespace of the leases, or an empty string for the controllers' default. Not used for
     ///     `critical` claims.
     ///   - areCandidates: whether claims make the contender a candidate if the lease is held. A wait then also ends when the
     ///     contender has got the lease.
-    init(prefix: String, runID: String, namespace: String, areCandidates: Bool) {
+    init(account: String, prefix: String, runID: String, namespace: String, areCandidates: Bool) {
+        self.account = Self.escaped(account)
         self.prefix = Self.escaped(prefix)
         self.runID = Self.escaped(runID)
         self.namespace = Self.escaped(namespace)
@@ -106,7 +109,7 @@ struct LeaseRequestWriter: Sendable {
         let namespace = operation == .critical ? "singular-controller" : self.namespace
         var (middle, end) = ("", namespace.isEmpty ? "\"" : #"","namespace":"\#(namespace)""#)
         if operation != .wait || self.areCandidates {
-            (middle, end) = (#"\#(end),"holder":"\#(name)"#, "@\(self.runID)\"")
+            (middle, end) = (#"\#(end),"holder":"\#(self.account)/\#(name)"#, "@\(self.runID)\"")
         }
         if operation == .claim || operation == .extend || operation == .critical {
             end += #","duration-ms":\#(max(terms.duration.wholeMilliseconds, 1))"#

@@ -68,6 +68,7 @@ final class LoadLoop {
         self.options = options
         self.target = target
         self.requests = LeaseRequestWriter(
+            account: target.account,
             prefix: options.prefix,
             runID: options.runID,
             namespace: options.namespace,
