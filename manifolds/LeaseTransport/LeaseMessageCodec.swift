@@ -54,10 +54,12 @@ extension LeaseRequest {
         while items.count < count {
             guard let (kind, remaining, run) = header.readMultipleIntegers(as: (UInt8, UInt32, UInt16).self),
                 let kind = Kind(rawValue: kind), (1...Int(count) - items.count).contains(Int(run)),
-                let account = version >= Self.versionWithAccounts ? header.readInteger(as: UInt64.self) : Self.unknownAccount
+                let account = version >= Self.versionWithAccounts
+                    ? header.readInteger(as: UInt64.self) : Self.unknownAccount
             else { throw LeaseMessageError() }
             if kind == .operation { positions += items.count..<items.count + Int(run) }
-            items += repeatElement(Item(operation: nil, account: account, remainingMilliseconds: remaining), count: Int(run))
+            let item = Item(operation: nil, account: account, remainingMilliseconds: remaining)
+            items += repeatElement(item, count: Int(run))
         }
         let operations = try [LeaseOperation](decoding: bytes, from: header.readerIndex, count: positions.count)
         for (position, operation) in zip(positions, operations) { items[position].operation = operation }
