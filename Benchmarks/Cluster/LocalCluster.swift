@@ -1,6 +1,7 @@
 import FoundationEssentials
 import Glibc
 import HoldfastClient
+import JSON
 import LoadReport
 import MetricsClient
 import NIOCore

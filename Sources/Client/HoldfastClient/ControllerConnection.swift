@@ -1,7 +1,8 @@
+package import JSON
 import NIOCore
 import NIOPosix
 import NIOSSL
-package import RPC
+import RPC
 import Utilities
 
 /// A connection to one controller, on which the client has logged in. It does not reconnect. Thread-safe.

@@ -1,6 +1,7 @@
 public import FoundationEssentials
 import Holding
-package import RPC
+package import JSON
+import RPC
 
 /// Identifies a lease by its name, its namespace and its model. A string literal such as `"db"` also creates a `Lease`,
 /// in the default namespace.

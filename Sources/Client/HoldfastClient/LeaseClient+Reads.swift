@@ -1,3 +1,4 @@
+import JSON
 import RPC
 
 /// A request to check who holds a lease.

@@ -1,6 +1,7 @@
 public import CoreMetrics
+package import JSON
 public import Logging
-package import RPC
+import RPC
 import Utilities
 
 /// Claims, extends, reads and watches leases. Thread-safe.

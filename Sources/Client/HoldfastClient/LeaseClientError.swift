@@ -1,3 +1,4 @@
+import JSON
 import RPC
 
 /// An error of the lease client. If the user can fix the problem, the message explains how.

@@ -1,3 +1,4 @@
+import JSON
 import RPC
 
 /// A request to claim a lease, or to extend it.

@@ -73,6 +73,7 @@ private final class ReportedMetrics: MetricsFactory {
         /// `metrics`.
         var families: [String: MetricFamily] = [:]
         var metrics: [Series: any ReportedMetric] = [:]
+        var series: [ObjectIdentifier: Series] = [:]
         var dropped = 0
     }
 
@@ -134,7 +135,9 @@ private final class ReportedMetrics: MetricsFactory {
     func destroyTimer(_ handler: any TimerHandler) { self.destroy(handler) }
 
     private func destroy(_ handler: AnyObject) {
-        self.state.withLock { state in state.metrics = state.metrics.filter { $0.value !== handler } }
+        self.state.withLock { state in
+            if let series = state.series.removeValue(forKey: ObjectIdentifier(handler)) { state.metrics[series] = nil }
+        }
     }
 
     /// Returns the metric with this label and these dimensions. Creates it if it does not exist.
@@ -163,6 +166,7 @@ private final class ReportedMetrics: MetricsFactory {
             }
             state.families[name] = MetricFamily(name, kind, unit: unit, help: help)
             state.metrics[series] = metric
+            state.series[ObjectIdentifier(metric)] = series
             return metric
         }
     }

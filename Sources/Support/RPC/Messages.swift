@@ -1,3 +1,4 @@
+package import JSON
 package import NIOCore
 
 /// A request to call a method.

@@ -21,7 +21,11 @@ public final class LogSink: Sendable {
     /// The place that this sink writes to.
     public let destination: Destination
     private let identifier: String
-    private let queue = DispatchQueue(label: "holdfast.log")
+    /// All sinks share this queue, because they write to the same places.
+    private static let queue: DispatchQueue = {
+        atexit { LogSink.flush() }
+        return DispatchQueue(label: "holdfast.log")
+    }()
     private let prepareForJournal: @Sendable (inout LogLine) -> Void
     private let queuedBytes = Atomic(0)
     private let dropped = Atomic(0)
@@ -69,10 +73,12 @@ public final class LogSink: Sendable {
         return .journal
     }
 
-    /// Blocks until all queued lines are written, but at most for two seconds. Call this before the program exits.
-    public func flush() {
+    /// Blocks until all queued lines are written, but at most for two seconds. `exit` does this too.
+    public func flush() { Self.flush() }
+
+    private static func flush() {
         let done = DispatchSemaphore(value: 0)
-        self.queue.async { done.signal() }
+        Self.queue.async { done.signal() }
         _ = done.wait(timeout: .now() + 2)
     }
 
@@ -85,7 +91,7 @@ public final class LogSink: Sendable {
             self.queuedBytes.subtract(size, ordering: .relaxed)
             return
         }
-        self.queue.async {
+        Self.queue.async {
             if !self.writeNow(line) { self.dropped.add(1, ordering: .relaxed) }
             self.queuedBytes.subtract(size, ordering: .relaxed)
             self.reportDroppedLines()
@@ -104,7 +110,7 @@ public final class LogSink: Sendable {
             metadata: ["event": "lines-dropped", "count": "\(count)"]
         )
         if self.writeNow(warning) { self.reported.store(total, ordering: .relaxed) }
-        self.queue.asyncAfter(deadline: .now() + 1) { [weak self] in
+        Self.queue.asyncAfter(deadline: .now() + 1) { [weak self] in
             self?.isReportScheduled.store(false, ordering: .relaxed)
             self?.reportDroppedLines()
         }

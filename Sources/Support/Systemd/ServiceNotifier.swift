@@ -85,13 +85,13 @@ public struct ServiceNotifier: Sendable {
     ///
     /// The end is also reported if `reload` throws an error, because systemd would otherwise wait for it. Nothing is reported
     /// before the service is ready, because the same message ends a reload and the start.
-    public func reloading<Failure>(_ reload: () throws(Failure) -> Void) throws(Failure) {
-        guard Self.isRunning.load(ordering: .sequentiallyConsistent) else { return try reload() }
+    public func reloading<Failure>(_ reload: () async throws(Failure) -> Void) async throws(Failure) {
+        guard Self.isRunning.load(ordering: .sequentiallyConsistent) else { return try await reload() }
         var now = timespec()
         clock_gettime(CLOCK_MONOTONIC, &now)
         sd_notify(0, "RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1_000)")
         defer { if Self.isRunning.load(ordering: .sequentiallyConsistent) { sd_notify(0, State.ready.assignment) } }
-        try reload()
+        try await reload()
     }
 
     /// How long systemd waits for `State.watchdog` before it ends the service, or `nil` if the unit has no `WatchdogSec=`.

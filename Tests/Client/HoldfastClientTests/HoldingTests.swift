@@ -1,4 +1,5 @@
 import Holding
+import JSON
 import MetricsTestKit
 import RPC
 import Testing

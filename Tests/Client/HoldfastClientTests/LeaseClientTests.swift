@@ -1,3 +1,4 @@
+import JSON
 import NIOPosix
 import RPC
 import Testing

@@ -1,5 +1,6 @@
 import ClusterIdentity
 import HoldfastResources
+import JSON
 import Leases
 import NIOCore
 import NIOPosix

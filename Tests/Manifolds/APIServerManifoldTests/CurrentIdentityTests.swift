@@ -1,5 +1,6 @@
 import ClusterIdentity
 import DependencyEngine
+import JSON
 import RPC
 import Testing
 

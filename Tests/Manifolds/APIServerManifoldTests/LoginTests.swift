@@ -1,4 +1,5 @@
 import ClusterIdentity
+import JSON
 import NIOCore
 import RPC
 import Testing

@@ -2,6 +2,7 @@ import ClusterIdentity
 import DependencyEngine
 import FoundationEssentials
 import HoldfastResources
+import JSON
 import Leases
 import Logging
 import RPC

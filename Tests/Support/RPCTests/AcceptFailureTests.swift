@@ -1,4 +1,5 @@
 import Glibc
+import Listening
 import Logging
 import NIOCore
 import NIOPosix

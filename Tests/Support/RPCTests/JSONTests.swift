@@ -2,6 +2,7 @@ import NIOCore
 import Testing
 import Utilities
 
+@testable import JSON
 @testable import RPC
 
 @Suite("JSON")

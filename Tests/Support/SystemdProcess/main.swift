@@ -35,7 +35,7 @@ while let line = readLine() {
         case "ready": notifier.notify(.ready, .status(argument))
         case "stopping": notifier.notify(.stopping)
         case "extend": notifier.notify(.extendTimeout(.seconds(600)))
-        case "reload": try notifier.reloading { throw CancellationError() }
+        case "reload": try await notifier.reloading { throw CancellationError() }
         case "store": try notifier.store(socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0), as: argument)
         case "remove": try notifier.removeStored(argument)
         case "passed": output(PassedDescriptor.all.map(\.name).joined(separator: ","))

@@ -11,7 +11,7 @@ import Testing
     }
 
     @Test("all states are sent in one message, and a failed reload also ends with READY")
-    func delivery() throws {
+    func delivery() async throws {
         let path = "/tmp/holdfast-notify-\(getpid())-\(UInt64.random(in: 0 ... .max))"
         let socket = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0)
         try #require(socket >= 0)
@@ -37,7 +37,9 @@ import Testing
             return String(decoding: buffer.prefix(max(count, 0)), as: UTF8.self)
         }
         #expect(receive() == "READY=1\nSTATUS=no leader yet")
-        #expect(throws: CancellationError.self) { try ServiceNotifier().reloading { throw CancellationError() } }
+        await #expect(throws: CancellationError.self) {
+            try await ServiceNotifier().reloading { throw CancellationError() }
+        }
         #expect(receive().hasPrefix("RELOADING=1\nMONOTONIC_USEC="))
         #expect(receive() == "READY=1")
     }

@@ -1,4 +1,5 @@
 import HoldfastResources
+import JSON
 import Leases
 import RPC
 import Utilities

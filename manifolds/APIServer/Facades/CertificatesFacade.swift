@@ -1,5 +1,6 @@
 import ClusterIdentity
 import FoundationEssentials
+import JSON
 import RPC
 
 extension Facade {

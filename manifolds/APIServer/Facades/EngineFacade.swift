@@ -1,4 +1,5 @@
 import HoldfastResources
+import JSON
 import RPC
 
 extension Facade {
@@ -13,7 +14,7 @@ extension Facade {
             "Plugins": .engine("Plugins", knowing: []),
             "Why": .engine("Why", knowing: ["name"], requiring: "name"),
             "Impact": .engine("Impact", knowing: ["name"], requiring: "name"),
-            "Graph": .engine("Graph", knowing: ["format"]),
+            "Graph": .engine("Graph", knowing: ["format", "focus", "edges", "nested"]),
             "Timeline": .engine("Timeline", knowing: ["window", "format"]),
             "Fail": .engine("Fail", knowing: ["name"], requiring: "name", injectsFault: true),
             "Bounce": .engine("Bounce", knowing: ["name"], requiring: "name"),

@@ -1,4 +1,5 @@
 import HoldfastResources
+import JSON
 import NIOCore
 import RPC
 import Utilities

@@ -1,4 +1,5 @@
 import ClusterIdentity
+import JSON
 import RPC
 import Utilities
 

@@ -1,5 +1,6 @@
 import DependencyEngine
 import HoldfastResources
+import JSON
 import Leases
 import NIOCore
 import RPC

@@ -2,6 +2,7 @@ import ClusterIdentity
 import Consensus
 import DependencyEngine
 import HoldfastResources
+import JSON
 import Leases
 import NIOCore
 import RPC

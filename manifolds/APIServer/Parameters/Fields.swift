@@ -1,3 +1,4 @@
+import JSON
 import RPC
 
 /// Reads the fields of a JSON object. If a field is invalid, the error message names the field and its rule.

@@ -1,3 +1,4 @@
+import JSON
 import Leases
 import RPC
 import Synchronization

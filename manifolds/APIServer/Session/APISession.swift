@@ -1,6 +1,7 @@
 import ClusterIdentity
 import DependencyEngine
 import HoldfastResources
+import JSON
 import Leases
 import NIOCore
 import NIOHTTP1

@@ -1,3 +1,4 @@
+import JSON
 import NIOCore
 import NIOHTTP1
 import RPC

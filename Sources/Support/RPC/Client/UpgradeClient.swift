@@ -1,3 +1,4 @@
+import JSON
 package import NIOCore
 import NIOHTTP1
 import NIOPosix

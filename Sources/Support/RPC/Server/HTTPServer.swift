@@ -1,8 +1,9 @@
 import Glibc
+import Listening
 package import Logging
 package import NIOCore
 import NIOHTTP1
-package import NIOPosix
+import NIOPosix
 package import NIOSSL
 
 /// A TLS server on one port for JSON-RPC over WebSockets, plain HTTP requests, and upgrades to other protocols.
@@ -165,42 +166,5 @@ package final class HTTPServer: Sendable {
         // This fails only if the event loop has been shut down.
         for future in closed { try? await future.get() }
         for check in self.timeoutChecks { check.cancel() }
-    }
-}
-
-extension ServerBootstrap {
-    /// Makes the server pause if it cannot accept a connection, usually because the process has too many open files. Otherwise
-    /// it would try again immediately and keep a core busy. Logs one warning, and another one only after a minute without failures.
-    package func pausingAfterFailedAccepts(logger: Logger) -> Self {
-        self.serverChannelInitializer { channel in
-            channel.eventLoop.makeCompletedFuture {
-                try channel.pipeline.syncOperations.addHandler(AcceptFailureHandler(logger: logger))
-            }
-        }
-    }
-}
-
-/// Turns `autoRead` off for a moment after a failed accept. SwiftNIO's `AcceptBackoffHandler` is not enough: it delays only the
-/// next read, but the current read stays pending until a connection was accepted.
-private final class AcceptFailureHandler: ChannelInboundHandler {
-    typealias InboundIn = any Channel
-
-    private let logger: Logger
-    private var silentUntil = NIODeadline.now()
-
-    init(logger: Logger) { self.logger = logger }
-
-    func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        guard let code = (error as? IOError)?.errnoCode else { return context.fireErrorCaught(error) }
-        guard code != ECONNABORTED else { return }
-        if exchange(&self.silentUntil, with: .now() + .minutes(1)) <= .now() {
-            let remedy = code == EMFILE ? ": raise LimitNOFILE= or the hard limit of ulimit -n" : ""
-            self.logger.warning("new connections have to wait (\(String(cString: strerror(code))))\(remedy)")
-        }
-        let channel = context.channel
-        try? channel.syncOptions?.setOption(.autoRead, value: false)
-        context.eventLoop.scheduleTask(in: .milliseconds(250)) {
-            try channel.syncOptions?.setOption(.autoRead, value: true)
-        }
     }
 }

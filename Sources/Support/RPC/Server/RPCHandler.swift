@@ -1,3 +1,4 @@
+package import JSON
 package import NIOCore
 import NIOHTTP1
 package import NIOSSL

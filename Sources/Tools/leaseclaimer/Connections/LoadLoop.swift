@@ -1,5 +1,6 @@
 import DequeModule
 import HeapModule
+import JSON
 import LoadReport
 import NIOCore
 import RPC

@@ -1,4 +1,5 @@
 import CommandLineSupport
+import JSON
 import LoadReport
 import NIOCore
 import RPC

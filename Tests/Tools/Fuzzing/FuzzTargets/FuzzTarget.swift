@@ -1,4 +1,5 @@
 import Forwarding
+import JSON
 
 // The targets use internal declarations, which only debug builds export. These builds also check the bounds of unsafe buffers.
 #if DEBUG

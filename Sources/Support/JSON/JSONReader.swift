@@ -21,7 +21,7 @@
     }
 
     /// Creates a reader. Throws if the text is longer than `limits` allow.
-    init(_ bytes: UnsafeBufferPointer<UInt8>, limits: JSONLimits) throws(JSONError) {
+    package init(_ bytes: UnsafeBufferPointer<UInt8>, limits: JSONLimits) throws(JSONError) {
         guard bytes.count <= limits.maximumBytes else {
             throw JSONError(.tooLong(limit: limits.maximumBytes), at: limits.maximumBytes)
         }

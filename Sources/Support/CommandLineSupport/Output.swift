@@ -1,0 +1,35 @@
+import ArgumentParser
+import Glibc
+
+/// An error with a message for the user.
+package struct CommandError: Error, CustomStringConvertible {
+    package let description: String
+
+    package init(_ description: String) { self.description = description }
+
+    package init(_ problem: String, errno: Int32) { self.init("\(problem): \(String(cString: strerror(errno)))") }
+}
+
+/// How a command prints its result.
+package struct OutputOptions: ParsableArguments, Sendable {
+    package enum Format: String, ExpressibleByArgument, CaseIterable, Sendable {
+        case text, json
+    }
+
+    @Option(help: "text for people, json for programs.")
+    package var format = Format.text
+
+    package init() {}
+
+    /// Prints the result on standard output.
+    package func print(json: @autoclosure () -> String, text: @autoclosure () -> String) throws {
+        // Writing fails if the program that reads the output has ended.
+        guard Terminal.write((self.format == .json ? json() : text()) + "\n") else { throw ExitCode.failure }
+    }
+}
+
+/// Formats a duration in seconds with one decimal, for example `4.2s`. It is rounded down, so that a remaining time is never too long.
+package func seconds(_ duration: Duration) -> String {
+    let (seconds, attoseconds) = duration.components
+    return "\(seconds).\(attoseconds / 100_000_000_000_000_000)s"
+}
