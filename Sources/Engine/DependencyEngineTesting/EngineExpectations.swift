@@ -65,13 +65,3 @@ public struct ExpectationError: Error, Sendable, CustomStringConvertible {
         return "expected \(self.found.name) to be down because of \(self.expected)\(saying), but:\n\(self.found.text)"
     }
 }
-
-extension Explanation {
-    /// The root causes: all explanations in this tree whose `because` is empty.
-    ///
-    /// If a manifold occurs several times in the tree, only the first occurrence lists its causes. The others are
-    /// included in the result too, although the manifold is not a root cause.
-    public var rootCauses: [Explanation] {
-        self.because.isEmpty ? [self] : self.because.flatMap(\.rootCauses)
-    }
-}

@@ -27,6 +27,10 @@ extension Engine {
                 self.retract(id)
                 if let output = self.slots[id].output.take() { self.ended.values.append(output) }
                 self.slots[id].live = []
+                if !self.nested.isEmpty, let inner = self.nested.removeValue(forKey: id) {
+                    self.endedNested.append((self.machine.nodes[id].name, inner))
+                    self.releaseEndedNested()
+                }
             case .event(let event): self.report(event)
             case .finished: self.finish()
             }
@@ -119,8 +123,9 @@ extension Engine {
         // A log handler can change its level at any time.
         let isLogged = self.logger.logLevel <= event.logLevel
         // Return early if nothing would receive the event, because creating its texts takes time.
-        guard mayHaveLines || self.metrics != nil || isLogged || self.events.hasObservers else { return }
-        let engineEvent = self.machine.engineEvent(from: event)
+        let isObserved = self.events.hasObservers || self.ancestors.contains { $0.events.hasObservers }
+        guard mayHaveLines || self.metrics != nil || isLogged || isObserved else { return }
+        var engineEvent = self.machine.engineEvent(from: event)
         var lines: [FlightLine] = []
         if mayHaveLines, event.kind == .failed || engineEvent.error != nil, let id = event.manifold {
             // The recorded lines are in the handle of the worker, which either still runs or has just ended.
@@ -129,7 +134,16 @@ extension Engine {
                 lines = handle.log.takeLines()
             }
         }
-        self.events.send(engineEvent, isLogged: isLogged, recorded: lines)
+        self.events.send(engineEvent)
+        if event.manifold != nil {
+            let path = self.workerLog.pathPrefix + engineEvent.manifold
+            // The last iteration leaves the whole path in the event, for the log and the metrics.
+            for (events, prefix) in self.ancestors.reversed() {
+                engineEvent.manifold = String(decoding: path.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)
+                events.send(engineEvent)
+            }
+        }
+        if isLogged { self.events.log(LogEntry(event: engineEvent, recorded: lines)) }
         self.count(engineEvent)
     }
 }

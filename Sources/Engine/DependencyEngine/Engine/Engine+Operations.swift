@@ -1,3 +1,5 @@
+import Utilities
+
 extension Engine {
     /// Adds manifolds. If one of them is not valid, this method throws an error and adds none of them. If the engine is
     /// running, it starts them in dependency order.
@@ -37,7 +39,7 @@ extension Engine {
     /// Stops a manifold and removes it. The workers that received its output as a required or optional input stop
     /// first. This method returns before the workers have ended.
     public func uninstall(_ name: String) throws(EngineError) {
-        self.process(.request(.uninstall, try self.identify(name)))
+        try self.request(.uninstall, name)
     }
 
     /// Removes the manifold that provides `resource`, like the method that takes a name.
@@ -47,7 +49,7 @@ extension Engine {
     /// restart too. If the manifold has failed and waits for its next attempt, this attempt begins immediately. A
     /// parked manifold stays parked.
     public func bounce(_ name: String) throws(EngineError) {
-        self.process(.request(.bounce, try self.identify(name)))
+        try self.request(.bounce, name)
     }
 
     /// Restarts the manifold that provides `resource`, like the method that takes a name.
@@ -56,7 +58,7 @@ extension Engine {
     /// Stops a manifold, and keeps it stopped until `resume(_:)` is called. The workers that received its output as a
     /// required or optional input stop first.
     public func park(_ name: String) throws(EngineError) {
-        self.process(.request(.park, try self.identify(name)))
+        try self.request(.park, name)
     }
 
     /// Parks the manifold that provides `resource`, like the method that takes a name.
@@ -65,7 +67,7 @@ extension Engine {
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
     /// then treats it as if it had not failed before. Does nothing if the manifold is running.
     public func resume(_ name: String) throws(EngineError) {
-        self.process(.request(.resume, try self.identify(name)))
+        try self.request(.resume, name)
     }
 
     /// Resumes the manifold that provides `resource`, like the method that takes a name.
@@ -76,11 +78,77 @@ extension Engine {
     /// The error is classified like an error of the worker (see `Manifold.classifying(_:)`), which may take some time.
     /// If the manifold restarts in the meantime, the new worker is not affected.
     public func fail(_ name: String, _ error: any Error) async throws(EngineError) {
-        let id = try self.identify(name)
-        guard let handle = self.slots[id].handle else { return }
-        let failure = await Self.classify(error, self.machine.nodes[id].manifold?.classify)
+        guard let worker = try self.withManifold(name, { $0.slots[$1].handle }) else { return }
+        let failure = await Self.classify(error, worker.manifold.classify)
+        await worker.engine.fail(worker, with: failure)
+    }
+
+    private func fail(_ worker: WorkerHandle, with failure: MachineFailure) {
         // Compare the handles, because another manifold may now have the same index and generation.
-        if self.slots[id].handle === handle { self.process(.fail(id, failure)) }
+        if self.slots[worker.id].handle === worker { self.process(.fail(worker.id, failure)) }
+    }
+
+    /// Removes a manifold like `uninstall(_:)`, and waits until its worker has ended.
+    ///
+    /// Throws the error with which the worker has ended, or `EngineError.failedStops` if it had to be cancelled or abandoned, or was
+    /// already down after a failure. A worker must not call this for itself or its inputs, because it would wait for its own end.
+    public func stop(_ name: String) async throws {
+        let (worker, lastError) = try self.withManifold(name) {
+            ($0.slots[$1].handle, $0.machine.nodes[$1].failures.lastError)
+        }
+        let wasStarting = worker?.tasks.state.withLock { $0.stage == .startFunction }
+        try self.uninstall(name)
+        if worker == nil, let lastError { throw EngineError.failedStops([name: lastError]) }
+        guard let worker else { return }
+        try await worker.engine.wait(for: .ended(worker))
+        let (error, isLate) = worker.tasks.state.withLock {
+            ($0.error, $0.stage != .ended || $0.isCancelled && wasStarting == false)
+        }
+        if let error, MachineFailure(error).isError { throw error }
+        if isLate { throw EngineError.failedStops([name: "it did not end in time"]) }
+    }
+
+    /// Returns what a manifold provides. Nil if it is not ready, or provides another type.
+    ///
+    /// The worker can stop while the caller uses the value. Workers should declare an input instead.
+    public func currentValue<Value>(of resource: Resource<Value>) -> Value? {
+        try? self.withManifold(resource.name) {
+            $0.machine.nodes[$1].isReady ? $0.slots[$1].output?.value(as: Value.self) : nil
+        }
+    }
+
+    /// Waits until a manifold is ready, and returns what it provides; see `currentValue(of:)`.
+    ///
+    /// Throws the errors of `ready(_:within:)`, or `InstallError.typeMismatch`.
+    public func value<Value>(of resource: Resource<Value>, within limit: Duration? = nil) async throws -> Value {
+        let start = self.clock.elapsed
+        while true {
+            try await self.ready([resource.name], within: limit.map { $0 - (self.clock.elapsed - start) })
+            if let value = self.currentValue(of: resource) { return value }
+            if let type = try self.withManifold(resource.name, { $0.machine.nodes[$1].manifold?.outputType }),
+                type != Value.self
+            {
+                throw InstallError.typeMismatch(
+                    name: resource.name,
+                    provided: "\(type)",
+                    needed: "\(Value.self)",
+                    by: "the caller"
+                )
+            }
+        }
+    }
+
+    /// Restarts manifolds because their settings have changed, even those that an error has parked, and returns their paths. Ignores those
+    /// that were started again since `generation`.
+    package func settingsChanged(for workers: [(name: String, generation: Int)]) -> [String] {
+        workers.compactMap { name, generation in
+            guard self.machine.state == .running, let id = self.machine.ids[name],
+                self.machine.nodes[id].manifold != nil,
+                self.machine.nodes[id].generation == generation, self.machine.nodes[id].hold != .parkedOnRequest
+            else { return nil }
+            self.process(.request(self.machine.nodes[id].isRunning ? .bounce : .resume, id))
+            return self.workerLog.pathPrefix + name
+        }
     }
 
     /// Classifies an error. This does not run on the engine's actor, because `classify` is the user's code and may
@@ -92,11 +160,22 @@ extension Engine {
         MachineFailure(error, classify: classify)
     }
 
-    private func identify(_ name: String) throws(EngineError) -> ManifoldID {
-        guard let id = self.machine.ids[name], self.machine.nodes[id].manifold != nil else {
-            throw .unknownManifold(name)
+    private func request(_ request: OperatorRequest, _ path: String) throws(EngineError) {
+        try self.withManifold(path) { $0.process(.request(request, $1)) }
+    }
+
+    /// Calls `body` with an installed manifold and its engine, which can be a nested one.
+    private func withManifold<Result: Sendable>(
+        _ path: String,
+        _ body: @Sendable (isolated Engine, ManifoldID) -> Result
+    ) throws(EngineError) -> Result {
+        let (engine, name, _) = self.resolve(path)
+        let result = engine.assumeIsolated { engine -> Result? in
+            guard let id = engine.machine.ids[name], engine.machine.nodes[id].manifold != nil else { return nil }
+            return body(engine, id)
         }
-        return id
+        guard let result else { throw .unknownManifold(path) }
+        return result
     }
 }
 
@@ -109,6 +188,8 @@ extension Engine {
         case drained
         /// All of these manifolds are ready at the same time.
         case ready([String])
+        /// The worker has ended or was abandoned.
+        case ended(WorkerHandle)
     }
 
     struct Waiter {
@@ -130,7 +211,7 @@ extension Engine {
         try await self.wait(for: .settled)
     }
 
-    /// Returns when all named manifolds are ready at the same time.
+    /// Returns when all named manifolds are ready at the same time. Waits for those in nested engines one after the other.
     ///
     /// Throws `EngineError.notReady` with the cause if one of them is not ready after `limit`. Throws the same error
     /// immediately if one of them cannot become ready by itself, for example because a required input is parked,
@@ -138,7 +219,13 @@ extension Engine {
     /// `EngineError.ended` if the engine ends first, and `CancellationError` if
     /// the current task is cancelled.
     public func ready(_ names: [String], within limit: Duration? = nil) async throws {
-        try await self.wait(for: .ready(names), within: limit, failsEarly: true)
+        let start = self.clock.elapsed
+        let own = names.map { self.split($0).map { self.machine.nodes[$0.parent].name } ?? $0 }
+        try await self.wait(for: .ready(own), within: limit, failsEarly: true)
+        for (path, parent) in zip(names, own) where path != parent {
+            let (engine, name, _) = self.resolve(path)
+            try await engine.ready([name], within: limit.map { $0 - (self.clock.elapsed - start) })
+        }
     }
 
     /// Returns when the providers of all given inputs are ready at the same time. Inputs for a `ResourceGroup` are
@@ -193,6 +280,7 @@ extension Engine {
         // This is the same expression as in `machine.isSettled`. The property is not used, because Swift could copy the
         // whole machine to read it.
         case .settled: return self.machine.state != .idle && self.machine.movingCount == 0
+        case .ended(let worker): return self.slots[worker.id].handle !== worker
         case .drained: return self.machine.hasDrained
         case .ready(let names):
             let areReady = names.allSatisfy { self.isReady($0) }

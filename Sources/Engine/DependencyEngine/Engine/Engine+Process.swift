@@ -11,30 +11,37 @@ import UnixSignals
 
 extension Engine {
     /// Runs the engine as the main part of a program, and then ends the process. SIGTERM and SIGINT shut the engine down.
-    /// After a second signal, workers stop without finishing their current work.
+    /// After another signal at least a second later, workers stop without finishing their current work.
     ///
-    /// The exit status is 0 after a shutdown. After an error that ends the engine, it is `EngineError.exitStatus`.
+    /// The exit status is 0 after a clean shutdown. After a failed stop or an error that ends the engine, it is `EngineError.exitStatus`.
     ///
     /// To run the engine together with other services, use a `ServiceGroup` and call `exit` with
     /// `EngineError.exitStatus`.
     public nonisolated func runAndExit() async -> Never {
-        // These tasks use the threads of the workers, so that they continue even if other code blocks all of Swift's
-        // threads.
-        Task.detached(executorPreference: WorkerThreads.shared) {
+        await self.runAndExit { error in
+            if let error { self.logger.critical("\(error)") }
+            return error?.exitStatus ?? EXIT_SUCCESS
+        }
+    }
+
+    /// The threads of the workers. Tasks on them continue even if other code blocks all of Swift's threads.
+    package static var threads: any TaskExecutor { WorkerThreads.shared }
+
+    /// - Parameter finish: called when the engine has ended. Returns the exit status.
+    package nonisolated func runAndExit(_ finish: @escaping @Sendable (EngineError?) async -> Int32) async -> Never {
+        Task(executorPreference: Self.threads) {
             let signals = await UnixSignalsSequence(trapping: .sigterm, .sigint)
-            Task.detached(executorPreference: WorkerThreads.shared) {
-                var kind = ShutdownKind.graceful
+            Task.detached(executorPreference: Self.threads) {
+                var first: ContinuousClock.Instant?
                 for await _ in signals {
-                    self.post(.shutdown(kind))
-                    kind = .cancelled
+                    // Programs such as `timeout` signal both the process and its group, which is still one request.
+                    self.post(.shutdown(.now - (first ?? .now) < .seconds(1) ? .graceful : .cancelled))
+                    first = first ?? .now
                 }
             }
-            do {
-                try await self.run()
-                self.endProcess(EXIT_SUCCESS)
-            } catch {
-                self.endProcess((error as? EngineError)?.exitStatus ?? EXIT_FAILURE, because: "\(error)")
-            }
+            var failure: EngineError?
+            do { try await self.run() } catch { failure = error as? EngineError }
+            self.endProcess(failure?.exitStatus ?? EXIT_SUCCESS) { [failure] in await finish(failure) }
         }
         // Wait until the process ends.
         while true { await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in } }
@@ -47,20 +54,21 @@ extension Engine {
     func endProcessIfBlocked(_ error: EngineError?) {
         let exiting = EngineThread.shared.call(after: .seconds(5)) {
             let problem = "the engine ends the process, because all of Swift's threads are blocked"
-            self.endProcess(error?.exitStatus ?? EXIT_FAILURE, because: problem)
+            let status = error?.exitStatus ?? EXIT_FAILURE
+            self.endProcess(status) {
+                self.logger.critical("\(problem)")
+                return status
+            }
         }
         // This task runs on the same threads as the caller of `run`. Swift has separate threads for each priority.
         Task.detached(priority: self.callerPriority) { EngineThread.shared.cancel(exiting) }
     }
 
-    /// Logs the problem and ends the process. This takes at most 5 seconds, even if the log handler or a function that
-    /// was registered with `atexit` blocks.
-    private nonisolated func endProcess(_ status: Int32, because problem: String? = nil) {
+    /// Ends the process with the result of `finish`. If that or a function that was registered with `atexit` blocks, ends it with
+    /// `status` after 5 seconds.
+    private nonisolated func endProcess(_ status: Int32, _ finish: @escaping @Sendable () async -> Int32) {
         _ = EngineThread.shared.call(after: .seconds(5)) { _exit(status) }
-        Task.detached(executorPreference: WorkerThreads.shared) {
-            if let problem { self.logger.critical("\(problem)") }
-            exit(status)
-        }
+        Task.detached(executorPreference: Self.threads) { exit(await finish()) }
     }
 }
 

@@ -1,6 +1,7 @@
 public import CoreMetrics
 public import Logging
 public import ServiceLifecycle
+import ServiceLifecycleTestKit
 
 /// Starts manifolds (declarations of workers) in the order of their dependencies. Restarts them after failures and
 /// after changes of their inputs, and explains why a manifold is not running.
@@ -43,8 +44,15 @@ public actor Engine: Service {
     nonisolated let events = EventBroadcast()
     private nonisolated let mailbox = Mailbox()
     private var timer = DeadlineTimer()
-    /// Whether this engine runs inside a worker of another engine. See `Manifold.nested`.
-    private let isNested: Bool
+    /// The engines in whose workers this one runs, outermost first. See `Manifold.nested`.
+    let ancestors: [(events: EventBroadcast, pathPrefix: String)]
+    /// The engines that workers of this one run.
+    var nested: [ManifoldID: Engine] = [:]
+    /// Nested engines that have ended with abandoned workers.
+    var endedNested: [(name: String, engine: Engine)] = []
+    let metricsFactory: (any MetricsFactory)?
+    /// The workers that need a task.
+    let launches = AsyncStream.makeStream(of: WorkerHandle.self)
     var waiters: [UInt64: Waiter] = [:]
     /// Whether all `waiters` wait for `Condition.settled`. The engine then need not check them after most messages.
     var waitsOnlyForSettled = true
@@ -71,13 +79,24 @@ public actor Engine: Service {
         metrics: (any MetricsFactory)? = nil,
         clock: any Clock<Duration> = ContinuousClock()
     ) {
+        self.init(configuration, logger: logger, metrics: metrics, clock: clock, pathPrefix: "", ancestors: [])
+    }
+
+    init(
+        _ configuration: EngineConfiguration,
+        logger: Logger,
+        metrics: (any MetricsFactory)?,
+        clock: any Clock<Duration>,
+        pathPrefix: String,
+        ancestors: [(events: EventBroadcast, pathPrefix: String)]
+    ) {
         self.logger = logger
+        self.metricsFactory = metrics
         self.metrics = metrics.map { EngineMetrics($0) }
-        // An inner engine uses the clock of the outer one.
-        self.isNested = clock is EngineClock
+        self.ancestors = ancestors
         let clock = EngineClock(clock)
         self.clock = clock
-        self.workerLog = EngineLog(logger, configuration, clock: clock)
+        self.workerLog = EngineLog(logger, configuration, clock: clock, pathPrefix: pathPrefix)
         self.machine = EngineMachine(configuration: configuration)
         if configuration.recordedMessageLimit > 0 {
             self.messageLog = MessageLog(capacity: configuration.recordedMessageLimit)
@@ -105,9 +124,10 @@ public actor Engine: Service {
     }
 
     /// Runs the manifolds until a shutdown is requested or an error ends the engine. Returns when all workers have
-    /// ended or were abandoned.
+    /// ended or were abandoned. Start functions and workers inherit the caller's task-local values.
     ///
-    /// Throws an `EngineError` if an error has ended the engine. Also throws one if the configuration is not valid, or
+    /// Throws an `EngineError` if an error has ended the engine, or a worker has not stopped cleanly.
+    /// Also throws one if the configuration is not valid, or
     /// if this method was already called.
     public func run() async throws {
         guard !self.hasRun else { throw EngineError.alreadyRun }
@@ -116,6 +136,7 @@ public actor Engine: Service {
         self.callerPriority = Task.currentPriority
         let (logEnd, _, endLog) = StopSignal.standalone()
         self.startLog(atEnd: endLog)
+        self.startLauncher()
         if Task.isCancelled { self.process(.shutdown(.cancelled)) }
         self.process(.run)
         await withTaskCancellationHandler {
@@ -128,7 +149,11 @@ public actor Engine: Service {
             self.post(.shutdown(.cancelled))
         }
         self.timer.cancel()
-        let errors = self.fatalErrors
+        for worker in self.abandonedNested() {
+            self.machine.failedStops[worker.name] = "it was abandoned and may still run"
+        }
+        let errors =
+            self.fatalErrors + (self.machine.failedStops.isEmpty ? [] : [.failedStops(self.machine.failedStops)])
         for other in errors.dropFirst() { self.warn("another error also ended the engine", error: "\(other)") }
         self.events.finish()
         // Wait until the last log lines are written, but no longer than 5 seconds, because a log handler may block.
@@ -146,7 +171,7 @@ public actor Engine: Service {
         self.post(.shutdown(.graceful))
     }
 
-    /// Returns all future events of the engine and its manifolds. If a reader is more than 1,024 events behind, it
+    /// Returns all future events of the engine and its manifolds, including nested ones. If a reader is more than 1,024 events behind, it
     /// misses the oldest ones.
     public nonisolated func observe() -> AsyncStream<EngineEvent> {
         self.events.observe(capacity: 1024)
@@ -157,6 +182,14 @@ public actor Engine: Service {
             // Check the state only here, because the engine can process messages between the call of
             // `withCheckedContinuation` and this closure. See findings/continuation-leaves-custom-executor.sh.
             if self.machine.state == .stopped { waiter.resume() } else { self.finishWaiter = waiter }
+        }
+    }
+
+    /// Starts the task that creates the tasks of all workers, so that they inherit the current task-local values.
+    private nonisolated func startLauncher() {
+        Task(executorPreference: WorkerThreads.shared) { [workers = self.launches.stream] in
+            // Hide the graceful shutdown of an enclosing service group, because it would reach all workers at once.
+            await testGracefulShutdown { _ in for await worker in workers { worker.createTask() } }
         }
     }
 
@@ -269,17 +302,16 @@ extension Engine {
 
     /// Reports a problem of the engine itself. The engine must not log directly, because a log handler may block.
     private func warn(_ problem: String, error: String? = nil) {
-        self.events.send(
-            EngineEvent(
-                at: self.clock.elapsed,
-                kind: .warning,
-                manifold: "",
-                reason: problem,
-                error: error,
-                engineState: self.machine.state
-            ),
-            isLogged: true
+        let event = EngineEvent(
+            at: self.clock.elapsed,
+            kind: .warning,
+            manifold: "",
+            reason: problem,
+            error: error,
+            engineState: self.machine.state
         )
+        self.events.log(LogEntry(event: event, recorded: []))
+        self.events.send(event)
     }
 
     /// Returns copies of the state machine and of the recorded messages, so that tools can examine them without
@@ -291,9 +323,13 @@ extension Engine {
     func finish() {
         // Abandoned workers may block all of Swift's threads, so that the program cannot end. An inner engine leaves this
         // check to the outer one. In a test with a manual clock, the process must continue.
-        let hasAbandoned = self.machine.nodes.contains { $0.abandonedCount > 0 }
-        if hasAbandoned && !self.isNested && self.clock.isReal { self.endProcessIfBlocked(self.fatalErrors.first) }
+        let hasAbandoned = self.machine.nodes.contains { $0.abandonedCount > 0 } || !self.abandonedNested().isEmpty
+        if hasAbandoned && self.ancestors.isEmpty && self.clock.isReal {
+            self.endProcessIfBlocked(self.fatalErrors.first)
+        }
         for slot in self.slots { slot.cell?.finish() }
+        self.launches.continuation.finish()
+        if !self.ancestors.isEmpty { self.metrics.take()?.destroyAll() }
         self.finishWaiter?.resume()
         self.finishWaiter = nil
     }

@@ -9,9 +9,10 @@ public struct EngineConfiguration: Sendable, Hashable {
     /// The time limit for a start function. If it takes longer, it is cancelled, which counts as a failure.
     /// `Manifold.starting(within:)` sets another limit for one manifold.
     public var startDeadline: Duration
-    /// The time limit for a shutdown. After this time, the engine no longer waits for workers that still run, even if
-    /// their own deadlines are longer.
-    public var shutdownDeadline: Duration
+    /// A time limit for the whole shutdown. By default there is none, and each worker gets its own `StopDeadlines`.
+    ///
+    /// After three quarters of this time, the engine cancels all remaining workers at once, so they can lose data.
+    public var shutdownDeadline: Duration?
     /// The seed for the random part of restart delays. With the same seed, a test gets the same delays in each run.
     public var seed: UInt64
     /// The engine records up to this number of messages that it receives. `Engine.recording()` in
@@ -32,7 +33,7 @@ public struct EngineConfiguration: Sendable, Hashable {
     public init(
         settleWindow: Duration = .milliseconds(50),
         startDeadline: Duration = .seconds(30),
-        shutdownDeadline: Duration = .seconds(20),
+        shutdownDeadline: Duration? = nil,
         seed: UInt64 = .random(in: .min ... .max),
         recordedMessageLimit: Int = 0,
         flightRecorderLines: Int = 16,
@@ -48,10 +49,10 @@ public struct EngineConfiguration: Sendable, Hashable {
     }
 
     /// Describes the first value that is not valid. Nil if all values are valid.
-    var problem: String? {
+    package var problem: String? {
         if self.settleWindow < .zero { return "the settle window of \(self.settleWindow) is negative" }
         if self.startDeadline <= .zero { return "the start deadline of \(self.startDeadline) is not above zero" }
-        if self.shutdownDeadline < .zero { return "the shutdown deadline of \(self.shutdownDeadline) is negative" }
+        if let limit = self.shutdownDeadline, limit < .zero { return "the shutdown deadline of \(limit) is negative" }
         return nil
     }
 }

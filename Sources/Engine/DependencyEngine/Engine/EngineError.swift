@@ -1,3 +1,5 @@
+import Utilities
+
 /// Why `Engine.install` or `Engine.update` has failed. The call has changed nothing.
 public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
     /// One manifold of a `cycle`.
@@ -62,6 +64,8 @@ public enum EngineError: Error, Sendable, CustomStringConvertible {
     case fatal(manifold: String, any Error)
     /// A manifold failed too often, and its restart policy ends the engine. The process should exit with `code`.
     case budgetSpent(manifold: String, code: Int32, lastError: String)
+    /// Workers have failed, or were cancelled or abandoned, when they had to stop. Contains the problem of each one, by its name.
+    case failedStops([String: String])
     /// There is no manifold with this name.
     case unknownManifold(String)
     /// A manifold was not ready in time, or cannot become ready by itself. The cause says which manifold is responsible,
@@ -79,6 +83,8 @@ public enum EngineError: Error, Sendable, CustomStringConvertible {
         switch self {
         case .fatal(let manifold, let error): "manifold \(manifold) ended the engine: \(error)"
         case .budgetSpent(let manifold, _, let error): "manifold \(manifold) failed too often, last with: \(error)"
+        case .failedStops(let problems):
+            "workers did not stop cleanly: " + problems.map { "\($0) (\($1))" }.sorted().abbreviated()
         case .unknownManifold(let name): "no manifold is called \"\(name)\"; see the report for the names"
         case .notReady(let manifold, let cause): "\(manifold) is not ready: \(cause)"
         case .alreadyRun: "an engine can run only once; create a new one"

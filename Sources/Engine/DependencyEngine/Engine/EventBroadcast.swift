@@ -57,17 +57,12 @@ final class EventBroadcast: Sendable {
         return stream
     }
 
-    /// Sends an event to all observers, and to the log if `isLogged` is true.
-    ///
-    /// - Parameter recorded: If a worker has failed, these are its recent log lines below the log level. They are
-    ///   written to the log before the event. Otherwise, this is empty.
-    func send(_ event: EngineEvent, isLogged: Bool, recorded: [FlightLine] = []) {
-        let (observers, log) = self.state.withLock { state in
-            (Array(state.observers.values), isLogged ? state.log : nil)
-        }
-        log?.yield(LogEntry(event: event, recorded: recorded))
-        for observer in observers { observer.yield(event) }
+    /// Sends an event to all observers.
+    func send(_ event: EngineEvent) {
+        for observer in self.state.withLock({ Array($0.observers.values) }) { observer.yield(event) }
     }
+
+    func log(_ entry: LogEntry) { self.state.withLock { $0.log }?.yield(entry) }
 
     func finish() {
         let (observers, log) = self.change { state in

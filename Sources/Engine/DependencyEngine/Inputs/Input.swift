@@ -150,3 +150,11 @@ extension Output {
 
     func expire() { self.isExpired.store(true, ordering: .releasing) }
 }
+
+extension InputValues {
+    /// Identifies the start for which these values are used.
+    package var start: (engine: Engine, name: String, path: String, generation: Int) {
+        let log = self.worker.log
+        return (self.engine, log.manifold, log.engine.pathPrefix + log.manifold, log.generation)
+    }
+}

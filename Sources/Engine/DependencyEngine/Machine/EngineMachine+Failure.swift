@@ -18,6 +18,7 @@ extension EngineMachine {
             return self.report(.finished, id)
         }
         let message = failure.message
+        if failure.isError, readySince != nil { self.stopFailed(id, message) }
         switch failure.kind {
         case .missing:
             self.nodes[id].endReason = "missing: \(message)"
@@ -35,19 +36,26 @@ extension EngineMachine {
             self.report(.bounced, id, reason: message, retryIn: delay)
         case .uninstall, .uninstallUnlessStopping:
             self.nodes[id].isBeingRemoved = true
-        case .fatal:
-            self.nodes[id].failures.lastError = message
-            self.report(.failed, id, reason: "fatal", error: message)
-            self.end(id, .fatal(id, message), failure)
+        case .fatal: self.endIfFatal(id, failure)
         case .failed:
             self.countFailure(id, failure, readySince: readySince)
         }
     }
 
+    /// Shuts the engine down if the failure is fatal, whatever the state of its worker is.
+    mutating func endIfFatal(_ id: ManifoldID, _ failure: MachineFailure?) {
+        guard let failure, failure.kind == .fatal, self.state != .stopped else { return }
+        self.nodes[id].failures.lastError = failure.message
+        self.report(.failed, id, reason: "fatal", error: failure.message)
+        self.end(id, .fatal(id, failure.message), failure)
+    }
+
     /// Counts a failure, and decides whether and when the manifold starts again.
     private mutating func countFailure(_ id: ManifoldID, _ failure: MachineFailure, readySince: Duration?) {
         let (message, policy) = (failure.message, self.nodes[id].policy)
-        if self.isHealthy(id, readySince: readySince, now: self.now) { self.nodes[id].failures.inARow = 0 }
+        if self.isHealthy(id, readySince: readySince, now: self.now - (failure.stuckFor ?? .zero)) {
+            self.nodes[id].failures.inARow = 0
+        }
         self.nodes[id].failures.inARow += 1
         self.nodes[id].failures.total += 1
         let isRepeated = self.nodes[id].failures.lastError == message

@@ -100,6 +100,7 @@ extension EngineMachine {
         self.joinGroups(id, manifold)
         self.checkForMissingNames(of: id)
         self.report(.installed, id)
+        self.checkStopTime(of: id)
         return id
     }
 

@@ -1,3 +1,5 @@
+import Utilities
+
 extension EngineMachine {
     /// Updates `idsByName`, the order of the manifolds in reports.
     mutating func sortNames() {
@@ -12,7 +14,8 @@ extension EngineMachine {
         let order = self.idsByName.isEmpty ? self.sortedByName() : self.idsByName
         var reports: [ManifoldReport] = []
         reports.reserveCapacity(order.count)
-        for id in order where self.nodes[id].manifold != nil || self.nodes[id].isNeeded {
+        for id in order
+        where self.nodes[id].manifold != nil || self.nodes[id].isNeeded || self.nodes[id].abandonedCount > 0 {
             reports.append(self.makeReport(of: id, now: now))
         }
         return EngineReport(state: self.state, manifolds: reports)
@@ -108,8 +111,15 @@ extension EngineMachine {
         self.nodes[id].retryAt.map { (max($0 - now, .zero) + .nanoseconds(999_999)).inMilliseconds }
     }
 
-    /// Explains why a manifold is not ready. Nil if it is ready.
+    /// Explains why a manifold is not ready, and mentions its abandoned workers. Nil if there is nothing to report.
     func reason(_ id: ManifoldID, now: Duration) -> String? {
+        let (reason, count) = (self.reasonForState(id, now: now), self.nodes[id].abandonedCount)
+        guard count > 0 else { return reason }
+        return "\(reason ?? "running"); "
+            + (count == 1 ? "an abandoned worker still runs" : "\(count) abandoned workers still run")
+    }
+
+    private func reasonForState(_ id: ManifoldID, now: Duration) -> String? {
         guard self.nodes[id].manifold != nil else { return "not installed" }
         // Most manifolds are ready, so check this first to save time.
         if self.nodes[id].isReady { return nil }
@@ -153,7 +163,7 @@ extension EngineMachine {
         guard self.state == .running else { return "the engine is \(self.state.rawValue)" }
         let missing = self.nodes[id].inputs.filter { $0.kind == .required && !self.nodes[$0.provider].isReady }
         if !missing.isEmpty {
-            return "waits for " + missing.map { self.nodes[$0.provider].name }.joined(separator: ", ")
+            return "waits for " + missing.map { self.nodes[$0.provider].name }.abbreviated()
         }
         if self.nodes[id].userCount > 0 { return self.waitingForUsersText(id) }
         return "waits for its optional inputs to settle"
@@ -163,7 +173,7 @@ extension EngineMachine {
         let users = self.nodes[id].dependents
             .filter { self.nodes[$0.manifold].inputs[$0.input].isInUse }
             .map { self.nodes[$0.manifold].name }
-        return "waits for " + users.joined(separator: ", ") + " to end"
+        return "waits for " + users.abbreviated() + " to end"
     }
 }
 
@@ -196,8 +206,7 @@ extension EngineMachine {
         if seen.insert(id).inserted, !isDone {
             var listed: Set<ManifoldID> = []
             let missing = self.reportedInputs(id).filter { !self.isAvailable($0) }
-            // The required inputs come last, because readers begin with the last line.
-            for input in missing.filter({ $0.kind != .required }) + missing.filter({ $0.kind == .required })
+            for input in missing.filter({ $0.kind == .required }) + missing.filter({ $0.kind != .required })
             where listed.insert(input.provider).inserted {
                 causes.append(self.explain(input.provider, kind: input.kind, now: now, seen: &seen))
             }

@@ -1,6 +1,6 @@
 /// The progress of a shutdown. In the first phase, all workers are asked to finish their current work. In the second
-/// phase, all workers stop. Each worker stops before the workers whose output it uses, unless the time limit for the
-/// shutdown is almost over.
+/// phase, all workers stop. Each worker stops before the workers whose output it uses, unless the shutdown has a
+/// time limit that is almost over.
 struct ShutdownProgress: Sendable {
     /// The manifolds that the engine waits for in the first phase. They have a `drainDeadline`, and their workers have
     /// not finished their current work yet.
@@ -44,7 +44,9 @@ extension EngineMachine {
             self.limitShutdown()
             if kind == .cancelled { self.forceShutdown() } else { self.stopAllIfDrained() }
         case .draining, .stopping:
-            if kind == .cancelled && !self.shutdown.isForced { self.forceShutdown() }
+            guard kind == .cancelled, !self.shutdown.isForced else { return }
+            self.interruptShutdown("the shutdown was cancelled")
+            self.forceShutdown()
         }
     }
 
@@ -103,9 +105,33 @@ extension EngineMachine {
     }
 
     private mutating func limitShutdown() {
-        let limit = self.configuration.shutdownDeadline
+        guard let limit = self.configuration.shutdownDeadline else { return }
         self.shutdown.cancelsAllAt = self.now + limit * 3 / 4
         self.shutdown.abandonsAllAt = self.now + limit
+    }
+
+    /// Reports a warning if the time limit for the shutdown is too short for the time that a manifold has declared.
+    mutating func checkStopTime(of id: ManifoldID) {
+        guard let limit = self.configuration.shutdownDeadline, self.state == .running,
+            let manifold = self.nodes[id].manifold, !manifold.isNested
+        else { return }
+        let needed = manifold.deadlines.graceful + (manifold.drainDeadline ?? .zero)
+        guard needed > max(limit * 3 / 4, StopDeadlines().graceful) else { return }
+        self.report(
+            .warning,
+            id,
+            reason: "may need \(needed) to stop, but would be cancelled earlier; raise or remove shutdownDeadline"
+        )
+    }
+
+    /// Records that the remaining workers do not get their declared time.
+    private mutating func interruptShutdown(_ reason: String) {
+        for id in self.nodes.indices where self.nodes[id].hasInstance { self.stopFailed(id, reason) }
+    }
+
+    /// Makes `Engine.run` throw an error, if a shutdown has begun.
+    mutating func stopFailed(_ id: ManifoldID, _ problem: String) {
+        if self.state != .running { self.failedStops[self.nodes[id].name] = problem }
     }
 
     /// Stops all workers without letting them finish their current work. Each worker is cancelled as soon as it is
@@ -124,7 +150,7 @@ extension EngineMachine {
     private mutating func cancelStopping() {
         for id in self.nodes.indices {
             if case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .requested {
-                if self.shutdown.isForced { self.cancel(id) } else { self.cancelSlowStop(id) }
+                self.cancel(id)
             }
         }
     }
@@ -138,6 +164,7 @@ extension EngineMachine {
             self.stopAll()
         } else if self.shutdown.cancelsAllAt == deadline {
             self.shutdown.cancelsAllAt = nil
+            self.interruptShutdown("shutdownDeadline has almost passed")
             self.shutdown.isForced = true
             self.stopAll()
             // Ask all workers to stop at the same time, even if others still use their output. There is no time left to
@@ -162,6 +189,9 @@ extension EngineMachine {
 
     mutating func finishIfDone() {
         guard self.state == .stopping, self.instanceCount == 0 else { return }
+        for node in self.nodes where node.abandonedCount > 0 {
+            self.failedStops[node.name] = "it was abandoned and may still run"
+        }
         self.state = .stopped
         self.shutdown = ShutdownProgress()
         self.reportEngineState()

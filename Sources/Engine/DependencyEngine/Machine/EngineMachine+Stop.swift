@@ -74,7 +74,8 @@ extension EngineMachine {
 
     /// Cancels a worker that has not ended in time after it was asked to stop.
     mutating func cancelSlowStop(_ id: ManifoldID) {
-        self.report(.warning, id, reason: "did not end in time after the request to stop, and is cancelled now")
+        self.report(.warning, id, reason: "is cancelled now", error: "it did not end in time after the request to stop")
+        self.stopFailed(id, "it did not end in time and was cancelled")
         self.cancel(id)
     }
 
@@ -111,14 +112,16 @@ extension EngineMachine {
         self.continueAfterEnd(of: id, unusedProviders)
     }
 
-    /// Reacts to the end of a worker or start function that the engine has stopped. An error does not count as a failure.
+    /// Reacts to the end of a worker or start function that the engine has stopped. An error does not delay the restart.
     mutating func endedAfterStop(_ id: ManifoldID, _ stop: MachineNode.Stop, _ failure: MachineFailure?) {
         self.actions.append(.ended(id))
-        if let error = failure?.message {
-            self.report(.stopped, id, reason: self.text(of: stop.reason), error: error)
+        if let failure, failure.isError {
+            if self.nodes[id].phase != .starting { self.stopFailed(id, failure.message) }
+            self.report(.stopped, id, reason: self.text(of: stop.reason), error: failure.message)
         } else {
             self.report(.stopped, id, details: .stop(stop.reason))
         }
+        self.endIfFatal(id, failure)
         if failure?.kind == .uninstall { self.nodes[id].isBeingRemoved = true }
         self.stoppedInstanceEnded(id)
     }

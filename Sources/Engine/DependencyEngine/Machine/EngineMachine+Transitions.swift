@@ -31,7 +31,10 @@ extension EngineMachine {
         case .fail(let id, let failure): self.transition(id, on: .fail(failure))
         case .worker(let id, let generation, let message) where self.isCurrent(id, generation):
             self.transition(id, on: .worker(message))
-        case .worker(let id, _, .ended), .worker(let id, _, .failed): self.abandonedInstanceEnded(id)
+        case .worker(let id, _, .ended): self.abandonedInstanceEnded(id)
+        case .worker(let id, _, .failed(let failure)):
+            if self.nodes[id].abandonedCount > 0 { self.endIfFatal(id, failure) }
+            self.abandonedInstanceEnded(id)
         case .worker: break
         }
         self.finishIfDone()

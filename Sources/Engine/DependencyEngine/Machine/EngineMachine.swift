@@ -38,6 +38,8 @@ package struct EngineMachine: Sendable {
     var shutdown = ShutdownProgress()
     /// The errors that end the engine, in the order in which they occurred.
     var fatalErrors: [FatalError] = []
+    /// What went wrong during the shutdown, by the name of the manifold.
+    var failedStops: [String: String] = [:]
     /// The time at which the current message is processed, as the duration since the engine was created.
     package var now = Duration.zero
     var actions: [MachineAction] = []
@@ -88,7 +90,10 @@ package struct EngineMachine: Sendable {
         self.state = .running
         self.history.noteRun(now: self.now)
         self.reportEngineState()
-        for id in self.nodes.indices { self.startIfPossible(id) }
+        for id in self.nodes.indices {
+            self.checkStopTime(of: id)
+            self.startIfPossible(id)
+        }
         let mayLackNames = !self.groups.isEmpty || self.nodes.indices.contains { self.nodes[$0].manifold == nil }
         if mayLackNames { for id in self.nodes.indices { self.checkForMissingNames(of: id) } }
     }

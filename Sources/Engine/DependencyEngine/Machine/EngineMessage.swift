@@ -64,10 +64,16 @@ package struct MachineFailure: Sendable {
     package var retryAfter: Duration?
     /// If several errors end the engine, `Engine.run` throws the one with the highest rank. See `RankedError`.
     package var rank = 0
+    /// How long the worker was already stuck. This time does not count for `RestartPolicy.healthyAfter`.
+    package var stuckFor: Duration?
     /// The original error. If it is fatal for the engine, `EngineError.fatal` contains it.
     var cause: (any Error)?
 
-    package init(kind: Kind, message: String, retryAfter: Duration? = nil, rank: Int = 0) {
+    /// False if the worker has only asked for something, for example a restart.
+    var isError: Bool { [.failed, .parked, .fatal].contains(self.kind) }
+
+    package init(kind: Kind, message: String, retryAfter: Duration? = nil, rank: Int = 0, stuckFor: Duration? = nil) {
+        self.stuckFor = stuckFor
         self.kind = kind
         self.message = message
         self.retryAfter = retryAfter

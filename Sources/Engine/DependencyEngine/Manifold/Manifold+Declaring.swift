@@ -77,7 +77,8 @@ extension Manifold {
     /// Declares a manifold that runs a `Service` of swift-service-lifecycle, and provides `resource`.
     ///
     /// `start` must create a new service each time, because a service can run only once. To stop the service, the
-    /// engine triggers its graceful shutdown. If that takes too long, the service is cancelled.
+    /// engine triggers its graceful shutdown. If that takes too long, the service is cancelled. A service that returns before that
+    /// has failed, and restarts. Declare work that ends by itself with `job`.
     ///
     /// There are two ways to declare a service that is ready later than its start. `ready` checks whether the service is
     /// ready, and throws an error if not. Or the service itself calls `WorkerContext.current?.ready()`, and the manifold
@@ -222,7 +223,8 @@ extension Manifold {
             edges: edges,
             outputType: Provided.self,
             start: start,
-            readiness: isProbed ? .probed() : .started
+            readiness: isProbed ? .probed() : .started,
+            hasProbe: isProbed
         )
     }
 
@@ -279,7 +281,7 @@ private final class JobWorker<Result: Sendable>: Worker {
     private func doWork(_ context: WorkerContext) async throws {
         guard !context.stop.isRequested, let work = self.work.withLock({ $0.take() }) else { return }
         try await context.untilStopped {
-            let result = try await work()
+            let result = try await WorkerContext.$current.withValue(context) { try await work() }
             context.ready(providing: TypedOutput(result))
         }
     }
@@ -300,6 +302,9 @@ private struct HostedService<Hosted: Service>: Worker {
                 trigger.triggerGracefulShutdown()
             }()
             try await WorkerContext.$current.withValue(context) { try await self.service.run() }
+        }
+        guard context.stop.isDraining else {
+            throw TextError(description: "the service returned although it was not asked to stop")
         }
     }
 

@@ -49,6 +49,14 @@ public struct Manifold: Sendable {
     var classify: (@Sendable (any Error) -> FailureClass)?
     /// Whether the manifold no longer uses its inputs when it is ready. It then continues to run if they stop or change.
     package var releasesInputs = false
+    /// Whether the manifold was declared with `ready:`.
+    var hasProbe = false
+    /// Whether the worker is an engine; see `nested`.
+    package var isNested = false
+    var liveness: Liveness?
+
+    /// Returns a copy whose worker is restarted if it gets stuck. By default, the engine does not check this.
+    public func liveness(_ liveness: Liveness) -> Manifold { self.with(\.liveness, liveness) }
 
     /// Returns a copy that uses `readiness` to determine when the manifold is ready. The default is `.started`, or
     /// `.probed()` if the manifold was declared with `ready:`.
@@ -157,6 +165,6 @@ extension Manifold {
         if let deadline = self.drainDeadline, deadline < .zero {
             return "its drain deadline of \(deadline) is negative"
         }
-        return nil
+        return self.liveness?.problem(hasProbe: self.hasProbe)
     }
 }

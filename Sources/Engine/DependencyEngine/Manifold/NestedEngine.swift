@@ -18,18 +18,17 @@ extension Manifold {
     ///
     /// The manifold becomes ready when the inner engine has settled (see `Engine.settled()`) and all inner manifolds
     /// listed in `until` are ready. Before that, `Engine.why(_:)` says what is missing. The manifold stays ready if an
-    /// inner manifold fails later.
+    /// inner manifold fails later, but its report and its explanation show this.
     ///
     /// The inner engine shuts down together with the outer one. If an error ends the inner engine, this manifold has
-    /// failed. Each log line of the inner engine contains the name of this manifold, under the metadata key `engine`.
+    /// failed. The outer engine's reports, methods, log and metrics name inner manifolds by their path, such as `tenant-7/importer`.
     ///
     /// - Parameters:
     ///   - resource: The resource under which other manifolds can use the inner engine. Its name becomes the name of
     ///     the manifold.
     ///   - input: The resources of the outer engine that the inner one can use.
     ///   - names: The names of inner manifolds. This manifold is not ready before all of them are ready.
-    ///   - configuration: The configuration of the inner engine. Its shutdown deadline also determines how long this
-    ///     manifold may take to stop.
+    ///   - configuration: The configuration of the inner engine.
     ///   - fileID: The file of the declaration, which error messages show. Do not pass this argument.
     ///   - line: The line of the declaration, which error messages show. Do not pass this argument.
     ///   - graph: Creates the inner manifolds. This closure is called at each start of the manifold.
@@ -54,11 +53,7 @@ extension Manifold {
                 var passed: [Manifold] = []
                 for one in repeat each input { passed.append(try one.manifold(from: values, site: site)) }
                 let inner = try graph(repeat try (each input).passed(from: values))
-                let engine = Engine(
-                    configuration: configuration,
-                    logger: values.engine.logger(inside: resource.name),
-                    clock: values.engine.clock
-                )
+                let engine = await values.engine.makeNested(configuration, for: values.worker)
                 try await engine.install(passed + inner.manifolds)
                 return StartedWorker(
                     worker: NestedEngine(engine: engine, names: names),
@@ -67,7 +62,9 @@ extension Manifold {
             }
         )
         manifold.readiness = .signalled
-        manifold.deadlines.graceful = configuration.shutdownDeadline + .seconds(1)
+        manifold.isNested = true
+        // The inner engine limits the stop of each of its workers.
+        manifold.deadlines.graceful = .longestDelay
         return manifold
     }
 
@@ -103,7 +100,7 @@ private struct NestedEngine: Worker {
 
     func run(_ context: WorkerContext) async throws {
         let engine = self.engine
-        let running = Task.detached(name: "\(context.manifold) inside", executorPreference: WorkerThreads.shared) {
+        let running = Task(name: "\(context.manifold) inside", executorPreference: WorkerThreads.shared) {
             try await engine.run()
         }
         let explaining = Task.detached(executorPreference: WorkerThreads.shared) {
@@ -156,13 +153,46 @@ private struct NestedEngine: Worker {
 }
 
 extension Engine {
-    /// Returns the logger for the inner engine of the manifold `name`. The metadata contains the names of all enclosing
-    /// manifolds, such as `tenant-7/cache`.
-    fileprivate nonisolated func logger(inside name: String) -> Logger {
+    /// Creates the engine that a worker of this one runs.
+    fileprivate func makeNested(_ configuration: EngineConfiguration, for worker: WorkerHandle) -> Engine {
+        let path = self.workerLog.pathPrefix + worker.log.manifold
         var logger = self.logger
-        let path = logger[metadataKey: "engine"].map { "\($0)/\(name)" } ?? name
         logger[metadataKey: "engine"] = "\(path)"
-        return logger
+        let inner = Engine(
+            configuration,
+            logger: logger,
+            metrics: self.metricsFactory,
+            clock: self.clock,
+            pathPrefix: "\(path)/",
+            ancestors: self.ancestors + [(self.events, self.workerLog.pathPrefix)]
+        )
+        if self.slots[worker.id].handle === worker { self.nested[worker.id] = inner }
+        return inner
+    }
+
+    /// The running inner engines, by the names of their manifolds.
+    package var nestedEngines: [String: Engine] {
+        Dictionary(uniqueKeysWithValues: self.nested.map { (self.machine.nodes[$0].name, $1) })
+    }
+
+    /// Splits a path into a manifold that runs an inner engine, and the rest. Nil if `path` does not lead into such a manifold.
+    func split(_ path: String) -> (parent: ManifoldID, rest: String)? {
+        guard self.machine.ids[path].flatMap({ self.machine.nodes[$0].manifold }) == nil else { return nil }
+        for slash in path.indices where path[slash] == "/" {
+            guard let id = self.machine.ids[String(path[..<slash])], self.machine.nodes[id].manifold?.isNested == true
+            else { continue }
+            return (id, String(path[slash...].dropFirst()))
+        }
+        return nil
+    }
+
+    /// Returns the innermost running engine on a path, the rest of the path, and the part before that.
+    ///
+    /// All engines share one executor, so an engine can use the result with `assumeIsolated`.
+    package func resolve(_ path: String) -> (engine: Engine, name: String, prefix: String) {
+        guard let (parent, rest) = self.split(path), let inner = self.nested[parent] else { return (self, path, "") }
+        let found = inner.assumeIsolated { $0.resolve(rest) }
+        return (found.engine, found.name, "\(self.machine.nodes[parent].name)/\(found.prefix)")
     }
 
     /// Asks all workers to finish their current work, and waits for those with a drain deadline. The workers continue

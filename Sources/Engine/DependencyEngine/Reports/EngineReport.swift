@@ -4,7 +4,7 @@ public struct EngineReport: Sendable, Hashable, Codable {
     /// The state of the engine.
     public var state: EngineState
     /// The states of all installed manifolds, ordered by name. Manifolds that are not installed are included if others
-    /// need them.
+    /// need them. The manifolds of a nested engine follow its own manifold, and have paths such as `models/shop/db` as names.
     public var manifolds: [ManifoldReport]
 
     /// The report of the manifold called `name`. Nil if no manifold has this name.
@@ -30,13 +30,18 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
         /// The name of the `ResourceGroup` through which the manifold needs the provider. Nil if it needs the provider
         /// directly.
         public var group: String?
+
+        /// Connects a nested manifold to its parent in a picture.
+        package static func parent(_ path: String) -> Self {
+            Self(name: path, kind: .required, available: true, state: .ready)
+        }
     }
 
     /// The name of the manifold.
     public var name: String
     /// The state of the manifold.
     public var state: ManifoldState
-    /// Why the manifold is in this state, as text. Nil if it is ready.
+    /// Why the manifold is in this state, as text. Nil if it is ready, unless it has abandoned or failing nested workers.
     public var reason: String?
     /// The inputs in the order of the declaration. After them follow the members of all groups that the manifold needs.
     public var inputs: [InputReport]
@@ -72,9 +77,20 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     public var details: [String: String]?
     /// Why `details` is missing, for example because the worker did not answer in time.
     public var detailsMissing: String?
+    /// The path of the manifold in whose nested engine this one runs. Nil in the outermost engine.
+    public var parent: String?
+    /// How many workers are failing in this manifold's nested engine, at any depth. Nil if there are none.
+    public var failingNested: Int?
+
+    /// Whether the manifold is down after an error, or because a required input is not installed.
+    public var isFailing: Bool {
+        self.state != .ready
+            && (self.lastError != nil || self.inputs.contains { $0.kind == .required && $0.state == .unknown })
+    }
 
     enum CodingKeys: String, CodingKey {
-        case name, state, reason, inputs, groups, generation, attempt, abandoned, origin, details
+        case name, state, reason, inputs, groups, generation, attempt, abandoned, origin, details, parent
+        case failingNested = "failing-nested"
         case memberOf = "member-of"
         case startCount = "start-count"
         case failureCount = "failure-count"
@@ -118,59 +134,8 @@ public enum EngineState: String, Sendable, Hashable, Codable {
     case running
     /// The first phase of a shutdown: workers are asked to finish their current work and not to begin new work.
     case draining
-    /// The second phase of a shutdown: each worker is stopped after the workers that use its output. When little time
-    /// is left, all remaining workers are stopped at once.
+    /// The second phase of a shutdown: each worker is stopped after the workers that use its output.
     case stopping
     /// All workers have ended or were abandoned.
     case stopped
-}
-
-/// Explains why a manifold is in its current state. `because` contains an explanation of each input that is not
-/// available, so the whole value is a tree. Its JSON keys, such as `last-error`, do not change between versions.
-public struct Explanation: Sendable, Hashable, Codable {
-    /// The name of the manifold.
-    public var name: String
-    /// How the manifold one level above in the tree depends on this manifold. Nil at the top of the tree.
-    public var kind: InputKind?
-    /// The state of the manifold.
-    public var state: ManifoldState
-    /// Why the manifold is in this state, as text.
-    public var reason: String
-    /// The file name of the plugin that declares the manifold. Nil if it was compiled into the program or is not
-    /// installed.
-    public var origin: String?
-    /// The last error as text. It is removed when the manifold has been ready for some time (see
-    /// `RestartPolicy.healthyAfter`), has finished or was resumed.
-    public var lastError: String?
-    /// The number of the attempt to start: 1 for the first, 2 after a failure, 3 after two failures in a row, and so
-    /// on. The count begins again, for example, after the manifold was ready for some time (see
-    /// `RestartPolicy.healthyAfter`).
-    public var attempt: Int
-    /// The time until the engine tries to start the manifold again, in milliseconds. Nil if there is no restart delay.
-    public var retryInMilliseconds: Int?
-    /// An explanation of each input that is not available. Empty if all inputs are available, or if another part of the
-    /// tree already contains these explanations.
-    public var because: [Explanation]
-
-    enum CodingKeys: String, CodingKey {
-        case name, kind, state, reason, origin, attempt, because
-        case lastError = "last-error"
-        case retryInMilliseconds = "retry-in-ms"
-    }
-
-    /// The tree as indented text, without a final newline.
-    public var text: String { self.lines().joined(separator: "\n") }
-
-    private func lines() -> [String] {
-        let kind = self.kind.map { $0 == .required ? "" : " (\($0.rawValue))" } ?? ""
-        let origin = self.origin.map { " [\($0)]" } ?? ""
-        var lines = ["\(self.name)\(origin)\(kind): \(self.state.rawValue): \(self.reason)"]
-        for (index, cause) in self.because.enumerated() {
-            let isLast = index == self.because.count - 1
-            for (number, line) in cause.lines().enumerated() {
-                lines.append((number == 0 ? (isLast ? "└─ " : "├─ ") : (isLast ? "   " : "│  ")) + line)
-            }
-        }
-        return lines
-    }
 }

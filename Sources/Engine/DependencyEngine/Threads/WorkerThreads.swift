@@ -18,8 +18,8 @@ final class WorkerThreads: TaskExecutor {
     private static let warningAfterSeconds = 5
 
     private struct Job {
-        /// A part of a task, which runs until the task ends or has to wait. Nil if the task of `worker` must be created.
-        let part: UnownedJob?
+        /// A part of a task, which runs until the task ends or has to wait.
+        let part: UnownedJob
         /// The worker that the task belongs to. Nil for other tasks, for example the one that writes log lines.
         let worker: WorkerHandle?
     }
@@ -73,11 +73,6 @@ final class WorkerThreads: TaskExecutor {
         self.add(Job(part: UnownedJob(job), worker: worker))
     }
 
-    /// Calls `createTask` of a worker on one of the threads.
-    func start(_ worker: WorkerHandle) {
-        self.add(Job(part: nil, worker: worker))
-    }
-
     private func add(_ job: Job) {
         enum Reaction { case none, run(Activity), limitWait(begunCount: Int) }
         var mustWake = false
@@ -106,11 +101,8 @@ final class WorkerThreads: TaskExecutor {
             var idle = IdlePolicy()
             while let job = self.nextJob(activity, &idle) {
                 idle.foundWork()
-                if let part = job.part {
-                    part.runSynchronously(on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor())
-                } else {
-                    job.worker?.createTask()
-                }
+                job.part.runSynchronously(on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor())
+
             }
         }
         if hasStarted { return }

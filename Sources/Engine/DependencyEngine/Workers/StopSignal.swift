@@ -55,8 +55,12 @@ struct WorkerTasks: Sendable {
         var isCancelled = false
         /// Whether the worker got a new task, because the task of its start function was cancelled.
         var hasSecondTask = false
-        /// The task that checks repeatedly whether the worker is ready.
+        /// The task that checks repeatedly whether the worker is ready, and then whether it is alive.
         var probeTask: Task<Void, Never>?
+        /// A time of the engine's clock.
+        var lastHeartbeat = Duration.zero
+        /// The error with which the start function or the worker has ended.
+        var error: (any Error)?
         /// Asks the worker for details about itself. Nil if no worker is running, or if it is not a `ReportingWorker`.
         var report: (@Sendable @concurrent () async -> [String: String])?
         /// Whether `report` was called and has not returned yet.

@@ -1,4 +1,5 @@
 public import Logging
+import Utilities
 
 /// Something that runs until it is asked to end.
 ///
@@ -10,7 +11,8 @@ public import Logging
 /// becomes ready again.
 ///
 /// If `run` throws an error, the manifold has failed, and the engine restarts it as its `RestartPolicy` says. To ask
-/// for another reaction, throw a `Verdict`. Errors after the request to end are not counted as failures.
+/// for another reaction, throw a `Verdict`. An error after the request to end is logged, and makes a shutdown
+/// fail. A `CancellationError` then counts as a normal end.
 ///
 /// A Swift trap, such as a failed precondition, cannot be caught and ends the whole process.
 public protocol Worker: Sendable {
@@ -63,7 +65,7 @@ public struct WorkerContext: Sendable {
 
     /// The context of the worker that runs the current task. Nil outside a worker.
     ///
-    /// Only workers that were declared with `Manifold.service` have this value, because a `Service` receives no context
+    /// Only workers that were declared with `Manifold.service` or `Manifold.job` have this value, because they receive no context
     /// as an argument. It is available in the service's task and its child tasks.
     @TaskLocal public static var current: WorkerContext?
 
@@ -81,6 +83,12 @@ public struct WorkerContext: Sendable {
     /// is `.signalled` or `.signalled(within:)`.
     public func ready() {
         self.send(.ready(output: nil))
+    }
+
+    /// Reports that the worker is making progress; see `Liveness.heartbeat(within:)`.
+    public func heartbeat() {
+        let now = self.clock.elapsed
+        self.stop.state.state.withLock { $0.lastHeartbeat = now }
     }
 
     /// Reports that the worker has finished its current work. During a graceful shutdown, the engine waits for this

@@ -30,11 +30,10 @@ final class WorkerHandle: TaskExecutor {
     /// Calls the start function and runs the worker in a new task.
     func launch(_ inputs: [InputValues.Entry]) {
         self.tasks.state.withLock { $0.inputs = inputs }
-        WorkerThreads.shared.start(self)
+        self.engine.launches.continuation.yield(self)
     }
 
-    /// Creates the task that calls the start function and then runs the worker. `WorkerThreads` calls this on one of its
-    /// threads, so that the engine's thread does not have to create the tasks.
+    /// Creates the task that calls the start function and then runs the worker. See `Engine.startLauncher`.
     func createTask() {
         // The task inherits the logger as `Logger.current`.
         withLogger(self.log.makeLogger()) { _ in self.createTask(for: nil) }
@@ -81,7 +80,7 @@ final class WorkerHandle: TaskExecutor {
 
     /// Cancels a task on one of the `WorkerThreads`. Its cancellation handlers are the user's code and may block, so they
     /// must not run on the engine's thread.
-    private func cancelLater<Result, Failure>(_ task: Task<Result, Failure>?) {
+    func cancelLater<Result, Failure>(_ task: Task<Result, Failure>?) {
         if let task { Task.detached(executorPreference: self) { task.cancel() } }
     }
 
@@ -115,7 +114,7 @@ final class WorkerHandle: TaskExecutor {
             return state.hasSecondTask
         }
         self.send(.started(output: self.readiness == .started ? started.output() : nil))
-        if case .probed(let pause, _) = self.readiness { self.startProbe(started, every: pause) }
+        self.startChecks(started)
         if needsSecondTask { self.createTask(for: started) }
         return needsSecondTask ? nil : started
     }
@@ -130,10 +129,12 @@ final class WorkerHandle: TaskExecutor {
 
     @inline(never)
     private func end(_ error: (any Error)?) {
-        self.tasks.state.withLock { state in
+        let error = self.tasks.state.withLock { state in
             state.stage = .ended
             state.task = nil
             state.report = nil
+            state.error = state.phase == .stopping && error is CancellationError ? nil : error
+            return state.error
         }
         self.cancelProbe()
         guard let error else { return self.send(.ended) }
@@ -162,10 +163,10 @@ final class WorkerHandle: TaskExecutor {
     }
 }
 
-// MARK: Readiness probes
+// MARK: Probes
 
 /// The probe (the closure that checks whether a worker is ready) did not return in time.
-private struct ProbeTimeout: Error, CustomStringConvertible {
+struct ProbeTimeout: Error, CustomStringConvertible {
     let limit: Duration
     var description: String { "no answer within \(self.limit)" }
 }
@@ -178,13 +179,18 @@ extension WorkerHandle {
     /// that throws immediately could keep a CPU core busy.
     private static let shortestPause = Duration.milliseconds(1)
 
-    /// Calls the probe (the `ready:` closure of the manifold) repeatedly in a new task until it succeeds. The task ends
-    /// earlier if the worker ends or is asked to stop. Without a probe, the worker is ready immediately.
-    private func startProbe(_ started: Manifold.StartedWorker, every pause: Duration) {
-        guard let probe = started.probe else { return self.send(.ready(output: started.output())) }
+    /// Starts a task that calls the probe (the `ready:` closure of the manifold) until it succeeds, and then checks the liveness. The task ends
+    /// when the worker ends or is asked to stop. Without a probe, the worker is ready immediately.
+    private func startChecks(_ started: Manifold.StartedWorker) {
+        let pause: Duration? = if case .probed(let pause, _) = self.readiness { pause } else { nil }
+        guard pause != nil || self.manifold.liveness != nil else { return }
+        if pause != nil, started.probe == nil { self.send(.ready(output: started.output())) }
         // This task is not detached, so that it inherits the worker's logger as `Logger.current`.
         let task = Task(executorPreference: self) {
-            await self.callUntilReady(probe, every: max(pause, Self.shortestPause), output: started.output)
+            if let pause, let probe = started.probe {
+                await self.callUntilReady(probe, every: max(pause, Self.shortestPause), output: started.output)
+            }
+            await self.checkLiveness(of: started)
         }
         let isNeeded = self.tasks.state.withLock { state -> Bool in
             guard state.stage == .worker, state.phase != .stopping else { return false }

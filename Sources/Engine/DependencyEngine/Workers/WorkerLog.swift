@@ -9,10 +9,13 @@ final class EngineLog: Sendable {
     /// The lowest level of the lines that are recorded.
     let recorderLevel: Logger.Level
     let clock: EngineClock
+    /// For a nested engine, its path and a slash. Otherwise empty.
+    let pathPrefix: String
     /// Protects the flight recorders (recent log lines) of all workers. One lock is enough, because it is held only for a moment.
     let recorderLock = Locked(())
 
-    init(_ logger: Logger, _ configuration: EngineConfiguration, clock: EngineClock) {
+    init(_ logger: Logger, _ configuration: EngineConfiguration, clock: EngineClock, pathPrefix: String = "") {
+        self.pathPrefix = pathPrefix
         self.logger = logger
         // `SwiftLogNoOpLogHandler` writes nothing, so do not record lines for it either.
         let isUsed = !(logger.handler is SwiftLogNoOpLogHandler) && configuration.flightRecorderLevel < logger.logLevel
@@ -42,7 +45,10 @@ final class WorkerLog: @unchecked Sendable {
 
     /// The metadata for each log line of the worker. It is not stored, because most workers log nothing.
     var metadata: Logger.Metadata {
-        ["manifold": "\(self.manifold)", "generation": "\(self.generation)", "attempt": "\(self.attempt)"]
+        [
+            "manifold": "\(self.engine.pathPrefix)\(self.manifold)", "generation": "\(self.generation)",
+            "attempt": "\(self.attempt)",
+        ]
     }
 
     func makeLogger() -> Logger {

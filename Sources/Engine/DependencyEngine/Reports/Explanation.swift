@@ -1,0 +1,78 @@
+/// Explains why a manifold is in its current state. `because` contains an explanation of each input that is not
+/// available, so the whole value is a tree. Its JSON keys, such as `last-error`, do not change between versions.
+public struct Explanation: Sendable, Hashable, Codable {
+    /// The name of the manifold.
+    public var name: String
+    /// How the manifold one level above in the tree depends on this manifold. Nil at the top of the tree.
+    public var kind: InputKind?
+    /// The state of the manifold.
+    public var state: ManifoldState
+    /// Why the manifold is in this state, as text.
+    public var reason: String
+    /// The file name of the plugin that declares the manifold. Nil if it was compiled into the program or is not
+    /// installed.
+    public var origin: String?
+    /// The last error as text. It is removed when the manifold has been ready for some time (see
+    /// `RestartPolicy.healthyAfter`), has finished or was resumed.
+    public var lastError: String?
+    /// The number of the attempt to start: 1 for the first, 2 after a failure, 3 after two failures in a row, and so
+    /// on. The count begins again, for example, after the manifold was ready for some time (see
+    /// `RestartPolicy.healthyAfter`).
+    public var attempt: Int
+    /// The time until the engine tries to start the manifold again, in milliseconds. Nil if there is no restart delay.
+    public var retryInMilliseconds: Int?
+    /// An explanation of each input that is not available. Empty if all inputs are available, or if another part of the
+    /// tree already contains these explanations.
+    public var because: [Explanation]
+
+    enum CodingKeys: String, CodingKey {
+        case name, kind, state, reason, origin, attempt, because
+        case lastError = "last-error"
+        case retryInMilliseconds = "retry-in-ms"
+    }
+
+    /// The manifolds that are down for a reason of their own, each once. Those that this manifold requires come first.
+    ///
+    /// The list begins with this manifold itself if it waits for no other one.
+    public var rootCauses: [Explanation] { self.causes().map(\.cause) }
+
+    /// The first ten root causes as text, each with the shortest chain of dependents that leads to this manifold. Has no final newline.
+    public var text: String {
+        let causes = self.causes()
+        var lines = causes.prefix(10).flatMap { cause, path in
+            let shown = path.count > 8 ? Array(path.prefix(4)) + ["…"] + path.suffix(3) : path
+            return [cause.line] + (path.isEmpty ? [] : ["└─ affects " + shown.joined(separator: " → ")])
+        }
+        if causes.count > 10 { lines.append("and \(causes.count - 10) more causes") }
+        if causes.first?.cause.name != self.name { lines.append(self.line) }
+        return lines.joined(separator: "\n")
+    }
+
+    private var line: String {
+        "\(self.name)\(self.origin.map { " [\($0)]" } ?? ""): \(self.state.rawValue): \(self.reason)"
+    }
+
+    /// Searches breadth first: along the required inputs, and then along all inputs.
+    private func causes() -> [(cause: Explanation, path: [String])] {
+        // Only one occurrence of each manifold lists its inputs.
+        var (inputs, work) = ([String: [Explanation]](), [self])
+        while let next = work.popLast() {
+            if !next.because.isEmpty { inputs[next.name] = next.because }
+            work += next.because
+        }
+        var (causes, listed) = ([(cause: Explanation, path: [String])](), Set<String>())
+        for followsAll in [false, true] {
+            var (queue, seen) = ([(self, [String]())][...], Set([self.name]))
+            while let (next, path) = queue.popFirst() {
+                let missing = inputs[next.name] ?? []
+                let isCause = next.state == .parked || !missing.contains { $0.kind == .required }
+                if isCause, listed.insert(next.name).inserted { causes.append((next, path)) }
+                for input in missing where (followsAll || input.kind == .required) && seen.insert(input.name).inserted {
+                    let note = input.kind.flatMap { $0 == .required ? nil : " (\($0.rawValue))" } ?? ""
+                    queue.append((input, [next.name + note] + path))
+                }
+            }
+        }
+        return causes
+    }
+}

@@ -1,0 +1,98 @@
+import Utilities
+
+/// How the engine finds out that a worker is stuck, although it has not ended.
+///
+/// The engine checks a worker while it is ready, and a job while it works. It does not check during a shutdown. A worker that fails the check
+/// is stopped, and restarts as its `RestartPolicy` says.
+public enum Liveness: Sendable, Hashable {
+    /// The engine keeps calling the manifold's `ready:` closure. The check fails if `failures` calls in a row throw an error or take longer
+    /// than `every`.
+    case probed(every: Duration = .seconds(10), failures: Int = 3)
+    /// The worker must call `WorkerContext.heartbeat()` at least this often, even while it has nothing to do.
+    case heartbeat(within: Duration)
+
+    /// How long a worker is stuck before the check fails.
+    var detectionTime: Duration {
+        switch self {
+        case .probed(let interval, let failures): interval * failures
+        case .heartbeat(let limit): limit
+        }
+    }
+
+    /// Describes why a manifold cannot use this check. Nil if it can.
+    func problem(hasProbe: Bool) -> String? {
+        switch self {
+        case .probed where !hasProbe: "its liveness is probed, but it has no probe; add a ready: closure"
+        case .probed(_, let failures) where failures < 1: "its liveness check must allow at least 1 failure"
+        case .probed(let time, _), .heartbeat(let time):
+            time < .milliseconds(1) ? "its liveness interval must be at least 1 ms" : nil
+        }
+    }
+}
+
+extension WorkerHandle {
+    /// Makes the worker fail when its liveness check does. Returns earlier if the task is cancelled.
+    func checkLiveness(of started: Manifold.StartedWorker) async {
+        let problem: String? =
+            switch self.manifold.liveness {
+            case .probed(let interval, let failures):
+                try? await self.failedProbe(of: started, every: interval, failures: failures)
+            case .heartbeat(let limit): try? await self.missedHeartbeat(within: limit)
+            case nil: nil
+            }
+        guard let problem else { return }
+        self.engine.onThread { engine in
+            if engine.livenessStart(of: self) != nil {
+                engine.process(
+                    .fail(
+                        self.id,
+                        MachineFailure(kind: .failed, message: problem, stuckFor: self.manifold.liveness?.detectionTime)
+                    )
+                )
+            }
+        }
+    }
+
+    private func missedHeartbeat(within limit: Duration) async throws -> String {
+        let clock = self.engine.clock
+        let begin = clock.elapsed
+        while true {
+            let start = await self.engine.livenessStart(of: self) ?? clock.elapsed
+            let deadline = max(begin, start, self.tasks.state.withLock { $0.lastHeartbeat }) + limit
+            guard clock.elapsed < deadline else { return "it sent no heartbeat for \(limit)" }
+            try await clock.sleep(until: .init(offset: deadline))
+        }
+    }
+
+    private func failedProbe(of started: Manifold.StartedWorker, every interval: Duration, failures: Int) async throws
+        -> String
+    {
+        var failuresInARow = 0
+        while true {
+            let isChecked = await self.engine.livenessStart(of: self) != nil
+            // Never wait for the probe, because it may be stuck together with its worker.
+            let error = Locked<(any Error)?>(ProbeTimeout(limit: interval))
+            let call = Task(executorPreference: self) {
+                do {
+                    if isChecked { try await started.probe?() }
+                    error.withLock { $0 = nil }
+                } catch let failure { error.withLock { $0 = failure } }
+            }
+            defer { self.cancelLater(call) }
+            try await self.engine.clock.sleep(for: interval)
+            let failure = error.withLock { $0 }
+            failuresInARow = isChecked && failure != nil ? failuresInARow + 1 : 0
+            if let failure, failuresInARow >= failures { return "its liveness probe fails: \(failure)" }
+        }
+    }
+}
+
+extension Engine {
+    /// Since when the liveness check applies to a worker. Nil if it does not apply now.
+    fileprivate func livenessStart(of worker: WorkerHandle) -> Duration? {
+        guard self.machine.state == .running, self.slots[worker.id].handle === worker else { return nil }
+        let readySince = self.machine.nodes[worker.id].readySince
+        guard worker.manifold.releasesInputs else { return readySince }
+        return readySince == nil ? .zero : nil
+    }
+}
