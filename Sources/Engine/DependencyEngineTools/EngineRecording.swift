@@ -46,7 +46,7 @@ public struct EngineRecording: Codable, Sendable, Hashable {
     struct Configuration: Codable, Sendable, Hashable {
         var settleWindow = RecordedTime(.zero)
         var startDeadline = RecordedTime(.zero)
-        var shutdownDeadline = RecordedTime(.zero)
+        var shutdownDeadline: RecordedTime?
         /// The seed as text, because many JSON parsers round large numbers.
         var seed = "0"
 
@@ -68,7 +68,7 @@ public struct EngineRecording: Codable, Sendable, Hashable {
         self.configuration = Configuration(
             settleWindow: RecordedTime(machine.configuration.settleWindow),
             startDeadline: RecordedTime(machine.configuration.startDeadline),
-            shutdownDeadline: RecordedTime(machine.configuration.shutdownDeadline),
+            shutdownDeadline: machine.configuration.shutdownDeadline.map { RecordedTime($0) },
             seed: "\(machine.configuration.seed)"
         )
         self.events = log.entries.map { RecordedEvent($0, machine) }
@@ -113,7 +113,7 @@ public struct EngineRecording: Codable, Sendable, Hashable {
             configuration: EngineConfiguration(
                 settleWindow: self.configuration.settleWindow.duration,
                 startDeadline: self.configuration.startDeadline.duration,
-                shutdownDeadline: self.configuration.shutdownDeadline.duration,
+                shutdownDeadline: self.configuration.shutdownDeadline?.duration,
                 seed: seed,
                 // Like the recorded engine, this one must not reuse the indices of removed names.
                 recordedMessageLimit: 1

@@ -24,9 +24,9 @@ extension EngineReport {
     /// dotted, and arrows for deferred inputs are dashed. An SVG picture of a very large graph contains no arrows.
     public func graph(_ format: GraphFormat) -> String {
         switch format {
-        case .dot: self.dot()
-        case .mermaid: self.mermaid()
-        case .svg: GraphDrawing(self).svg()
+        case .dot: self.linkingNested().dot()
+        case .mermaid: self.linkingNested().mermaid()
+        case .svg: GraphDrawing(self.linkingNested()).svg()
         }
     }
 
@@ -38,9 +38,9 @@ extension EngineReport {
         ]
         for manifold in self.manifolds {
             let (name, state) = (escaped(manifold.name), manifold.state)
-            let plugin = manifold.plugin.map { "\\n" + escaped($0) } ?? ""
+            let notes = manifold.notes.map { "\\n" + escaped($0) }.joined()
             lines.append(
-                "  \"\(name)\" [label=\"\(name)\\n\(state.rawValue)\(plugin)\", fillcolor=\"\(state.lightColor)\"];"
+                "  \"\(name)\" [label=\"\(name)\\n\(state.rawValue)\(notes)\", fillcolor=\"\(manifold.shownState.lightColor)\"];"
             )
         }
         for manifold in self.manifolds {
@@ -65,9 +65,9 @@ extension EngineReport {
         var keys: [String: String] = [:]
         for (index, manifold) in self.manifolds.enumerated() {
             keys[manifold.name] = "m\(index)"
-            let plugin = manifold.plugin.map { "<br/>" + escaped($0) } ?? ""
-            let label = "\(escaped(manifold.name))<br/>\(manifold.state.rawValue)\(plugin)"
-            lines.append("  m\(index)[\"\(label)\"]:::\(manifold.state.style)")
+            let notes = manifold.notes.map { "<br/>" + escaped($0) }.joined()
+            let label = "\(escaped(manifold.name))<br/>\(manifold.state.rawValue)\(notes)"
+            lines.append("  m\(index)[\"\(label)\"]:::\(manifold.shownState.style)")
         }
         var optionalLinks: [String] = []
         var linkCount = 0
@@ -97,9 +97,16 @@ extension EngineReport {
 }
 
 extension ManifoldReport {
-    /// The file name of the plugin that declares the manifold. Nil if the manifold was compiled into the program or is
-    /// not installed.
-    var plugin: String? { self.origin == "built in" ? nil : self.origin }
+    /// What a picture shows after the state: problems, and the plugin that declares the manifold.
+    var notes: [String] {
+        [
+            self.failingNested.map { "\($0) failing inside" }, self.abandoned > 0 ? "\(self.abandoned) abandoned" : nil,
+            self.origin == "built in" ? nil : self.origin,
+        ].compactMap(\.self)
+    }
+
+    /// The state whose colour the manifold has.
+    var shownState: ManifoldState { self.state == .ready && self.failingNested != nil ? .backingOff : self.state }
 }
 
 extension ManifoldReport.InputReport {

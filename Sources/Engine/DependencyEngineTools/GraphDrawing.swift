@@ -199,7 +199,9 @@ struct GraphDrawing {
             )
     }
 
-    private static func shownName(_ manifold: ManifoldReport) -> String { SVGWriter.shortened(manifold.name, to: 32) }
+    private static func shownName(_ manifold: ManifoldReport) -> String {
+        SVGWriter.shortened(manifold.name, to: manifold.parent == nil ? 32 : 64)
+    }
 }
 
 // MARK: Drawing
@@ -211,7 +213,21 @@ extension GraphDrawing {
         let title = "engine \(self.report.state.rawValue) · \(readyCount) of \(manifolds.count) ready"
         var svg = SVGWriter(width: self.width, height: self.height, title: title)
         if self.hasLines {
-            for (line, path) in zip(self.lines, self.paths) { self.draw(line, path, &svg) }
+            // Draw the highlighted lines last, so that no other line covers them.
+            for isBlocking in [false, true] {
+                for (line, path) in zip(self.lines, self.paths) where self.isBlocking(line) == isBlocking {
+                    self.draw(line, path, &svg)
+                }
+            }
+            if let failing = manifolds.first(where: \.isFailing) {
+                svg.write(
+                    SVGWriter.shortened("\(failing.name): \(failing.lastError ?? failing.reason ?? "")", to: 120),
+                    x: 24,
+                    y: 50,
+                    size: 13,
+                    style: "hotink"
+                )
+            }
         } else {
             let note =
                 "\(self.lines.count) lines are left out, because the graph is too large. "
@@ -223,7 +239,7 @@ extension GraphDrawing {
             svg.add(
                 "rect",
                 [
-                    "class": "\(manifold.state.style) rim", "x": slot.x, "y": slot.y - slot.height / 2, "rx": 6,
+                    "class": "\(manifold.shownState.style) rim", "x": slot.x, "y": slot.y - slot.height / 2, "rx": 6,
                     "width": slot.width, "height": slot.height,
                     "stroke-dasharray": manifold.state == .unknown ? "4 3" : "none",
                 ],
@@ -238,6 +254,12 @@ extension GraphDrawing {
         )
         self.drawLegendOfLines(&svg)
         return svg.finished()
+    }
+
+    /// Whether a manifold waits for the provider at the other end of this line. Such lines lead back to the root causes.
+    private func isBlocking(_ line: Line) -> Bool {
+        line.kind == .required && self.report.manifolds[line.user].state == .waiting
+            && self.report.manifolds[line.provider].state != .ready
     }
 
     private func draw(_ line: Line, _ path: [Int], _ svg: inout SVGWriter) {
@@ -257,7 +279,10 @@ extension GraphDrawing {
         }
         svg.add(
             "path",
-            ["class": "line", "stroke-dasharray": line.kind.dashes, "d": d],
+            [
+                "class": self.isBlocking(line) ? "hot" : "line", "stroke-width": self.isBlocking(line) ? 2.0 : 1,
+                "stroke-dasharray": line.kind.dashes, "d": d,
+            ],
             tooltip: "\(self.report.manifolds[line.provider].name), \(line.kind.rawValue)"
         )
         let (provider, user) = (self.slots[line.provider], self.slots[line.user])
@@ -270,6 +295,14 @@ extension GraphDrawing {
 
     private func drawLegendOfLines(_ svg: inout SVGWriter) {
         guard self.hasLines else { return }
+        if self.lines.contains(where: self.isBlocking) {
+            svg.write(
+                "thick lines lead from a cause to the workers that wait for it",
+                x: 324,
+                y: self.height - 20,
+                style: "hotink"
+            )
+        }
         let kinds = InputKind.allCases.filter { kind in self.lines.contains { $0.kind == kind } }
         for (index, kind) in kinds.enumerated() {
             let (x, y) = (24 + Double(index) * 100, self.height - 20)
@@ -312,6 +345,6 @@ extension ManifoldReport {
             case .unknown: "not installed"
             case .waiting, .stopping, .finished: nil
             }
-        return [self.state.rawValue, more, self.plugin].compactMap(\.self).joined(separator: " · ")
+        return ([self.state.rawValue, more].compactMap(\.self) + self.notes).joined(separator: " · ")
     }
 }

@@ -1,5 +1,6 @@
 public import DependencyEngine
 import HeapModule
+import Utilities
 
 extension Engine {
     /// Returns what would happen if `bounce(_:)` restarted a manifold now: which manifolds would stop and start, in
@@ -9,9 +10,16 @@ extension Engine {
     /// engine.
     @concurrent
     public nonisolated func impact(_ name: String) async throws(EngineError) -> Impact {
-        let (machine, _, now) = await self.snapshot()
-        guard let id = machine.ids[name], machine.nodes[id].manifold != nil else { throw .unknownManifold(name) }
-        return machine.impact(of: id, now: now)
+        let (engine, rest, prefix) = await self.resolve(name)
+        let (machine, _, now) = await engine.snapshot()
+        guard let id = machine.ids[rest], machine.nodes[id].manifold != nil else { throw .unknownManifold(name) }
+        var impact = machine.impact(of: id, now: now, prefix: prefix)
+        let stopped = Set(impact.stops.joined().map(\.name))
+        for (name, inner) in await engine.nestedEngines where stopped.contains(prefix + name) {
+            impact.nestedCount =
+                await inner.report().manifolds.count { $0.state != .unknown } + (impact.nestedCount ?? 0)
+        }
+        return impact
     }
 }
 
@@ -71,6 +79,8 @@ public struct Impact: Sendable, Hashable, Codable {
     public var gapInMilliseconds: Double?
     /// Whether `gapInMilliseconds` is only a lower bound, because the duration of some starts or stops is unknown.
     public var isLowerBound: Bool
+    /// How many manifolds the nested engines in `stops` contain. Nil if no such engine would stop.
+    public var nestedCount: Int?
 
     enum CodingKeys: String, CodingKey {
         case name, state, stops, starts
@@ -78,25 +88,29 @@ public struct Impact: Sendable, Hashable, Codable {
         case ownGapInMilliseconds = "own-gap-ms"
         case gapInMilliseconds = "gap-ms"
         case isLowerBound = "least"
+        case nestedCount = "nested"
     }
 
-    /// The impact as text, without a final newline.
+    /// A summary as text, without a final newline. Long lists are shortened.
     public var text: String {
         var lines = [self.headline]
         for (what, groups) in [("stop", self.stops), ("start", self.starts)] {
-            for (index, group) in groups.enumerated() {
+            for (index, group) in groups.prefix(8).enumerated() {
                 let steps = group.map { step in
                     step.name + (step.measuredInMilliseconds.map { " (\($0.durationText))" } ?? "")
                 }
-                lines.append("\(what) \(index + 1): " + steps.joined(separator: ", "))
+                lines.append("\(what) \(index + 1): " + steps.abbreviated(to: 5))
+            }
+            if groups.count > 8 {
+                lines.append("\(what) 9 to \(groups.count): \(groups.dropFirst(8).joined().count) more")
             }
         }
         if !self.interruptedInputs.isEmpty {
             let providers = Dictionary(grouping: self.interruptedInputs, by: \.name).mapValues { $0.map(\.provider) }
             let users = providers.sorted { $0.key < $1.key }.map { name, providers in
-                providers == [self.name] ? name : "\(name) (\(providers.joined(separator: ", ")))"
+                providers == [self.name] ? name : "\(name) (\(providers.abbreviated(to: 3)))"
             }
-            lines.append("continue to run, with an empty handle meanwhile: " + users.joined(separator: ", "))
+            lines.append("continue to run, with an empty handle meanwhile: " + users.abbreviated())
         }
         return lines.joined(separator: "\n")
     }
@@ -107,6 +121,7 @@ public struct Impact: Sendable, Hashable, Codable {
             stopping == 0
             ? "\(self.name) is \(self.state.rawValue): a bounce stops nothing and starts \(starting)"
             : "a bounce of \(self.name) stops \(stopping) and starts \(starting)"
+        if let count = self.nestedCount { text += ", with \(count) nested workers" }
         if let gap = self.gapInMilliseconds {
             text += "; all ready again after \(self.isLowerBound ? "at least" : "about") \(gap.durationText)"
             if let own = self.ownGapInMilliseconds, own != gap {
@@ -120,7 +135,7 @@ public struct Impact: Sendable, Hashable, Codable {
 }
 
 extension EngineMachine {
-    func impact(of id: ManifoldID, now: Duration) -> Impact {
+    func impact(of id: ManifoldID, now: Duration, prefix: String = "") -> Impact {
         var simulation = ImpactSimulation(self, now: now)
         simulation.run(.request(.bounce, id))
         // During the simulation, other manifolds may stop or start for other reasons. Leave them out.
@@ -130,15 +145,15 @@ extension EngineMachine {
         let readyTimes = simulation.readyAfter.filter { affected.contains($0.key) }
         let hasTimes = started.contains { self.history[$0].startDuration != nil }
         return Impact(
-            name: self.nodes[id].name,
+            name: prefix + self.nodes[id].name,
             state: self.manifoldState(id),
-            stops: self.grouped(stopped, duration: { self.history[$0].stopDuration }) { id in
+            stops: self.grouped(stopped, prefix: prefix, duration: { self.history[$0].stopDuration }) { id in
                 self.nodes[id].dependents.filter { self.nodes[$0.manifold].inputs[$0.input].isInUse }.map(\.manifold)
             },
-            starts: self.grouped(started, duration: { self.history[$0].startDuration }) { id in
+            starts: self.grouped(started, prefix: prefix, duration: { self.history[$0].startDuration }) { id in
                 self.nodes[id].inputs.filter { $0.kind != .deferred && !$0.isLive }.map(\.provider)
             },
-            interruptedInputs: self.interruptedInputs(by: Set(stopped)),
+            interruptedInputs: self.interruptedInputs(by: Set(stopped), prefix: prefix),
             ownGapInMilliseconds: hasTimes ? readyTimes[id]?.roundedMilliseconds : nil,
             gapInMilliseconds: hasTimes ? readyTimes.values.max()?.roundedMilliseconds : nil,
             isLowerBound: stopped.contains { self.history[$0].stopDuration == nil }
@@ -161,6 +176,7 @@ extension EngineMachine {
     /// or start before it, so they are in earlier arrays.
     private func grouped(
         _ ids: [ManifoldID],
+        prefix: String,
         duration: (ManifoldID) -> Duration?,
         predecessors: (ManifoldID) -> [ManifoldID]
     ) -> [[Impact.Step]] {
@@ -171,13 +187,13 @@ extension EngineMachine {
             groupIndices[id] = index
             while groups.count <= index { groups.append([]) }
             groups[index].append(
-                .init(name: self.nodes[id].name, measuredInMilliseconds: duration(id)?.roundedMilliseconds)
+                .init(name: prefix + self.nodes[id].name, measuredInMilliseconds: duration(id)?.roundedMilliseconds)
             )
         }
         return groups.map { $0.sorted { $0.name < $1.name } }
     }
 
-    private func interruptedInputs(by stopped: Set<ManifoldID>) -> [Impact.InterruptedInput] {
+    private func interruptedInputs(by stopped: Set<ManifoldID>, prefix: String) -> [Impact.InterruptedInput] {
         var interrupted: Set<Impact.InterruptedInput> = []
         for provider in stopped where self.nodes[provider].isPublished {
             for dependent in self.nodes[provider].deferredDependents + self.nodes[provider].dependents {
@@ -186,7 +202,12 @@ extension EngineMachine {
                 guard !stopped.contains(dependent.manifold), user.hasInstance, input.kind == .deferred || input.isLive
                 else { continue }
                 interrupted.insert(
-                    .init(name: user.name, provider: self.nodes[provider].name, kind: input.kind, isLive: input.isLive)
+                    .init(
+                        name: prefix + user.name,
+                        provider: prefix + self.nodes[provider].name,
+                        kind: input.kind,
+                        isLive: input.isLive
+                    )
                 )
             }
         }

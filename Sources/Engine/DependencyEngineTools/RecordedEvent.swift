@@ -13,12 +13,13 @@ struct RecordedEvent: Codable, Sendable, Hashable {
 
     struct Failure: Codable, Sendable, Hashable {
         var kind: MachineFailure.Kind
+        var stuck: RecordedTime?
         var message: String
         var retryAfter: RecordedTime?
         var rank: Int?
 
         enum CodingKeys: String, CodingKey {
-            case kind, message, rank
+            case kind, stuck, message, rank
             case retryAfter = "retry-after"
         }
     }
@@ -140,6 +141,7 @@ extension RecordedEvent {
 extension RecordedEvent.Failure {
     init(_ failure: MachineFailure) {
         self.kind = failure.kind
+        self.stuck = failure.stuckFor.map { RecordedTime($0) }
         self.message = String(failure.message.prefix(1000))
         self.retryAfter = failure.retryAfter.map { RecordedTime($0) }
         self.rank = failure.rank == 0 ? nil : failure.rank
@@ -150,7 +152,8 @@ extension RecordedEvent.Failure {
             kind: self.kind,
             message: self.message,
             retryAfter: self.retryAfter?.duration,
-            rank: self.rank ?? 0
+            rank: self.rank ?? 0,
+            stuckFor: self.stuck?.duration
         )
     }
 }
@@ -280,9 +283,10 @@ struct RecordedManifold: Codable, Sendable, Hashable {
     var startDeadline: RecordedTime?
     var drainDeadline: RecordedTime?
     var releasesInputs: Bool?
+    var nested: Bool?
 
     enum CodingKeys: String, CodingKey {
-        case name, site, type, edges, joins, collects, policy
+        case name, site, type, edges, joins, collects, policy, nested
         case isSignalled = "signalled"
         case isProbed = "probed"
         case readyWithin = "ready-within"
@@ -316,7 +320,8 @@ extension RecordedManifold {
             cancelled: RecordedTime(manifold.deadlines.cancelled),
             startDeadline: manifold.startDeadline.map { RecordedTime($0) },
             drainDeadline: manifold.drainDeadline.map { RecordedTime($0) },
-            releasesInputs: manifold.releasesInputs ? true : nil
+            releasesInputs: manifold.releasesInputs ? true : nil,
+            nested: manifold.isNested ? true : nil
         )
     }
 
@@ -339,6 +344,7 @@ extension RecordedManifold {
         manifold.startDeadline = self.startDeadline?.duration
         manifold.drainDeadline = self.drainDeadline?.duration
         manifold.releasesInputs = self.releasesInputs == true
+        manifold.isNested = self.nested == true
         return manifold
     }
 

@@ -8,7 +8,12 @@ extension Engine {
     @concurrent
     public nonisolated func timeline() async -> Timeline {
         let (machine, _, now) = await self.snapshot()
-        return TimelineBuilder(machine).timeline(now: now)
+        var timeline = TimelineBuilder(machine).timeline(now: now)
+        for (name, inner) in await self.nestedEngines.sorted(by: { $0.key < $1.key }) {
+            let offset = (self.clock.now.offset - inner.clock.now.offset).roundedMilliseconds
+            timeline.add(await inner.timeline(), under: name, createdAt: offset)
+        }
+        return timeline
     }
 }
 
@@ -149,7 +154,8 @@ public struct Timeline: Sendable, Hashable, Codable {
     /// When the first start of the engine was complete. Nil if it is not complete yet. The first start also includes
     /// workers that became ready shortly after the others.
     public var startSettled: Double?
-    /// All manifolds that have started since they were last installed, in the order of their first starts.
+    /// All manifolds that have started since they were last installed, in the order of their first starts. Those of nested
+    /// engines follow, with paths as names.
     public var rows: [Row]
     /// The critical chain of the first start: the steps that determined how long it took.
     public var start: Chain?
@@ -165,5 +171,24 @@ public struct Timeline: Sendable, Hashable, Codable {
         case now = "now-ms"
         case runAt = "run-ms"
         case startSettled = "start-settled-ms"
+    }
+}
+
+extension Timeline {
+    /// Adds the manifolds of a nested engine.
+    fileprivate mutating func add(_ inner: Timeline, under parent: String, createdAt offset: Double) {
+        for var row in inner.rows {
+            row.name = "\(parent)/\(row.name)"
+            row.firstBegan? += offset
+            row.firstReady? += offset
+            for index in row.marks.indices { row.marks[index].at += offset }
+            for index in row.spans.indices {
+                row.spans[index].begin += offset
+                row.spans[index].end? += offset
+            }
+            self.rows.append(row)
+        }
+        self.blame += inner.blame.map { Blame(name: "\(parent)/\($0.name)", startTook: $0.startTook) }
+        self.blame.sort { $0.startTook > $1.startTook }
     }
 }

@@ -22,9 +22,9 @@ import Testing
         let why = rig.machine.explain(rig.id("leader"), now: rig.now)
         #expect(
             why.text == """
+                disk: backing-off: attempt 2 in 750 ms, last error: broken
+                └─ affects raft → leader
                 leader: waiting: waits for raft
-                └─ raft: waiting: waits for disk
-                   └─ disk: backing-off: attempt 2 in 750 ms, last error: broken
                 """
         )
         let root = try #require(why.because.first?.because.first)
@@ -44,8 +44,10 @@ import Testing
         #expect(
             rig.machine.explain(rig.id("raft"), now: rig.now).text == """
                 raft: ready: running
-                └─ api (deferred): parked: parked on request
-                   └─ tracer (optional): unknown: not installed
+                api: parked: parked on request
+                └─ affects raft (deferred)
+                tracer: unknown: not installed
+                └─ affects api (optional) → raft (deferred)
                 """
         )
     }
@@ -56,7 +58,7 @@ import Testing
             declare("a", needs: ["x"], deferred: ["b"]), declare("b", needs: ["x"], deferred: ["a"]),
         ])
         let text = rig.machine.explain(rig.id("a"), now: rig.now).text
-        #expect(text.split(separator: "\n").count == 5)
+        #expect(text.split(separator: "\n").count == 3)
     }
 
     @Test("a report has stable kebab-case keys and can be decoded")

@@ -163,7 +163,7 @@ import Testing
         engine.shutdown()
         try await until(engine) { $0.state == .stopping }
         clock.advance(by: .seconds(5))
-        try await run.value
+        await #expect(throws: EngineError.self) { try await run.value }
         #expect(await engine.report()["stuck"]?.abandoned == 1)
         gate.open()
         await journal.wait(for: "end stuck")

@@ -64,8 +64,9 @@ private final class Token: Sendable {
             try await until(engine) { $0["migration"]?.state == .started }
             #expect(
                 try await engine.why("server").text == """
+                    migration: started: its work is not done yet
+                    └─ affects server
                     server: waiting: waits for migration
-                    └─ migration: started: its work is not done yet
                     """
             )
             gate.open()

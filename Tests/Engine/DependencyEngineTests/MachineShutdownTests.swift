@@ -1,3 +1,4 @@
+import Logging
 import Testing
 
 @testable import DependencyEngine
@@ -71,10 +72,13 @@ import Testing
         #expect(rig.take() == ["finished"])
     }
 
-    @Test("a shutdown takes at most 20 s, and reports the workers that ignored it")
+    @Test("a shutdown with a deadline ends in time, and reports the workers that ignored it")
     func deadline() throws {
         let names = (0..<10).map { "m\($0)" }
-        var rig = try MachineRig(names.indices.map { declare(names[$0], needs: $0 == 0 ? [] : [names[$0 - 1]]) })
+        var rig = try MachineRig(
+            names.indices.map { declare(names[$0], needs: $0 == 0 ? [] : [names[$0 - 1]]) },
+            shutdownDeadline: .seconds(20)
+        )
         for name in names { rig.started(name) }
         rig.send(.shutdown(.graceful))
         rig.advance(.seconds(20))
@@ -131,9 +135,12 @@ import Testing
 
     @Test("a late cancellation does not extend a graceful shutdown")
     func lateCancellation() throws {
-        var rig = try MachineRig([
-            declare("a", deadlines: StopDeadlines(graceful: .seconds(60), cancelled: .seconds(60)))
-        ])
+        var rig = try MachineRig(
+            [
+                declare("a", deadlines: StopDeadlines(graceful: .seconds(60), cancelled: .seconds(60)))
+            ],
+            shutdownDeadline: .seconds(20)
+        )
         rig.started("a")
         rig.send(.shutdown(.graceful))
         rig.advance(.seconds(14))
@@ -196,11 +203,48 @@ import Testing
     @Test("in the last quarter of a shutdown, all remaining workers are cancelled at the same time")
     func lastQuarter() throws {
         let slow = StopDeadlines(graceful: .seconds(60), cancelled: .seconds(60))
-        var rig = try MachineRig([declare("a", deadlines: slow), declare("b", needs: ["a"], deadlines: slow)])
+        var rig = try MachineRig(
+            [declare("a", deadlines: slow), declare("b", needs: ["a"], deadlines: slow)],
+            shutdownDeadline: .seconds(20)
+        )
+        #expect(rig.events.count { $0.reason?.contains("raise or remove shutdownDeadline") == true } == 2)
         rig.started("a", "b")
         rig.send(.shutdown(.graceful))
         _ = rig.take()
         rig.advance(.seconds(15))
         #expect(rig.take().contains("stop a"))
+        #expect(rig.machine.failedStops.count == 2)
+    }
+
+    @Test("each worker gets its declared time, even after a dependent has hung")
+    func declaredTime() throws {
+        var rig = try MachineRig([
+            declare("a", deadlines: StopDeadlines(graceful: .seconds(60))), declare("b", needs: ["a"]),
+        ])
+        rig.started("a", "b")
+        rig.send(.shutdown(.graceful))
+        rig.advance(.seconds(74))
+        #expect(rig.take().suffix(3) == ["abandon b", "retract a", "stop a"])
+        rig.ended("a")
+        #expect(Array(rig.machine.failedStops.keys) == ["b"])
+    }
+
+    @Test("an error during a stop is logged as an error, and makes only a shutdown fail", arguments: [false, true])
+    func failedStop(isShutdown: Bool) throws {
+        var rig = try self.chain()
+        rig.send(isShutdown ? .shutdown(.graceful) : .request(.bounce, rig.id("c")))
+        rig.failed("c")
+        #expect(rig.events.last { $0.kind == .stopped }?.logLevel == .error)
+        #expect(rig.machine.failedStops == (isShutdown ? ["c": "broken"] : [:]))
+    }
+
+    @Test("a fatal error of a stopping or abandoned worker ends the engine", arguments: [0, 15])
+    func fatalWhileStopping(seconds: Int) throws {
+        var rig = try self.chain()
+        rig.send(.request(.bounce, rig.id("c")))
+        rig.advance(.seconds(seconds))
+        rig.send(.worker(rig.id("c"), generation: 1, .failed(MachineFailure(Verdict.fatal(Broken())))))
+        rig.advance(.seconds(100))
+        #expect(rig.outcome == .fatal(rig.id("c"), "broken"))
     }
 }

@@ -94,7 +94,6 @@ import Testing
         #expect(rig.take() == ["retract c", "stop c", "retract b", "stop b", "start b"])
         #expect(rig.node("b").failures.total == 0)
         #expect(rig.events.contains { $0.kind == .stopped && $0.error == "broken" })
-        #expect(!rig.events.contains { $0.logLevel >= .warning })
     }
 
     @Test("an error ends a requested stop immediately")
@@ -112,7 +111,7 @@ import Testing
         rig.send(.request(.bounce, rig.id("b")))
         rig.advance(.seconds(10))
         #expect(rig.take() == ["retract c", "stop c", "cancel c"])
-        #expect(rig.events.last?.reason == "did not end in time after the request to stop, and is cancelled now")
+        #expect(rig.events.last?.error == "it did not end in time after the request to stop")
         rig.advance(.seconds(5))
         #expect(rig.take() == ["abandon c", "retract b", "stop b"])
         #expect(rig.report["c"]?.abandoned == 1)

@@ -88,7 +88,7 @@ private func counting(_ resource: Resource<String>) -> Manifold {
                 try Task.checkCancellation()
                 await Task.yield()
             }
-            let why = try await engine.why("user").text
+            let why = try await engine.why("inner").text
             #expect(
                 why.contains("has not called ready() yet; waits for y, which waits for x (backing-off: attempt 2 in"),
                 "\(why)"
@@ -199,11 +199,10 @@ private func counting(_ resource: Resource<String>) -> Manifold {
             try await engine.uninstall("inner")
             await journal.wait(for: "end x on inside")
             // The inner engine cancels the worker `deaf` after 10 s, and abandons it 5 s later.
-            for _ in 0..<4 {
+            while await engine.report()["inner"] != nil {
+                try Task.checkCancellation()
                 clock.advance(by: .seconds(5))
-                await Task.yield()
             }
-            try await until(engine) { $0["inner"] == nil }
             gate.open()
         }
     }
@@ -215,7 +214,7 @@ private func counting(_ resource: Resource<String>) -> Manifold {
                 Manifold("x") {
                     ClosureWorker { context in
                         #expect(context.logger[metadataKey: "engine"] == "outer/inner")
-                        #expect(context.logger[metadataKey: "manifold"] == "x")
+                        #expect(context.logger[metadataKey: "manifold"] == "outer/inner/x")
                         await context.stop.wait()
                     }
                 }

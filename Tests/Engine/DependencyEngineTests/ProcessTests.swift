@@ -50,7 +50,7 @@ import Testing
     )
     func stubbornWorkers(name: String) async throws {
         let (status, output) = try await self.run(name, isTerminated: true)
-        #expect(status == 0, "\(output)")
+        #expect(status == 1, "\(output)")
         #expect(output.contains("did not end in time and may still run"), "\(output)")
     }
 

@@ -111,9 +111,9 @@ import Utilities
             #expect(
                 wrong?.description == """
                     expected c to be down because of b, but:
+                    a: backing-off: attempt 2 in 1000 ms, last error: broken
+                    └─ affects b → c
                     c: waiting: waits for b
-                    └─ b: waiting: waits for a
-                       └─ a: backing-off: attempt 2 in 1000 ms, last error: broken
                     """
             )
             await #expect(throws: ExpectationError.self) {

@@ -94,7 +94,7 @@ import Testing
         let count = 2 * coreCount + 1
         let clock = ManualClock()
         let logger = Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
-        let engine = Engine(logger: logger, clock: clock)
+        let engine = Engine(configuration: .init(shutdownDeadline: .seconds(20)), logger: logger, clock: clock)
         try await engine.install(self.blocking(count, journal, condition))
         let run = Task { try await engine.run() }
         await journal.wait(for: "blocked", count: count)
@@ -104,7 +104,7 @@ import Testing
         engine.shutdown()
         try await until(engine) { $0.state == .stopping }
         clock.advance(by: .seconds(20))
-        try await run.value
+        await #expect(throws: EngineError.self) { try await run.value }
         #expect(await engine.report().manifolds.count { $0.abandoned == 1 } == count)
     }
 

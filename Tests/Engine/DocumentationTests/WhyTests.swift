@@ -23,9 +23,9 @@ import Testing
             try await until(engine) { $0["settings"]?.failureCount == 2 }
             #expect(
                 try await engine.why("server").text == """
+                    settings: backing-off: attempt 3 in 2000 ms, last error: settings.txt: no such file
+                    └─ affects quotes → server
                     server: waiting: waits for quotes
-                    └─ quotes: waiting: waits for settings
-                       └─ settings: backing-off: attempt 3 in 2000 ms, last error: settings.txt: no such file
                     """
             )
         }
@@ -46,8 +46,9 @@ import Testing
             try await until(engine) { $0["quotes"]?.failureCount == 2 }
             #expect(
                 try await engine.why("server").text == """
+                    quotes: backing-off: attempt 3 in 2000 ms, last error: quotes.txt: cannot be read
+                    └─ affects server
                     server: waiting: waits for quotes
-                    └─ quotes: backing-off: attempt 3 in 2000 ms, last error: quotes.txt: cannot be read
                     """
             )
         }

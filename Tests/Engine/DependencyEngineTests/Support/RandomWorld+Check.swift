@@ -41,6 +41,9 @@ extension RandomWorld {
         _ failure: MachineFailure?
     ) -> (new: ExpectedFailures, before: Int) {
         let before = self.machine.nodes[key.id].failures.total
+        if let failure, failure.kind == .fatal, self.machine.state != .stopped {
+            self.fatalErrors.append((key.id, failure.rank))
+        }
         guard instance.stopRequests == 0, !instance.isAbandoned, self.machine.state != .stopped else {
             return (.none, before)
         }
@@ -50,10 +53,7 @@ extension RandomWorld {
         guard isWanted, let failure else { return (.none, before) }
         switch failure.kind {
         case .failed: return (.one, before)
-        case .fatal:
-            self.fatalErrors.append((key.id, failure.rank))
-            return (.none, before)
-        case .missing, .parked, .bounce, .uninstall, .uninstallUnlessStopping: return (.none, before)
+        case .fatal, .missing, .parked, .bounce, .uninstall, .uninstallUnlessStopping: return (.none, before)
         }
     }
 

@@ -16,6 +16,23 @@ struct Cleaner: Worker {
     }
 }
 
+extension Manifold {
+    static var supervisedCleaner: Manifold {
+        Manifold("cleaner", needs: .database) { database in
+            ClosureWorker { context in
+                try await context.untilStopped {
+                    while true {
+                        try await database.deleteExpiredSessions()
+                        context.heartbeat()
+                        try await context.clock.sleep(for: .seconds(60))
+                    }
+                }
+            }
+        }
+        .liveness(.heartbeat(within: .seconds(180)))
+    }
+}
+
 @Suite(.timeLimit(.minutes(1))) struct PeriodicRecipe {
     @Test("expired sessions are deleted once a minute")
     func onceAMinute() async throws {

@@ -50,8 +50,9 @@ extension Manifold {
             }
             let why = try await engine.why("page").text
             let expected = """
+                search: started: its probe fails: the index is not loaded
+                └─ affects page
                 page: waiting: waits for search
-                └─ search: started: its probe fails: the index is not loaded
                 """
             #expect(why == expected)
             index.load()

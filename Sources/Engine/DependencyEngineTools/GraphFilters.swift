@@ -1,0 +1,65 @@
+public import DependencyEngine
+
+// These methods make the picture of a large graph readable. Call `graph(_:)` on their result.
+extension EngineReport {
+    /// Returns a copy without the required inputs that a manifold also needs through another required input.
+    public func withoutImpliedEdges() -> EngineReport {
+        let providers = self.edges { $0.inputs.filter { $0.kind == .required }.map(\.name) }
+        var report = self
+        for (index, manifold) in self.manifolds.enumerated() {
+            guard let direct = providers[manifold.name], direct.count > 1 else { continue }
+            let implied = Self.reachable(from: direct, along: providers)
+            report.manifolds[index].inputs.removeAll { $0.kind == .required && implied.contains($0.name) }
+        }
+        return report
+    }
+
+    /// Returns a copy without the manifolds of nested engines, except for the engines on the path `open`.
+    public func foldingNested(except open: String? = nil) -> EngineReport {
+        self.keeping { $0.parent.map { "\(open ?? "")/".hasPrefix("\($0)/") } ?? true }
+    }
+
+    /// Returns a copy with one manifold, everything that it needs, and everything that needs it. Deferred inputs are followed for only one step.
+    ///
+    /// Throws `EngineError.unknownManifold` if the report has no such manifold.
+    public func focusing(on name: String) throws(EngineError) -> EngineReport {
+        guard let focus = self[name] else { throw .unknownManifold(name) }
+        let providers = self.linkingNested().edges { $0.inputs.filter { $0.kind != .deferred }.map(\.name) }
+        var users: [String: [String]] = [:]
+        for (user, names) in providers { for provider in names { users[provider, default: []].append(user) } }
+        let related = Self.reachable(from: [name], along: providers).union(Self.reachable(from: [name], along: users))
+            .union([name] + focus.inputs.map(\.name))
+        return self.keeping { related.contains($0.name) || $0.inputs.contains { $0.name == name } }
+    }
+
+    /// Returns a copy in which the first manifolds of each nested engine need the manifold that runs this engine.
+    func linkingNested() -> EngineReport {
+        var report = self
+        for (index, manifold) in self.manifolds.enumerated()
+        where !manifold.inputs.contains(where: { $0.kind == .required }) {
+            if let parent = manifold.parent, manifold.abandoned == 0 || self[parent] != nil {
+                report.manifolds[index].inputs.append(.parent(parent))
+            }
+        }
+        return report
+    }
+
+    private func keeping(_ isKept: (ManifoldReport) -> Bool) -> EngineReport {
+        var report = self
+        report.manifolds = self.manifolds.filter(isKept)
+        let names = Set(report.manifolds.map(\.name))
+        for index in report.manifolds.indices { report.manifolds[index].inputs.removeAll { !names.contains($0.name) } }
+        return report
+    }
+
+    private func edges(_ targets: (ManifoldReport) -> [String]) -> [String: [String]] {
+        Dictionary(self.manifolds.map { ($0.name, targets($0)) }, uniquingKeysWith: +)
+    }
+
+    /// The names to which at least one edge leads from `start`, directly or indirectly.
+    private static func reachable(from start: [String], along edges: [String: [String]]) -> Set<String> {
+        var (found, work) = (Set<String>(), start)
+        while let next = work.popLast() { work += (edges[next] ?? []).filter { found.insert($0).inserted } }
+        return found
+    }
+}
