@@ -12,9 +12,9 @@ let settings: [SwiftSetting] = [
 
 // MARK: Dependencies by the name of their product
 
-/// A product that only the agent needs. SwiftPM does not download its package if the trait is disabled.
-func agentProduct(_ name: String, _ package: String) -> Target.Dependency {
-    .product(name: name, package: package, condition: .when(traits: ["Agent"]))
+/// A product that the engine does not need. SwiftPM does not download its package if the trait is disabled.
+func agentProduct(_ name: String, _ package: String, trait: String = "Agent") -> Target.Dependency {
+    .product(name: name, package: package, condition: .when(traits: [trait]))
 }
 
 /// A system library that only the agent needs. SwiftPM does not search for it if the trait is disabled.
@@ -22,7 +22,7 @@ func agentSystemLibrary(_ name: String) -> Target.Dependency {
     .target(name: name, condition: .when(traits: ["Agent"]))
 }
 
-let argumentParser = agentProduct("ArgumentParser", "swift-argument-parser")
+let argumentParser = agentProduct("ArgumentParser", "swift-argument-parser", trait: "EngineAgent")
 let deque = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
 let heap = Target.Dependency.product(name: "HeapModule", package: "swift-collections")
 let histogram = agentProduct("Histogram", "hdrhistogram-swift")
@@ -34,16 +34,16 @@ let lifecycleTestKit = Target.Dependency.product(
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let metrics = Target.Dependency.product(name: "CoreMetrics", package: "swift-metrics")
 let metricsTestKit = Target.Dependency.product(name: "MetricsTestKit", package: "swift-metrics")
-let nioCore = agentProduct("NIOCore", "swift-nio")
+let nioCore = agentProduct("NIOCore", "swift-nio", trait: "EngineAgent")
 let nioEmbedded = agentProduct("NIOEmbedded", "swift-nio")
-let nioHTTP1 = agentProduct("NIOHTTP1", "swift-nio")
-let nioPosix = agentProduct("NIOPosix", "swift-nio")
+let nioHTTP1 = agentProduct("NIOHTTP1", "swift-nio", trait: "EngineAgent")
+let nioPosix = agentProduct("NIOPosix", "swift-nio", trait: "EngineAgent")
 let nioSSL = agentProduct("NIOSSL", "swift-nio-ssl")
 let nioWebSocket = agentProduct("NIOWebSocket", "swift-nio")
 let openSSL = agentSystemLibrary("COpenSSL")
 let raft = agentSystemLibrary("CRaft")
 let sqlite = agentSystemLibrary("CSQLite")
-let systemd = agentSystemLibrary("CSystemd")
+let systemd = Target.Dependency.target(name: "CSystemd")
 let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift-service-lifecycle")
 
 // MARK: Kinds of targets
@@ -95,6 +95,7 @@ let package = Package(
         .library(name: "DependencyEngine", targets: ["DependencyEngine"]),
         .library(name: "DependencyEngineTools", targets: ["DependencyEngineTools"]),
         .library(name: "DependencyEngineTesting", targets: ["DependencyEngineTesting"]),
+        .library(name: "EngineAgent", targets: ["EngineAgent", "AgentCommands", "DependencyEngine"]),
         .library(name: "EnginePlugins", targets: ["EnginePlugins"]),
         .library(name: "AgentServices", targets: ["AgentServices"]),
         .library(name: "Systemd", targets: ["Systemd"]),
@@ -106,7 +107,12 @@ let package = Package(
     ],
     traits: [
         .default(enabledTraits: ["Agent"]),
-        .trait(name: "Agent", description: "Everything except the engine. Disable it if you need only the engine."),
+        .trait(
+            name: "Agent",
+            description: "The controller holdfastd and its client library.",
+            enabledTraits: ["EngineAgent"]
+        ),
+        .trait(name: "EngineAgent", description: "The library that turns a graph of workers into a service."),
     ],
     dependencies: [
         // The engine needs these packages. The versions are the oldest that work, to avoid conflicts with the needs of
@@ -144,12 +150,8 @@ let package = Package(
             pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"])]
         ),
-        .systemLibrary(
-            name: "CSystemd",
-            path: "Sources/Support/C/CSystemd",
-            pkgConfig: "libsystemd",
-            providers: [.apt(["libsystemd-dev"])]
-        ),
+        // Without `pkgConfig`, packages that do not use this library get no warning if it is missing.
+        .systemLibrary(name: "CSystemd", path: "Sources/Support/C/CSystemd"),
         .target(name: "CFileIdentity", path: "Sources/Support/C/CFileIdentity"),
         .target(name: "CProcess", path: "Sources/Support/C/CProcess"),
         .systemLibrary(name: "CChecksum", path: "Sources/Support/C/CChecksum"),
@@ -157,11 +159,14 @@ let package = Package(
         .target(name: "Utilities", path: "Sources/Support/Utilities", swiftSettings: settings),
         library("Sources/Support/Checksum", ["CChecksum"]),
         library("Sources/Support/Fairness", [deque, heap]),
+        library("Sources/Support/CommandLineSupport", [argumentParser]),
+        library("Sources/Support/JSON", [nioCore]),
+        library("Sources/Support/Listening", [logging, nioCore, nioPosix]),
         library("Sources/Support/Timing", [heap]),
         library("Sources/Support/Prometheus", [metrics]),
         library(
             "Sources/Support/RPC",
-            ["Fairness", deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
+            ["Fairness", "JSON", "Listening", deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
         ),
         library("Sources/Support/Systemd", [logging, systemd]),
 
@@ -174,6 +179,20 @@ let package = Package(
         library("Sources/Engine/DependencyEngineTesting", ["DependencyEngine", logging]),
         library("Sources/Engine/EnginePlugins", ["DependencyEngine", logging]),
 
+        // Supervision: the process around an engine
+        library(
+            "Sources/Supervision/AgentCommands",
+            ["CommandLineSupport", "JSON", "Systemd", argumentParser, nioCore, nioPosix]
+        ),
+        library(
+            "Sources/Supervision/EngineAgent",
+            [
+                "AgentCommands", "CommandLineSupport", "CProcess", "DependencyEngine", "DependencyEngineTools", "JSON",
+                "Listening", "Prometheus", "Systemd", argumentParser, logging, metrics, nioCore, nioHTTP1, nioPosix,
+                unixSignals,
+            ]
+        ),
+
         // Core: no I/O, clock, task, lock or logger
         library("Sources/Core/Leases", ["CPrefetch", deque, heap]),
         library("Sources/Core/Holding"),
@@ -184,7 +203,7 @@ let package = Package(
         // Client
         library(
             "Sources/Client/HoldfastClient",
-            ["Holding", "RPC", "Timing", logging, metrics, nioCore, nioPosix, nioSSL]
+            ["Holding", "JSON", "RPC", "Timing", logging, metrics, nioCore, nioPosix, nioSSL]
         ),
         library("Sources/Client/HoldfastLeadership", ["DependencyEngine", "HoldfastClient"]),
 
@@ -193,7 +212,7 @@ let package = Package(
         library("Sources/Agent/ClusterIdentity", [nioSSL, openSSL]),
         library(
             "Sources/Agent/PeerLink",
-            ["Checksum", "ClusterIdentity", "RPC", logging, nioCore, nioPosix, nioSSL]
+            ["Checksum", "ClusterIdentity", "JSON", "RPC", logging, nioCore, nioPosix, nioSSL]
         ),
         library(
             "Sources/Agent/HoldfastResources",
@@ -224,8 +243,8 @@ let package = Package(
                 "Leases", "LogStore",
                 "LeaseTransportManifold", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
                 "PeerLinksManifold",
-                "Prometheus", "RaftManifold", "RPC", "ServiceNotifierManifold", "Systemd", lifecycle,
-                logging, metrics, nioCore, nioPosix, unixSignals,
+                "Prometheus", "RaftManifold", "JSON", "RPC", "EngineAgent", "Systemd",
+                logging, metrics, nioCore, nioPosix,
             ]
         ),
 
@@ -244,23 +263,23 @@ let package = Package(
         manifold("LeaseTransport", ["Forwarding", "Leases", "PeerLink", nioCore]),
         manifold("Metrics", ["Forwarding", "LeaseQueue", "Leases", "Prometheus"]),
         manifold("HealthMonitor", ["ClusterIdentity", "Leases"]),
-        manifold("Overview", ["ClusterIdentity", "Leases", "PeerLink", "RPC"]),
-        manifold("ServiceNotifier", ["Systemd", nioCore]),
+        manifold("Overview", ["ClusterIdentity", "Leases", "PeerLink", "JSON", "RPC"]),
         manifold(
             "APIServer",
             [
-                "ClusterIdentity", "Dashboard", "Fairness", "Leases", "PeerLink", "RPC", deque, nioCore, nioHTTP1,
+                "ClusterIdentity", "Dashboard", "Fairness", "Leases", "PeerLink", "JSON", "RPC", deque, nioCore,
+                nioHTTP1,
                 nioPosix,
                 nioSSL,
             ]
         ),
 
         // Programs
-        library("Sources/Programs/CommandLineSupport", [argumentParser]),
         executable(
             "Sources/Programs/holdfastd",
             [
-                "ClusterIdentity", "CProcess", "DependencyEngine", "DependencyEngineTools", "EnginePlugins",
+                "ClusterIdentity", "CommandLineSupport", "CProcess", "EngineAgent", "DependencyEngine",
+                "DependencyEngineTools", "EnginePlugins",
                 "HoldfastAgent",
                 argumentParser, lifecycle, logging,
             ],
@@ -277,7 +296,8 @@ let package = Package(
         executable(
             "Sources/Programs/holdfast",
             [
-                "CommandLineSupport", "CProcess", "HoldfastClient", "RPC", "Systemd", argumentParser, nioCore, nioPosix,
+                "AgentCommands", "CommandLineSupport", "CProcess", "HoldfastClient", "JSON", "RPC", "Systemd",
+                argumentParser, nioCore, nioPosix,
             ]
         ),
         library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast"]),
@@ -291,7 +311,7 @@ let package = Package(
         executable(
             "Sources/Tools/leaseclaimer",
             [
-                "CommandLineSupport", "HoldfastClient", "LoadReport", "RPC", argumentParser, deque, heap,
+                "CommandLineSupport", "HoldfastClient", "LoadReport", "JSON", "RPC", argumentParser, deque, heap,
                 histogram, nioCore, nioPosix, nioSSL,
             ]
         ),
@@ -305,7 +325,8 @@ let package = Package(
                 "holdfastd", "holdfast", "leaseclaimer",
                 "HoldfastResources", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastAgent",
                 "HoldfastClient",
-                "LeaseQueue", "Leases", "LoadReport", "LogStore", "MetricsClient", "PeerLink", "Prometheus", "RPC",
+                "LeaseQueue", "Leases", "LoadReport", "LogStore", "MetricsClient", "PeerLink", "Prometheus", "JSON",
+                "RPC",
                 "RaftManifold", "Utilities",
                 argumentParser, histogram, lifecycle, logging, nioCore, nioPosix, nioSSL,
             ],
@@ -335,6 +356,13 @@ let package = Package(
             ]
         ),
 
+        // Tests: Supervision
+        executable("Tests/Supervision/shop", ["DependencyEngine", "EngineAgent", logging]),
+        tests(
+            "Tests/Supervision/EngineAgentTests",
+            ["DependencyEngine", "DependencyEngineTesting", "EngineAgent", "Prometheus", nioHTTP1]
+        ),
+
         // Tests: Core
         tests("Tests/Core/LeasesTests", ["Leases"]),
         tests("Tests/Core/LeaseQueueTests", ["LeaseQueue", "Leases"]),
@@ -349,7 +377,7 @@ let package = Package(
         library(
             "Tests/Agent/PeerTesting",
             [
-                "ClusterIdentity", "HoldfastResources", "PeerLink", "RPC", logging, nioCore, nioHTTP1,
+                "ClusterIdentity", "HoldfastResources", "PeerLink", "JSON", "RPC", logging, nioCore, nioHTTP1,
                 nioPosix,
             ]
         ),
@@ -361,7 +389,6 @@ let package = Package(
         ),
 
         // Tests: Manifolds
-        tests("Tests/Manifolds/ServiceNotifierManifoldTests", ["ServiceNotifierManifold", "HoldfastResources"]),
         tests(
             "Tests/Manifolds/ManifoldTests",
             [
@@ -370,7 +397,7 @@ let package = Package(
                 "LeaderFlagManifold", "LeaseManagerManifold", "LeaseQueue", "Leases", "LeaseTransportManifold",
                 "MetricsClient", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
                 "PeerLinksManifold",
-                "PeerTesting", "Prometheus", "RPC", "Timing", logging, nioCore, nioPosix,
+                "PeerTesting", "Prometheus", "JSON", "RPC", "Timing", logging, nioCore, nioPosix,
             ]
         ),
         tests(
@@ -385,7 +412,7 @@ let package = Package(
             "Tests/Manifolds/APIServerManifoldTests",
             [
                 "APIServerManifold", "ClusterIdentity", "DependencyEngine", "HoldfastResources", "LeaseQueue",
-                "Leases", "PeerLink", "RPC", logging, nioCore, nioHTTP1, nioPosix, nioSSL,
+                "Leases", "PeerLink", "JSON", "RPC", logging, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
 
@@ -393,7 +420,7 @@ let package = Package(
         tests(
             "Tests/Client/HoldfastClientTests",
             [
-                "HoldfastClient", "Holding", "RPC", logging, metrics, metricsTestKit, nioCore, nioHTTP1,
+                "HoldfastClient", "Holding", "JSON", "RPC", logging, metrics, metricsTestKit, nioCore, nioHTTP1,
                 nioPosix, nioSSL,
             ]
         ),
@@ -404,7 +431,8 @@ let package = Package(
             [
                 "AgentServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine", "EnginePlugins",
                 "HoldfastAgent",
-                "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "MetricsClient", "Prometheus", "RPC",
+                "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "MetricsClient", "Prometheus", "JSON",
+                "RPC",
                 logging,
                 metrics, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
@@ -416,7 +444,7 @@ let package = Package(
             [
                 "APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding",
                 "HoldfastResources", "Leases",
-                "LeaseTransportManifold", "PeerLink", "RPC", logging, nioCore, nioEmbedded, nioHTTP1,
+                "LeaseTransportManifold", "PeerLink", "JSON", "RPC", logging, nioCore, nioEmbedded, nioHTTP1,
                 nioPosix,
             ]
         ),
@@ -427,7 +455,8 @@ let package = Package(
         tests(
             "Tests/Tools/LeaseClaimerTests",
             [
-                "CommandLineSupport", "HoldfastClient", "leaseclaimer", "LoadReport", "RPC", argumentParser, nioCore,
+                "CommandLineSupport", "HoldfastClient", "leaseclaimer", "LoadReport", "JSON", "RPC", argumentParser,
+                nioCore,
                 nioHTTP1, nioPosix, nioSSL,
             ]
         ),
@@ -441,7 +470,7 @@ let package = Package(
         tests(
             "Tests/Support/RPCTests",
             [
-                "RPC", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL,
+                "JSON", "RPC", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL,
                 nioWebSocket,
             ]
         ),
@@ -482,7 +511,7 @@ if Context.environment["HOLDFAST_EXAMPLES"] != nil {
     addExample(
         "Bookmarks",
         in: "Bookmarks",
-        ["DependencyEngineTools", agentProduct("GRDB", "GRDB.swift"), agentProduct("Hummingbird", "hummingbird")]
+        ["EngineAgent", agentProduct("GRDB", "GRDB.swift"), agentProduct("Hummingbird", "hummingbird")]
     )
     addExample("LeaderWorker", in: "LeaderWorker", ["HoldfastClient", "HoldfastLeadership"])
     addExample("Quotes", in: "Tutorial", [nioCore, nioPosix])

@@ -1,0 +1,311 @@
+public import ArgumentParser
+import CommandLineSupport
+import FoundationEssentials
+import Glibc
+import JSON
+
+/// The command `engine`, which shows and controls the workers of a running agent.
+public struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {
+    /// The name and the subcommands.
+    public static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "engine",
+            abstract: "Show and control the workers.",
+            subcommands: [
+                ReportCommand<Address>.self, EngineWhy<Address>.self, EngineImpact<Address>.self,
+                EngineGraph<Address>.self, EngineTimeline<Address>.self,
+                EngineHistory<Address.Unit>.self, EngineBounce<Address>.self, EnginePark<Address>.self,
+                EngineResume<Address>.self, EngineFail<Address>.self,
+            ] + Address.moreCommands
+        )
+    }
+
+    /// Creates the command.
+    public init() {}
+}
+
+// MARK: Options
+
+/// The options that select the agent for an `EngineCommand`.
+public protocol EngineAddress: ParsableArguments, Sendable {
+    /// The options that select the same agent in the journal.
+    associatedtype Unit: JournalUnit
+
+    /// Further subcommands of `engine`.
+    static var moreCommands: [any ParsableCommand.Type] { get }
+
+    /// Calls a method of the engine. Returns the JSON text of the result, and the agent's address if the output should begin with it.
+    func call(_ method: String, _ parameters: [String: String]) async throws -> (result: [UInt8], address: String?)
+}
+
+extension EngineAddress {
+    fileprivate func response(_ method: String, _ parameters: [String: String?]) async throws -> (
+        JSONValue, heading: String
+    ) {
+        let (result, address) = try await self.call(method, parameters.compactMapValues(\.self))
+        return (
+            try JSONValue.parse(result, limits: JSONLimits(maximumBytes: .max, maximumDepth: 256)),
+            address.map { "\($0)\n" } ?? ""
+        )
+    }
+}
+
+struct EngineOptions<Address: EngineAddress>: ParsableArguments {
+    @OptionGroup var address: Address
+    @OptionGroup var output: OutputOptions
+
+    /// Calls a method of the engine and prints the response.
+    func printResponse(_ method: String, _ params: [String: String] = [:], text: (JSONValue) -> String) async throws {
+        let (response, heading) = try await self.address.response(method, params)
+        try self.output.print(json: response.description, text: "\(heading)\(text(response))")
+    }
+}
+
+/// The option `--output`, which writes the output of a command to a file.
+struct FileOutput: ParsableArguments {
+    @Option(name: .long, help: ArgumentHelp("Write to this file instead of the terminal.", valueName: "file"))
+    var output: String?
+
+    func write(_ text: String) throws {
+        guard let output = self.output else {
+            Terminal.write(text.hasSuffix("\n") ? text : text + "\n")
+            return
+        }
+        do { try Data(text.utf8).write(to: URL(filePath: output), options: .atomic) } catch {
+            let cause = (error as? CocoaError)?.underlying as? POSIXError
+            let reason = cause.map { " (\(String(cString: strerror($0.code.rawValue))))" } ?? ""
+            throw CommandError("cannot write \(output)\(reason): use a file in a directory that you may write to")
+        }
+    }
+}
+
+// MARK: Commands about all workers
+
+struct ReportCommand<Address: EngineAddress>: AsyncParsableCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "report",
+            abstract: "List the workers and their states."
+        )
+    }
+
+    @OptionGroup var options: EngineOptions<Address>
+
+    @concurrent func run() async throws {
+        try await self.options.printResponse("Report") { report in
+            let rows = (report["manifolds"]?.array ?? []).map { worker -> [String] in
+                func text(_ key: String) -> String? { worker[key]?.string }
+                func number(_ key: String) -> String { worker[key]?.int.map { "\($0)" } ?? "" }
+                let origin = text("origin") ?? "built in"
+                let name = (text("name") ?? "") + (origin == "built in" ? "" : " [\(origin)]")
+                let retry = worker["retry-in-ms"]?.int.map { seconds(.milliseconds($0)) } ?? ""
+                let hasWarning = worker["abandoned"] != 0 || worker["failing-nested"] != nil
+                let details = (hasWarning ? nil : text("last-error")) ?? text("reason") ?? Self.details(worker)
+                return [name, text("state") ?? "", number("start-count"), number("failure-count"), retry, details]
+            }
+            let header = ["WORKER", "STATE", "STARTS", "FAILURES", "NEXT TRY", "LAST ERROR, REASON OR DETAILS"]
+            return Terminal.table(header, rows)
+        }
+    }
+
+    private static func details(_ worker: JSONValue) -> String {
+        if let missing = worker["details-missing"]?.string { return missing }
+        let details = worker["details"]?.object ?? JSONObject()
+        return details.map { "\($0.key) \($0.value.string ?? "")" }.sorted().joined(separator: ", ")
+    }
+}
+
+struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
+    enum Format: String, ExpressibleByArgument, CaseIterable {
+        case mermaid, dot, svg
+    }
+
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "graph",
+            abstract: "Draw the workers with their states and dependencies. Deferred dependencies are dashed."
+        )
+    }
+
+    @Option(help: "mermaid, dot, or svg for a browser.")
+    var format = Format.mermaid
+
+    @Flag(help: "Leave out the dependencies that follow from other ones.")
+    var reduce = false
+
+    @Flag(help: "Draw each nested engine as one box.")
+    var fold = false
+
+    @Option(help: ArgumentHelp("Draw only this worker, what it needs, and what needs it.", valueName: "worker"))
+    var focus: String?
+
+    @OptionGroup var address: Address
+    @OptionGroup var output: FileOutput
+
+    @concurrent func run() async throws {
+        let (response, _) = try await self.address.response(
+            "Graph",
+            [
+                "format": self.format.rawValue, "focus": self.focus, "edges": self.reduce ? "reduced" : nil,
+                "nested": self.fold ? "folded" : nil,
+            ]
+        )
+        try self.output.write(response["text"]?.string ?? "")
+    }
+}
+
+struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
+    enum Format: String, ExpressibleByArgument, CaseIterable {
+        case text, json, svg
+    }
+
+    /// The period to show: `start` for the start of the agent, `last` for the most recent restart of any worker,
+    /// or `whole` for the time since the agent started. A duration such as `30s` selects the last 30 seconds.
+    struct Window: ExpressibleByArgument {
+        /// The text that is sent to the agent: the argument itself, or a duration in milliseconds such as
+        /// `30000ms`.
+        let defaultValueDescription: String
+
+        init?(argument: String) {
+            let duration = DurationArgument(argument: argument).map { "\($0.milliseconds)ms" }
+            guard let text = ["start", "last", "whole"].first(where: { $0 == argument }) ?? duration, text != "0ms"
+            else {
+                return nil
+            }
+            self.defaultValueDescription = text
+        }
+    }
+
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "timeline",
+            abstract: "Show what the workers did and when, and what the start or a bounce had to wait for."
+        )
+    }
+
+    @Option(help: "start, last (the last bounce), whole, or a duration such as 30s, up to now. (default: start)")
+    var window: Window?
+
+    @Option(help: "text for people, json for programs, svg for a browser.")
+    var format = Format.text
+
+    @OptionGroup var address: Address
+    @OptionGroup var output: FileOutput
+
+    @concurrent func run() async throws {
+        let (response, heading) = try await self.address.response(
+            "Timeline",
+            [
+                "window": self.window?.defaultValueDescription ?? "start",
+                "format": self.format == .svg ? "svg" : "json",
+            ]
+        )
+        let text = response["text"]?.string ?? ""
+        switch self.format {
+        case .text: try self.output.write("\(heading)\(text)")
+        case .json: try self.output.write((response["timeline"] ?? [:]).description)
+        case .svg: try self.output.write(text)
+        }
+    }
+}
+
+// MARK: Commands about one worker
+
+/// A command about one worker. It calls a method of the engine with the name of the worker.
+protocol WorkerCommand: AsyncParsableCommand {
+    associatedtype Address: EngineAddress
+
+    static var method: String { get }
+    /// The text that is printed after the worker's name, for example "is parked". If it is `nil`, the text from the
+    /// response is printed instead.
+    static var result: String? { get }
+    var options: WorkerOptions<Address> { get }
+}
+
+struct WorkerOptions<Address: EngineAddress>: ParsableArguments {
+    @Argument(help: "The name of the worker, or a path such as models/shop/db for a nested one.")
+    var worker: String
+
+    @OptionGroup var engine: EngineOptions<Address>
+}
+
+extension WorkerCommand {
+    static var result: String? { nil }
+
+    @concurrent func run() async throws {
+        let worker = self.options.worker
+        return try await self.options.engine.printResponse(Self.method, ["name": worker]) { response in
+            Self.result.map { "\(worker) \($0)" } ?? response["text"]?.string ?? ""
+        }
+    }
+}
+
+struct EngineWhy<Address: EngineAddress>: WorkerCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "why",
+            abstract: "Explain why a worker is not running."
+        )
+    }
+    static var method: String { "Why" }
+    @OptionGroup var options: WorkerOptions<Address>
+}
+
+struct EngineImpact<Address: EngineAddress>: WorkerCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "impact",
+            abstract: "Show which workers a bounce would stop and start, and for how long. Changes nothing."
+        )
+    }
+    static var method: String { "Impact" }
+    @OptionGroup var options: WorkerOptions<Address>
+}
+
+struct EngineBounce<Address: EngineAddress>: WorkerCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "bounce",
+            abstract: "Restart a worker and the workers that depend on it."
+        )
+    }
+    static var method: String { "Bounce" }
+    static var result: String? { "is being bounced" }
+    @OptionGroup var options: WorkerOptions<Address>
+}
+
+struct EnginePark<Address: EngineAddress>: WorkerCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "park",
+            abstract: "Stop a worker and the workers that depend on it, until it is resumed."
+        )
+    }
+    static var method: String { "Park" }
+    static var result: String? { "is parked" }
+    @OptionGroup var options: WorkerOptions<Address>
+}
+
+struct EngineResume<Address: EngineAddress>: WorkerCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(commandName: "resume", abstract: "Start a parked worker again.")
+    }
+    static var method: String { "Resume" }
+    static var result: String? { "is resumed" }
+    @OptionGroup var options: WorkerOptions<Address>
+}
+
+/// Makes a worker fail. This command is hidden, because it is only for tests and drills. The agent must have fault
+/// injection enabled.
+struct EngineFail<Address: EngineAddress>: WorkerCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "fail",
+            abstract: "Make a worker fail.",
+            shouldDisplay: false
+        )
+    }
+    static var method: String { "Fail" }
+    static var result: String? { "was made to fail" }
+    @OptionGroup var options: WorkerOptions<Address>
+}

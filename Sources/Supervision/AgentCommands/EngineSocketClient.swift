@@ -1,0 +1,42 @@
+import CommandLineSupport
+import NIOCore
+import NIOPosix
+import JSON
+
+/// Calls a method of an agent's engine through the Unix socket at `path`, and returns the JSON text of the result.
+///
+/// Throws an error with a message for the user if the call fails or takes more than ten seconds.
+public func callEngine(at path: String, _ method: String, _ parameters: [String: String]) async throws -> [UInt8] {
+let channel: NIOAsyncChannel<ByteBuffer, ByteBuffer>
+    do {
+        channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            .connect(unixDomainSocketPath: path) { channel in
+                channel.eventLoop.makeCompletedFuture { try NIOAsyncChannel(wrappingChannelSynchronously: channel) }
+            }
+    } catch {
+        throw CommandError(
+            "cannot connect to \(path) (\(error)): start the agent, or get access to the file"
+        )
+    }
+    // If the response takes longer than ten seconds, close the connection. This ends the loop below.
+    let timeout = channel.channel.eventLoop.scheduleTask(in: .seconds(10)) { channel.channel.close(promise: nil) }
+    defer { timeout.cancel() }
+    var response = ByteBuffer()
+    try await channel.executeThenClose { inbound, outbound in
+        let call: JSONValue = [
+            "request-id": 1, "type": "Engine", "version": 1, "request": .string(method), "params": JSONValue(parameters),
+        ]
+        var request = ByteBuffer(bytes: call.serialized)
+        request.writeInteger(UInt8(ascii: "\n"))
+        try await outbound.write(request)
+        for try await bytes in inbound {
+            response.writeImmutableBuffer(bytes)
+            if response.readableBytesView.last == UInt8(ascii: "\n") { return }
+            guard response.readableBytes <= 16 << 20 else { throw CommandError("the response is larger than 16 MiB") }
+        }
+        throw CommandError("\(path) sent no complete response: try again, and see the agent's log")
+    }
+    let message = try JSONValue.parse(response, limits: JSONLimits(maximumBytes: 17 << 20, maximumDepth: 256))
+    if let error = message["error"]?.string { throw CommandError(error) }
+    return (message["response"] ?? [:]).serialized
+}

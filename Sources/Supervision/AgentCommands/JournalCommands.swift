@@ -1,0 +1,166 @@
+public import ArgumentParser
+import CommandLineSupport
+import FoundationEssentials
+import Glibc
+import JSON
+import Systemd
+
+/// The options that select an agent's entries in the journal.
+public protocol JournalUnit: ParsableArguments, Sendable {
+    /// The name under which the agent logs.
+    static var program: String { get }
+    /// The unit to show, such as `shop.service`. Nil selects all units in which the agent has run.
+    var unit: String? { get }
+}
+
+/// The command `logs`, which shows an agent's entries in the journal.
+public struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
+    /// The name and the help.
+    public static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "logs",
+            abstract: "Show the log of \(Unit.program) on this host.",
+            discussion: JournalOptions<Unit>.discussion
+        )
+    }
+
+    @Argument(help: "Show only the lines of this worker.")
+    var worker: String?
+
+    @OptionGroup var journal: JournalOptions<Unit>
+
+    /// Creates the command.
+    public init() {}
+
+    /// Prints the entries.
+    @concurrent public func run() async throws {
+        try await self.journal.printEntries(of: self.worker) { "\($0.level): \($0.message)" }
+    }
+}
+
+struct EngineHistory<Unit: JournalUnit>: AsyncParsableCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "history",
+            abstract: "Show the starts, failures and other events of a worker on this host, across restarts.",
+            discussion: JournalOptions<Unit>.discussion
+        )
+    }
+
+    @Argument(help: "The name of the worker.")
+    var worker: String
+
+    @OptionGroup var journal: JournalOptions<Unit>
+
+    @concurrent func run() async throws {
+        try await self.journal.printEntries(of: self.worker) { entry in
+            guard entry["EVENT"] != nil, let generation = entry["GENERATION"], let attempt = entry["ATTEMPT"] else {
+                return nil
+            }
+            return "generation \(generation), attempt \(attempt): \(entry.message)"
+        }
+    }
+}
+
+/// Selects and prints entries of the journal.
+struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
+    static var discussion: String {
+        "Reads the journal, so the agent does not have to run. Requires root or the group systemd-journal. JSON has one object for each line."
+    }
+
+    @Flag(name: .shortAndLong, help: "Wait for new lines.")
+    var follow = false
+
+    @Option(
+        help: "Omit older lines: an age such as 10m, or a local time such as '2026-12-24 18:30'.",
+        transform: Self.time
+    )
+    var since: Date?
+
+    @OptionGroup var selection: Unit
+    @OptionGroup var output: OutputOptions
+
+    /// Prints the entries for which `text` returns a text.
+    func printEntries(of worker: String?, text: @escaping @Sendable (JournalEntry) -> String?) async throws {
+        var agent = ["SYSLOG_IDENTIFIER": Unit.program]
+        var systemd = ["_PID": "1"]
+        agent["WORKER"] = worker
+        agent["_SYSTEMD_UNIT"] = self.selection.unit
+        systemd["UNIT"] = agent["_SYSTEMD_UNIT"]
+        if try await !Self.hasEntries(agent) {
+            Terminal.printError(
+                try await Self.hasEntries(["SYSLOG_IDENTIFIER": Unit.program])
+                    ? "the journal has no lines of this worker or unit: check the names, for example with the command 'engine report'"
+                    : "the journal has no lines of \(Unit.program): run this on a host where it is a service of systemd, as root or in the group systemd-journal"
+            )
+            guard self.follow else { throw ExitCode.failure }
+        }
+        // Include the lines of systemd, because only they report that the agent was killed.
+        let query = JournalQuery(
+            matching: worker == nil ? [agent, systemd] : [agent],
+            from: self.since.map { .time($0) } ?? .beginning
+        )
+        try await query.read(follow: self.follow) { entry in
+            guard !entry.isFromSystemd || entry.unit.hasPrefix(self.selection.unit ?? Unit.program),
+                let text = text(entry)
+            else { return }
+            let source =
+                "\(entry.unit.replacing(".service", with: ""))[\(entry.isFromSystemd ? "systemd" : entry["_PID"] ?? "")]"
+            try self.output.print(
+                json: entry.json.description,
+                text: "\(entry.localTime) \(source) \(text)".replacingControlCharacters
+            )
+        }
+    }
+
+    private struct Found: Error {}
+
+    private static func hasEntries(_ fields: [String: String]) async throws -> Bool {
+        do { try await JournalQuery(matching: [fields]).read { _ in throw Found() } } catch is Found { return true }
+        return false
+    }
+
+    private static func time(_ argument: String) throws -> Date {
+        if let age = DurationArgument(argument: argument) { return Date() - Double(age.milliseconds) / 1_000 }
+        if let time = try? Date(argument, strategy: .iso8601) { return time }
+        // Read the time as UTC, and then use its parts as a local time.
+        guard let rest = [10: "T00:00:00Z", 16: ":00Z", 19: "Z"][argument.count],
+            let time = try? Date(argument.replacing(" ", with: "T") + rest, strategy: .iso8601)
+        else { throw ValidationError("use an age such as 10m or 48h, or a time such as '2026-12-24 18:30'") }
+        var (seconds, parts) = (time_t(time.timeIntervalSince1970), tm())
+        gmtime_r(&seconds, &parts)
+        parts.tm_isdst = -1
+        return Date(timeIntervalSince1970: Double(mktime(&parts)))
+    }
+}
+
+extension JournalEntry {
+    fileprivate var message: String { self["MESSAGE"] ?? "" }
+    fileprivate var isFromSystemd: Bool { self["_PID"] == "1" }
+    /// The unit that the entry is about. Other programs can log under the agent's name, but cannot choose this value.
+    fileprivate var unit: String { self[self.isFromSystemd ? "UNIT" : "_SYSTEMD_UNIT"] ?? "unknown" }
+
+    fileprivate var level: String {
+        ["3": "error", "4": "warning", "5": "notice", "6": "info", "7": "debug"][self["PRIORITY"] ?? "6"] ?? "critical"
+    }
+
+    fileprivate var localTime: String {
+        var (seconds, parts) = (time_t(self.time.timeIntervalSince1970), tm())
+        localtime_r(&seconds, &parts)
+        return String(unsafeUninitializedCapacity: 32) { text in
+            text.baseAddress.map { strftime($0, 32, "%F %T", &parts) } ?? 0
+        }
+    }
+
+    fileprivate var json: JSONValue {
+        func number(_ field: String) -> JSONValue? { .number(self[field].flatMap { UInt64($0) }) }
+        return .members([
+            "time": .string(self.time.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))),
+            "unit": .string(self.unit), "pid": number("_PID"), "level": .string(self.level),
+            "message": .string(self.message),
+            "event": .text(self["EVENT"]), "message-id": .text(self["MESSAGE_ID"]), "worker": .text(self["WORKER"]),
+            "generation": number("GENERATION"), "attempt": number("ATTEMPT"), "reason": .text(self["REASON"]),
+            "next-try": .text(self["NEXT_TRY"]), "cursor": .string(self.cursor),
+        ])
+    }
+}

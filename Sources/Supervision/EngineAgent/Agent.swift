@@ -1,0 +1,36 @@
+import ArgumentParser
+public import DependencyEngine
+
+/// A program that runs a graph of workers as a service, with the commands `run`, `check`, `unit`, `catalog`, `logs` and `engine`.
+///
+/// Mark the type with `@main`. The agent bootstraps swift-log and swift-metrics, so do not do that yourself. `docs/agents.md` is the guide.
+public protocol Agent: SendableMetatype {
+    /// The type of the settings.
+    associatedtype Settings: AgentSettings = NoSettings
+
+    /// The name in the journal, and of the unit and its directories.
+    static var name: String { get }
+    /// The text for `--version` and the log.
+    static var version: String { get }
+    /// The workers that must be ready before the agent is ready and healthy. Nil means all workers outside nested engines.
+    static var essentialWorkers: [String]? { get }
+    /// The time limits of the engine.
+    static var engineConfiguration: EngineConfiguration { get }
+
+    /// Declares the workers. Called once, and not again after a reload.
+    @GraphBuilder static func graph(_ settings: Setting<Settings>) throws -> Graph
+}
+
+extension Agent {
+    /// The name of the type in lower case.
+    public static var name: String { "\(Self.self)".lowercased() }
+    /// `0.0.0`.
+    public static var version: String { "0.0.0" }
+    /// Nil, so all workers are essential.
+    public static var essentialWorkers: [String]? { nil }
+    /// The default configuration.
+    public static var engineConfiguration: EngineConfiguration { EngineConfiguration() }
+
+    /// Runs the command in the program's arguments.
+    @concurrent public static func main() async { await AgentCommand<Self>.main(nil) }
+}

@@ -1,0 +1,152 @@
+import AgentCommands
+import ArgumentParser
+import CommandLineSupport
+import DependencyEngine
+import FoundationEssentials
+import Glibc
+import Utilities
+
+/// The command line of an `Agent`.
+struct AgentCommand<Program: Agent>: AsyncParsableCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: Program.name,
+            version: Program.version,
+            subcommands: [
+                Run.self, Check.self, UnitCommand<Program>.self, Catalog.self, LogsCommand<UnitOption<Program>>.self,
+                EngineCommand<SocketAddressOption<Program>>.self,
+            ],
+            defaultSubcommand: Run.self
+        )
+    }
+
+    struct Run: AsyncParsableCommand {
+        static var configuration: CommandConfiguration {
+            .init(commandName: "run", abstract: "Run the workers until SIGTERM or SIGINT. SIGHUP reloads the settings.")
+        }
+
+        @OptionGroup var options: RunOptions<Program>
+        @OptionGroup var address: SocketAddressOption<Program>
+
+        @concurrent func run() async {
+            let process = AgentProcess(name: Program.name)
+            await process.run { try await GraphAgent(self.options, socket: self.address.socket, in: process) }
+        }
+    }
+
+    struct Check: AsyncParsableCommand {
+        static var configuration: CommandConfiguration {
+            .init(
+                commandName: "check",
+                abstract: "Check the settings and the graph. The exit status is 78 if they are invalid."
+            )
+        }
+
+        @OptionGroup var settings: SettingsOption<Program>
+
+        @concurrent func run() async throws {
+            do {
+                let engine = Engine()
+                try await engine.install(Program.self, settings: Setting.make(self.settings.load().settings).settings)
+                let report = await engine.report()
+                let required = report.manifolds.flatMap(\.inputs).filter { $0.kind == .required }.map(\.name)
+                // This is only a warning, because a worker can install others later.
+                for name in Set(required + (Program.essentialWorkers ?? [])).sorted()
+                where (try? await engine.why(name).state) ?? .unknown == .unknown {
+                    Terminal.printError("warning: no manifold of the graph provides \(name)")
+                }
+            } catch {
+                Terminal.printError("\(error)")
+                throw ExitCode(EX_CONFIG)
+            }
+        }
+    }
+
+    struct Catalog: ParsableCommand {
+        static var configuration: CommandConfiguration {
+            .init(commandName: "catalog", abstract: "Print the explanations of events for 'journalctl -x'.")
+        }
+
+        func run() { Terminal.write(JournalCatalog(program: Program.name).text) }
+    }
+}
+
+// MARK: Options
+
+struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
+    @Option(
+        help: ArgumentHelp(
+            "The settings, a JSON file. (default: /etc/\(Program.name).json if it exists)",
+            valueName: "file"
+        )
+    )
+    var config: String?
+
+    var path: String? { self.config ?? ["/etc/\(Program.name).json"].first { access($0, F_OK) == 0 } }
+
+    func load() throws(ConfigurationError) -> SettingsFile<Program.Settings> { try SettingsFile(path: self.path) }
+}
+
+struct RunOptions<Program: Agent>: ParsableArguments, Sendable {
+    @OptionGroup var settings: SettingsOption<Program>
+
+    @Option(
+        help: ArgumentHelp(
+            "Serve /metrics, /health and a page of the workers, without a log-in. The default host is 127.0.0.1.",
+            valueName: "[host:]port"
+        ),
+        transform: { try HostAndPort(UInt16($0) == nil ? $0 : "127.0.0.1:\($0)") }
+    )
+    var listen: HostAndPort?
+}
+
+struct UnitOption<Program: Agent>: JournalUnit {
+    static var program: String { Program.name }
+
+    @Option(help: "Show only this unit, such as \(Program.name).service.")
+    var unit: String?
+}
+
+struct SocketAddressOption<Program: Agent>: EngineAddress {
+    typealias Unit = UnitOption<Program>
+
+    static var moreCommands: [any ParsableCommand.Type] { [] }
+
+    @Option(
+        help: ArgumentHelp(
+            "The control socket. (default: that of the service, or one in a private directory)",
+            valueName: "path"
+        )
+    )
+    var socket: String?
+
+    /// The directory of an agent that this user runs outside a service.
+    private static var privateDirectory: String {
+        "\(ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"] ?? "/tmp")/\(Program.name)-\(geteuid())"
+    }
+
+    /// Whether that directory exists, and no other user can access it.
+    private static var hasPrivateDirectory: Bool {
+        var status = stat()
+        return lstat(Self.privateDirectory, &status) == 0 && status.st_uid == geteuid() && status.st_mode & 0o077 == 0
+    }
+
+    static func makeDefaultPath() throws -> String {
+        let runtime = ProcessInfo.processInfo.environment["RUNTIME_DIRECTORY"]?.split(separator: ":").first
+        // Ignore a directory that this process has inherited from another service.
+        if let runtime, runtime.contains("/\(Program.name)") { return "\(runtime)/engine.socket" }
+        mkdir(Self.privateDirectory, 0o700)
+        guard Self.hasPrivateDirectory else {
+            throw CommandError("cannot create the private directory \(Self.privateDirectory): use --socket")
+        }
+        return "\(Self.privateDirectory)/engine.socket"
+    }
+
+    func call(_ method: String, _ parameters: [String: String]) async throws -> (result: [UInt8], address: String?) {
+        let user = ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"].map { "\($0)/\(Program.name)" }
+        let service = "/run/\(Program.name)"
+        let directories = [service, user, Self.hasPrivateDirectory ? Self.privateDirectory : nil].compactMap(\.self)
+        let directory = directories.first { access("\($0)/engine.socket", W_OK) == 0 } ?? service
+        return (try await callEngine(at: self.socket ?? "\(directory)/engine.socket", method, parameters), nil)
+    }
+}

@@ -1,0 +1,111 @@
+import CProcess
+import DependencyEngine
+import FoundationEssentials
+import Glibc
+public import Logging
+import NIOPosix
+public import Systemd
+import UnixSignals
+import Utilities
+
+/// The process around an engine: its log, signals, control socket, messages to systemd, and exit status.
+///
+/// `Agent` uses this type. Use it directly if your program has its own command line or format for settings.
+public struct AgentProcess: Sendable {
+    /// Writes the log to the journal or to standard error. Set its `level` from your settings.
+    public let sink: LogSink
+    /// The logger for the engine.
+    public let logger: Logger
+
+    /// Prepares the process, and bootstraps swift-log. Call this only once.
+    ///
+    /// - Parameters:
+    ///   - name: The program's name in the journal.
+    ///   - messageIDs: The `MESSAGE_ID` for each value of the metadata `event`, if the program has its own catalogue.
+    public init(name: String, messageIDs: [String: String]? = nil) {
+        Self.prepareSignals()
+        Self.raiseDescriptorLimit()
+        let ids = messageIDs ?? JournalCatalog(program: name).messageIDs
+        let sink = LogSink(
+            identifier: name,
+            destination: LogSink.detect(environment: ProcessInfo.processInfo.environment)
+        ) {
+            JournalCatalog.prepare(&$0, messageIDs: ids)
+        }
+        LoggingSystem.bootstrap { ServiceLogHandler(label: $0, sink: sink) }
+        self.sink = sink
+        self.logger = Logger(label: name)
+    }
+
+    /// Sets how the process reacts to signals until the engine runs. `init` calls this, but a program can do so earlier.
+    public static func prepareSignals() {
+        // There is nothing to reload or to shut down yet.
+        signal(SIGHUP, SIG_IGN)
+        for number in [SIGTERM, SIGINT] { signal(number) { _ in _exit(0) } }
+        // Standard error is closed if the journal stops.
+        signal(SIGPIPE, SIG_IGN)
+        // libdispatch logs with `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
+        setenv("LIBDISPATCH_LOG", "NO", 0)
+        // Swift's own handler would not end the process after the watchdog's signal.
+        if ServiceNotifier().watchdogTimeout != nil { holdfast_handle_crashes() }
+    }
+
+    /// Calls `prepare`, which reads the settings and installs the workers. Then runs the engine, and ends the process after it.
+    ///
+    /// The exit status is 0 after a clean shutdown, that of an `ExitStatusError` such as `ConfigurationError`, or 1.
+    public func run(_ prepare: () async throws -> any Supervised) async -> Never {
+        // Handle SIGHUP before the settings are read, so that no change is missed.
+        let reloads = await UnixSignalsSequence(trapping: .sighup)
+        let agent: any Supervised
+        do { agent = try await prepare() } catch {
+            self.report(error)
+            exit((error as? any ExitStatusError)?.exitStatus ?? EXIT_FAILURE)
+        }
+        let reporter = SystemdReporter(agent: agent, logger: self.logger)
+        reporter.start()
+        Task(executorPreference: Engine.threads) { for await _ in reloads { await reporter.reload() } }
+        let socket = Task(executorPreference: Engine.threads) {
+            guard let path = await agent.socketPath() else { return }
+            await EngineSocket(path: path, control: agent.control, logger: self.logger).run(
+                on: MultiThreadedEventLoopGroup.singleton
+            )
+        }
+        await agent.control.engine.runAndExit { error in
+            if let error {
+                self.report(error)
+            } else {
+                self.logger.notice("stopped", metadata: ["event": "agent-stopped"])
+            }
+            socket.cancel()
+            await socket.value
+            return error.map(agent.exitStatus) ?? EXIT_SUCCESS
+        }
+    }
+
+    private func report(_ error: any Error) {
+        self.logger.critical("the agent failed: \(error)", metadata: ["event": "agent-failed"])
+        ServiceNotifier().notify(.status("failed: \(error)"))
+    }
+
+    /// Raises the limit of open files as far as allowed. The usual limit of 1,024 is too low, because each client needs one.
+    private static func raiseDescriptorLimit() {
+        let resource = Int32(RLIMIT_NOFILE.rawValue)
+        var limit = rlimit()
+        guard getrlimit(resource, &limit) == 0 else { return }
+        limit.rlim_cur = limit.rlim_max
+        setrlimit(resource, &limit)
+    }
+
+    /// Descriptions of the metrics that the engine reports, by their labels.
+    public static let engineMetrics = [
+        "engine_starts": "Starts of a worker.",
+        "engine_failures": "Failures of a worker.",
+        "engine_bounces": "Restarts of a worker without a failure.",
+        "engine_abandoned": "Instances of a worker that did not stop in time.",
+        "engine_state": "1 for the current state of a worker, 0 for its previous states.",
+        "engine_start_seconds": "The time that a worker's start function took.",
+        "engine_ready_seconds": "The time from calling a worker's start function until the worker was ready.",
+        "engine_stop_seconds": "The time from requesting a worker's stop until it had stopped.",
+    ]
+
+}

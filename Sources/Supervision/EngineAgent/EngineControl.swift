@@ -1,0 +1,144 @@
+public import DependencyEngine
+import DependencyEngineTools
+import FoundationEssentials
+import JSON
+
+/// Executes the `engine` commands inside the agent. Thread-safe.
+public struct EngineControl: Sendable {
+/// The error of a command.
+public struct Failure: Error, Hashable {
+/// `not found`, `not valid`, `forbidden`, `not implemented` or `try again`. Empty for all other errors.
+public var code: String
+/// The problem and its remedy.
+public var message: String
+}
+
+/// The engine that receives the commands.
+public let engine: Engine
+/// Whether `engine fail` is allowed, for tests and drills.
+public var faultInjection = false
+/// Further methods without parameters, by their names.
+public var moreMethods: [String: @Sendable () -> any Encodable] = [:]
+
+/// Creates the control for an engine.
+public init(_ engine: Engine) { self.engine = engine }
+
+/// Runs `Report`, `Why`, `Impact`, `Graph`, `Timeline`, `Fail`, `Bounce`, `Park` or `Resume`. The parameters and the result are JSON objects.
+public func call(_ method: String, parameters: [UInt8]) async throws(Failure) -> [UInt8] {
+        do {
+            guard let parameters = try JSONValue.parse(parameters).object else {
+                throw Failure.notValid("parameters must be an object")
+            }
+            return Array(try await self.execute(method, parameters))
+        } catch let error as Failure {
+            throw error
+        } catch let error as JSONError {
+            throw .notValid("\(error)")
+        } catch EngineError.unknownManifold(let name) {
+            throw Failure(
+                code: "not found",
+                message: "there is no worker \(name): the command 'engine report' lists all workers"
+            )
+        } catch let error as EngineError {
+            throw Failure(code: "try again", message: error.description)
+        } catch {
+            throw Failure(code: "", message: "\(error)")
+        }
+    }
+
+    private func execute(_ method: String, _ parameters: JSONObject) async throws -> Data {
+        var name: String {
+            get throws(Failure) {
+                if let name = parameters["name"]?.string, !name.isEmpty { return name }
+                throw .notValid("\"name\" must be the name of a worker")
+            }
+        }
+        let encoder = JSONEncoder()
+if let method = self.moreMethods[method] { return try encoder.encode(method()) }
+        switch method {
+        case "Report": return try encoder.encode(await self.engine.detailedReport(within: .seconds(1)))
+        case "Why":
+            let explanation = try await self.engine.why(name)
+            return try encoder.encode(Why(explanation: explanation, text: explanation.text))
+        case "Impact":
+            let impact = try await self.engine.impact(name)
+            return try encoder.encode(ImpactAnswer(impact: impact, text: impact.text))
+        case "Timeline":
+            let window = try Self.window(parameters["window"]?.string ?? "start")
+            let timeline = await self.engine.timeline()
+            switch parameters["format"]?.string ?? "json" {
+            case "json": return try encoder.encode(TimelineAnswer(timeline: timeline, text: timeline.text(window)))
+            case "svg": return try encoder.encode(["format": "svg", "text": timeline.svg(window)])
+            default: throw Failure.notValid("\"format\" must be \"json\" or \"svg\"")
+            }
+        case "Graph":
+            guard let format = GraphFormat(rawValue: parameters["format"]?.string ?? "mermaid") else {
+                throw Failure.notValid("\"format\" must be \"dot\", \"mermaid\" or \"svg\"")
+            }
+            var report = await self.engine.report()
+let focus = parameters["focus"]?.string
+if parameters["nested"] == "folded" { report = report.foldingNested(except: focus) }
+if let focus { report = try report.focusing(on: focus) }
+if parameters["edges"] == "reduced" { report = report.withoutImpliedEdges() }
+return try encoder.encode(["format": format.rawValue, "text": report.graph(format)])
+        case "Fail":
+            guard self.faultInjection else {
+                throw Failure(
+                    code: "forbidden",
+                    message: "fault injection is off in this agent"
+                )
+            }
+            try await self.engine.fail(name, InjectedFault())
+        case "Bounce": try await self.engine.bounce(name)
+        case "Park": try await self.engine.park(name)
+        case "Resume": try await self.engine.resume(name)
+        default:
+            throw Failure(
+                code: "not implemented",
+                message: "no such request - method Engine(1).\(method) is not implemented"
+            )
+        }
+        return Data("{}".utf8)
+    }
+
+    private struct Why: Encodable {
+        var explanation: Explanation
+        var text: String
+    }
+
+    private struct ImpactAnswer: Encodable {
+        var impact: Impact
+        var text: String
+    }
+
+    private struct TimelineAnswer: Encodable {
+        var timeline: Timeline
+        var text: String
+    }
+
+    private static func window(_ text: String) throws(Failure) -> Timeline.Window {
+        switch text {
+        case "start": return .start
+        case "last": return .bounce
+        case "whole": return .whole
+        default:
+            guard text.hasSuffix("ms"), let length = Int64(text.dropLast(2)), length > 0 else {
+                throw .notValid(
+                    "\"window\" must be \"start\", \"last\", \"whole\" or milliseconds such as \"30000ms\""
+                )
+            }
+            return .last(.milliseconds(length))
+        }
+    }
+}
+
+extension EngineControl.Failure {
+    fileprivate static func notValid(_ message: String) -> Self {
+Self(code: "not valid", message: message)
+    }
+}
+
+/// The error with which `engine fail` stops a worker.
+private struct InjectedFault: Error, CustomStringConvertible {
+    var description: String { "failed on request (fault injection)" }
+}

@@ -1,0 +1,126 @@
+import FoundationEssentials
+import Glibc
+import JSON
+import Listening
+import Logging
+import NIOCore
+import NIOPosix
+import Utilities
+
+/// Serves the Unix socket through which operators query and control the engine. It is not a worker, so it also works while all workers are down.
+///
+/// Each request and each response is one line with a JSON message. There is no log-in: every user with permission to open
+/// the socket can send commands.
+struct EngineSocket: Sendable {
+    let path: String
+    let control: EngineControl
+    let logger: Logger
+
+    private static let longestLine = 64 * 1_024
+    private static let maximumConnections = 16
+    /// The limits for parsing the engine's responses. The default limits are too low for long reports.
+    private static let responseLimits = JSONLimits(maximumBytes: 64 << 20, maximumDepth: 256)
+
+    /// Serves the socket until the task is cancelled.
+    func run(on group: any EventLoopGroup) async {
+        await keepServing("the engine socket \(self.path)", logger: self.logger) { try await self.serve(on: group) }
+    }
+
+    private func serve(on group: any EventLoopGroup) async throws {
+        var status = stat()
+        if lstat(self.path, &status) == 0 {
+            guard status.st_mode & S_IFMT == S_IFSOCK else {
+                throw ConfigurationError("another file has this name: use another path")
+            }
+            if let other = try? await ClientBootstrap(group: group).connect(unixDomainSocketPath: self.path).get() {
+                try? await other.close()
+                throw ConfigurationError("another agent uses it: stop that agent first")
+            }
+            unlink(self.path)
+        }
+        let listener = try await ServerBootstrap(group: group)
+            .pausingAfterFailedAccepts(logger: self.logger)
+            .bind(unixDomainSocketPath: self.path) { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    try NIOAsyncChannel<ByteBuffer, ByteBuffer>(wrappingChannelSynchronously: channel)
+                }
+            }
+        defer { unlink(self.path) }
+        chmod(self.path, 0o600)
+        let openConnections = Locked(0)
+        try await listener.executeThenClose { connections in
+            try await withThrowingDiscardingTaskGroup { tasks in
+                for try await connection in connections {
+                    guard openConnections.withLock({ $0 }) < Self.maximumConnections else {
+                        try? await connection.channel.close()
+                        continue
+                    }
+                    openConnections.withLock { $0 += 1 }
+                    tasks.addTask {
+                        defer { openConnections.withLock { $0 -= 1 } }
+                        // Ignore errors. They affect only this connection. Usually the client has disconnected.
+                        try? await self.serve(connection)
+                    }
+                }
+            }
+        }
+    }
+
+    private func serve(_ connection: NIOAsyncChannel<ByteBuffer, ByteBuffer>) async throws {
+        try await connection.executeThenClose { inbound, outbound in
+            var received = ByteBuffer()
+            for try await bytes in inbound {
+                received.writeImmutableBuffer(bytes)
+                while let length = received.readableBytesView.firstIndex(of: 10).map({ $0 - received.readerIndex }),
+                    length <= Self.longestLine, let line = received.readSlice(length: length)
+                {
+                    received.moveReaderIndex(forwardBy: 1)
+                    try await outbound.write(ByteBuffer(bytes: await self.response(to: line) + [10]))
+                }
+                received.discardReadBytes()
+                guard received.readableBytes <= Self.longestLine else { return }
+            }
+        }
+    }
+
+    private func response(to line: ByteBuffer) async -> [UInt8] {
+        var id: Int64 = 0
+        do {
+            let request = try JSONValue.parse(line)
+            id = request["request-id"]?.int ?? 0
+            guard request["type"]?.string == "Engine", let method = request["request"]?.string else {
+                throw EngineControl.Failure(
+                    code: "not implemented",
+                    message: "only the facade Engine is available here"
+                )
+            }
+            if ["Fail", "Bounce", "Park", "Resume"].contains(method), let name = request["params"]?["name"]?.string {
+                self.logger.notice(
+                    "a client of the engine's socket requested to \(method.lowercased()) the worker \(name.prefix(200))",
+                    metadata: ["event": "worker-changed"]
+                )
+            }
+            let answer = try await self.control.call(method, parameters: (request["params"] ?? [:]).serialized)
+            return JSONValue.object([
+                "request-id": .int(id), "response": try JSONValue.parse(answer, limits: Self.responseLimits),
+            ]).serialized
+        } catch {
+            let error = error as? EngineControl.Failure ?? EngineControl.Failure(code: "not valid", message: "\(error)")
+            return JSONValue.object([
+                "request-id": .int(id), "error": .string(error.message), "error-code": .string(error.code),
+                "response": [:],
+            ]).serialized
+        }
+    }
+}
+
+/// Calls `serve` until the task is cancelled. After a failure, logs a warning once and tries again every second.
+func keepServing(_ what: String, logger: Logger, _ serve: () async throws -> Void) async {
+    var hasWarned = false
+    while !Task.isCancelled {
+        do { try await serve() } catch {
+            if !Task.isCancelled, !exchange(&hasWarned, with: true) { logger.warning("cannot serve \(what): \(error)") }
+        }
+        try? await Task.sleep(for: .seconds(1))
+    }
+}

@@ -1,0 +1,77 @@
+import DependencyEngine
+import DependencyEngineTools
+import FoundationEssentials
+import NIOHTTP1
+import Prometheus
+import Utilities
+
+/// The metrics, the health and the page of workers.
+struct MonitorPages: Sendable {
+    typealias Page = (status: HTTPResponseStatus, type: String, body: [UInt8])
+
+    let name: String
+    let essentialWorkers: [String]?
+    let engine: Engine
+    let metrics: MetricRegistry
+
+    func page(for request: HTTPRequestHead) async -> Page {
+        func text(_ status: HTTPResponseStatus, _ line: String) -> Page {
+            (status, "text/plain; charset=utf-8", Array("\(line)\n".utf8))
+        }
+        guard request.method == .GET || request.method == .HEAD else { return text(.methodNotAllowed, "use GET") }
+        let url = URLComponents(string: request.uri)
+        switch url?.path {
+        case "/metrics":
+            let format = MetricsFormat(accept: request.headers["accept"].joined(separator: ","))
+            return (.ok, format.rawValue, self.metrics.text(format: format))
+        case "/health":
+            let health = await self.engine.health(self.engine.report(), essential: self.essentialWorkers)
+            return text(health.isReady ? .ok : .serviceUnavailable, health.text)
+        case "/":
+            do {
+                let page = try await self.workers(focus: url?.queryItems?.first { $0.name == "worker" }?.value)
+                return (.ok, "text/html; charset=utf-8", Array(page.utf8))
+            } catch { return text(.notFound, "\(error)") }
+        default: return text(.notFound, "use /, /health or /metrics")
+        }
+    }
+
+    private func workers(focus: String?) async throws -> String {
+        let all = await self.engine.report()
+        let health = await self.engine.health(all, essential: self.essentialWorkers)
+        var (report, explanation) = (all.foldingNested(except: focus), "")
+        if let focus {
+            explanation =
+                "<h2>\(focus.escapedForMarkup)</h2><pre>\(try await self.engine.why(focus).text.escapedForMarkup)</pre>"
+            // The worker is missing while its nested engine is down.
+            report = (try? report.focusing(on: focus)) ?? report
+        }
+        let rows = (report.manifolds.filter { $0.reason != nil } + report.manifolds.filter { $0.reason == nil }).map {
+            worker in
+            var link = URLComponents()
+            link.queryItems = [URLQueryItem(name: "worker", value: worker.name)]
+            let cells = [worker.state.rawValue, "\(worker.startCount)", "\(worker.failureCount)", worker.reason ?? ""]
+            return "<tr><td><a href=\"\((link.string ?? "").escapedForMarkup)\">\(worker.name.escapedForMarkup)</a>"
+                + cells.map { "<td>\($0.escapedForMarkup)" }.joined()
+        }
+        return """
+            <!doctype html>
+            <html lang="en">
+            <meta name="viewport" content="width=device-width"><meta http-equiv="refresh" content="10">
+            <title>\(self.name.escapedForMarkup)</title>
+            <style>
+            :root { color-scheme: light dark; font: 15px system-ui, sans-serif; margin: 1em }
+            div, pre { overflow: auto } table { border-collapse: collapse }
+            td, th { text-align: left; padding: .3em 1.5em .3em 0; border-bottom: 1px solid #8884 }
+            </style>
+            <h1>\(self.name.escapedForMarkup) is \(health.isReady ? "healthy" : "not healthy")</h1>
+            <p>\(health.text.escapedForMarkup)
+            <p><a href="?">All workers</a> · <a href="metrics">Metrics</a>
+            \(explanation)
+            <div>\(report.withoutImpliedEdges().graph(.svg))</div>
+            <table><tr><th>Worker<th>State<th>Starts<th>Failures<th>Reason
+            \(rows.joined(separator: "\n"))
+            </table>
+            """
+    }
+}

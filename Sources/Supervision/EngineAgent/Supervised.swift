@@ -1,0 +1,42 @@
+public import DependencyEngine
+import Glibc
+
+/// What an `AgentProcess` needs to know about its program. It calls the methods from any task.
+public protocol Supervised: Sendable {
+    /// The engine with its manifolds, which must not run yet.
+    var control: EngineControl { get }
+
+    /// Returns the path for the control socket as soon as it may be used, or nil for no socket.
+    func socketPath() async -> String?
+
+    /// Returns whether the program is ready, and one line for `systemctl status`. Called about once a second.
+    func status(_ report: EngineReport) async -> (isReady: Bool, text: String)
+
+    /// Reads and applies the settings after a SIGHUP, and describes the result for the log. Must change nothing if it throws.
+    func reload() async throws -> String
+
+    /// Returns when the program's own threads have responded. The watchdog ends the process if this takes too long.
+    func respond() async
+
+    /// Returns the exit status after an error of the engine.
+    func exitStatus(after error: EngineError) -> Int32
+}
+
+extension Supervised {
+    /// Returns immediately, so the watchdog checks only the engine's threads.
+    public func respond() async {}
+
+    /// Returns the error's own exit status.
+    public func exitStatus(after error: EngineError) -> Int32 { error.exitStatus }
+}
+
+/// A problem that an operator must solve, for example invalid settings. A restart does not help.
+public struct ConfigurationError: ExitStatusError, Hashable, CustomStringConvertible {
+    /// The problem and its remedy.
+    public var description: String
+    /// 78 (`EX_CONFIG`), after which the unit does not restart the agent.
+    public var exitStatus: Int32 { EX_CONFIG }
+
+    /// Creates an error with a message for the operator.
+    public init(_ description: String) { self.description = description }
+}

@@ -1,0 +1,89 @@
+import DependencyEngine
+import Logging
+import Systemd
+import Utilities
+
+/// Tells systemd when the agent is ready, reloads and stops, and what its status is. Also notifies the watchdog.
+struct SystemdReporter: Sendable {
+    /// While workers start or stop, the agent keeps asking for this much more time.
+    private static let extraTime = Duration.seconds(30)
+
+    let agent: any Supervised
+    let logger: Logger
+    private let notifier = ServiceNotifier()
+    private let reloadError = Locked<String?>(nil)
+
+    private var engine: Engine { self.agent.control.engine }
+
+    /// Starts tasks that run until the process ends. The engine's thread ends their sleeps, so they fall silent if it is blocked.
+    func start() {
+        let events = self.engine.observe()
+        Task(executorPreference: Engine.threads) { try await self.reportStatus() }
+        Task(executorPreference: Engine.threads) { try await self.reportStop(events) }
+        guard let timeout = self.notifier.watchdogTimeout else { return }
+        Task(executorPreference: Engine.threads) {
+            while true {
+                await self.agent.respond()
+                self.notifier.notify(.watchdog)
+                try await self.engine.clock.sleep(for: timeout / 4)
+            }
+        }
+    }
+
+    func reload() async {
+        await self.notifier.reloading {
+            do {
+                let result = try await self.agent.reload()
+                self.logger.notice("reloaded the configuration: \(result)", metadata: ["event": "reloaded"])
+                self.reloadError.withLock { $0 = nil }
+            } catch {
+                self.logger.error(
+                    "failed to reload the configuration, keeping the current one: \(error)",
+                    metadata: ["event": "reload-failed"]
+                )
+                self.reloadError.withLock { $0 = "\(error)" }
+            }
+        }
+    }
+
+    private func reportStatus() async throws {
+        var (wasReady, lastText, pause) = (false, "", Duration.milliseconds(5))
+        while true {
+            try await self.engine.clock.sleep(for: pause)
+            pause = min(pause * 1.25, .seconds(1))
+            let report = await self.engine.report()
+            if report.state == .idle { continue }
+            guard report.state == .running else { return }
+            let status = await self.agent.status(report)
+            let text = status.text + (self.reloadError.withLock { $0 }.map { "; the last reload failed: \($0)" } ?? "")
+            if status.isReady, !exchange(&wasReady, with: true) {
+                self.logger.notice("ready: \(text)", metadata: ["event": "agent-ready"])
+                self.notifier.notify(.ready, .status(text))
+            } else if text != lastText {
+                self.notifier.notify(.status(text))
+            }
+            lastText = text
+            // A worker that keeps failing gets no more time, so that `systemctl start` ends.
+            let isStarting = report.manifolds.contains { [.starting, .started].contains($0.state) && $0.attempt <= 3 }
+            if !wasReady, isStarting, pause == .seconds(1) {
+                self.notifier.notify(.extendTimeout(Self.extraTime))
+            }
+        }
+    }
+
+    private func reportStop(_ events: AsyncStream<EngineEvent>) async throws {
+        for await event in events where event.engineState != .running {
+            // The event can also be from a nested engine.
+            if await ![.idle, .running].contains(self.engine.state) { break }
+        }
+        self.notifier.notify(.stopping, .status(""), .extendTimeout(Self.extraTime))
+        while true {
+            try await self.engine.clock.sleep(for: .seconds(1))
+            let names = await self.engine.report().manifolds.filter { $0.state == .stopping }.map(\.name)
+            self.notifier.notify(
+                .status(names.isEmpty ? "" : "stopping \(names.abbreviated())"),
+                .extendTimeout(Self.extraTime)
+            )
+        }
+    }
+}

@@ -1,0 +1,28 @@
+import DependencyEngine
+import DependencyEngineTesting
+import NIOHTTP1
+import Prometheus
+import Testing
+
+@testable import EngineAgent
+
+@Test("only essential workers determine the health, and the page escapes their errors", arguments: [nil, ["good"]])
+func monitorPages(essential: [String]?) async throws {
+    let bad = Manifold("bad") { () -> ClosureWorker in throw ConfigurationError("<script>") }
+    try await withEngine([.constant(Resource<Int>("good"), 1), bad]) { engine, _ in
+        try await engine.settled()
+        let pages = MonitorPages(
+            name: "shop",
+            essentialWorkers: essential,
+            engine: engine,
+            metrics: MetricRegistry(prefix: "")
+        )
+        func request(_ method: HTTPMethod, _ path: String) async -> MonitorPages.Page {
+            await pages.page(for: .init(version: .http1_1, method: method, uri: path))
+        }
+        #expect(await request(.GET, "/health").status == (essential == nil ? .serviceUnavailable : .ok))
+        #expect(await request(.POST, "/").status == .methodNotAllowed)
+        let page = String(decoding: await request(.GET, "/?worker=bad").body, as: UTF8.self)
+        #expect(page.contains("&lt;script&gt;") && !page.contains("<script>"))
+    }
+}
