@@ -2,6 +2,7 @@ import ClusterIdentity
 package import DependencyEngine
 import FoundationEssentials
 import HoldfastResources
+import JSON
 import Logging
 import PeerLink
 import RPC

@@ -1,7 +1,9 @@
 package import APIServerManifold
+package import EngineAgent
 package import EnginePlugins
 import FoundationEssentials
 package import HoldfastResources
+import JSON
 package import Logging
 import NIOCore
 import RPC
@@ -55,13 +57,6 @@ package struct AgentConfiguration: Sendable, Hashable {
         self.dataDirectory = dataDirectory
         self.listen = listen
     }
-}
-
-/// A problem that an operator must solve, for example an invalid configuration or a plugin that cannot be loaded.
-package struct ConfigurationError: Error, Sendable, CustomStringConvertible {
-    package var description: String
-
-    package init(_ description: String) { self.description = description }
 }
 
 // MARK: The file

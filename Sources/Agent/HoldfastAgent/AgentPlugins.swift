@@ -1,4 +1,5 @@
 package import DependencyEngine
+import EngineAgent
 package import EnginePlugins
 package import Logging
 import Utilities

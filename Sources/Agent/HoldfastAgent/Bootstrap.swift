@@ -1,6 +1,8 @@
 package import ClusterIdentity
+import EngineAgent
 import FoundationEssentials
 import HoldfastResources
+import JSON
 import Leases
 import RPC
 import RaftManifold

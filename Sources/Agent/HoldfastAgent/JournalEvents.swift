@@ -1,7 +1,4 @@
-import FoundationEssentials
-import Systemd
-
-/// The format of the agent's entries in the journal. An event is a log line with the metadata `event`.
+/// The controller's events in the journal. An event is a log line with the metadata `event`.
 package enum JournalEvents {
     /// The `MESSAGE_ID` of each event in Packaging/systemd/holdfast.catalog. Operators rely on these ids, so never change one.
     package static let messageIDs = [
@@ -49,21 +46,4 @@ package enum JournalEvents {
         "identity-invalid": "541aab3e3d2a4bb082c1fa217dd3620b",
     ]
 
-    /// Adds the id to an event. Adds the metadata to the message of any other line, because `journalctl` shows no other fields.
-    static func prepare(_ line: inout LogLine) {
-        line.metadata["worker"] = line.metadata.removeValue(forKey: "manifold")
-        if let event = line.metadata["event"] {
-            line.metadata["message-id"] = self.messageIDs[event] ?? line.metadata["message-id"]
-            line.metadata["reason"] = line.metadata["reason"] ?? line.metadata["error"]
-            if let delay = line.metadata["retry-in-ms"].flatMap(Double.init) {
-                line.metadata["next-try"] = (line.time + delay / 1_000).formatted(.iso8601)
-            }
-        } else {
-            let details = line.metadata.filter { !["worker", "generation", "attempt"].contains($0.key) }
-            if !details.isEmpty {
-                line.message += " (\(details.map { "\($0)=\($1)" }.sorted().joined(separator: ", ")))"
-            }
-            if let worker = line.metadata["worker"] { line.message = "\(worker): \(line.message)" }
-        }
-    }
 }

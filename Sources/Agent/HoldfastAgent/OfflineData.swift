@@ -1,5 +1,6 @@
 import ClusterIdentity
 import Consensus
+import EngineAgent
 import FoundationEssentials
 import Glibc
 import HoldfastResources

@@ -3,6 +3,7 @@ import AgentServices
 import HoldfastClient
 import HoldfastResources
 import Holding
+import JSON
 import Leases
 import NIOCore
 import RPC

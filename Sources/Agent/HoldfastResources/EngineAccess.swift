@@ -1,5 +1,4 @@
-/// Passes the commands of operators to the engine, which runs this controller's workers. Both the API server and the
-/// engine's Unix socket use this protocol. Thread-safe.
+/// Passes the commands of operators to the engine, which runs this controller's workers. Thread-safe.
 ///
 /// Parameters and results are JSON, so that the API server does not depend on the engine's types.
 package protocol EngineAccess: Sendable {

@@ -3,6 +3,7 @@ import CommandLineSupport
 import FoundationEssentials
 import Glibc
 import HoldfastClient
+import JSON
 import RPC
 import Utilities
 

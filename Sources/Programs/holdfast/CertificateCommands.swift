@@ -2,6 +2,7 @@ import ArgumentParser
 import CommandLineSupport
 import FoundationEssentials
 import HoldfastClient
+import JSON
 import RPC
 
 struct CertificatesCommand: AsyncParsableCommand {

@@ -1,7 +1,9 @@
+import AgentCommands
 import ArgumentParser
 import CommandLineSupport
 import Glibc
 import HoldfastClient
+import JSON
 import RPC
 import Utilities
 
@@ -15,8 +17,8 @@ struct Holdfast: AsyncParsableCommand {
         version: programVersion,
         subcommands: [
             LeaseCommand.self, StatusCommand.self, AccountCommand.self, ClusterGroup.self, BackupCommand.self,
-            EngineCommand.self,
-            LogsCommand.self,
+            EngineCommand<ControllerAddress>.self,
+            LogsCommand<ControllerUnit>.self,
         ]
     )
 
@@ -55,7 +57,7 @@ enum ExitStatus {
     }
 }
 
-/// A command that calls a controller or reads its log.
+/// A command that calls a controller.
 protocol ClusterCommand: AsyncParsableCommand {
     /// Executes the command and returns its exit status. Thrown errors are printed to standard error, except
     /// `ExitCode`.
@@ -78,29 +80,9 @@ extension ClusterCommand {
     }
 }
 
-/// An error with a message for the user.
-struct CommandError: Error, CustomStringConvertible {
-    let description: String
-
-    init(_ description: String) { self.description = description }
-
-    init(_ problem: String, errno: Int32) { self.init("\(problem): \(String(cString: strerror(errno)))") }
-}
-
-/// How a command prints its result.
-struct OutputOptions: ParsableArguments {
-    enum Format: String, ExpressibleByArgument, CaseIterable {
-        case text, json
-    }
-
-    @Option(help: "text for people, json for programs.")
-    var format = Format.text
-
-    /// Prints the result on standard output.
+extension OutputOptions {
     func print(_ json: JSONValue, text: @autoclosure () -> String) throws {
-        let line = self.format == .json ? json.description : text()
-        // Writing fails if the program that reads the output has ended.
-        guard Terminal.write(line + "\n") else { throw ExitCode(ExitStatus.failure) }
+        try self.print(json: json.description, text: text())
     }
 }
 
@@ -120,33 +102,6 @@ func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) as
     do { result = .success(try await body(client)) } catch { result = .failure(error) }
     await client.close()
     return try result.get()
-}
-
-/// Formats a duration in seconds with one decimal, for example `4.2s`. It is rounded down, so that the printed
-/// remaining time of a lease is never too long.
-func seconds(_ duration: Duration) -> String {
-    let (seconds, attoseconds) = duration.components
-    return "\(seconds).\(attoseconds / 100_000_000_000_000_000)s"
-}
-
-extension JSONValue {
-    static func milliseconds(_ duration: Duration?) -> JSONValue? {
-        duration.map { duration in
-            let (seconds, attoseconds) = duration.components
-            return .int(seconds * 1_000 + attoseconds / 1_000_000_000_000_000)
-        }
-    }
-
-    static func number(_ number: UInt64?) -> JSONValue? { number.map { .int(Int64(clamping: $0)) } }
-
-    static func text(_ text: String?) -> JSONValue? { text.map { .string($0) } }
-
-    /// Creates a JSON object. Members that are `nil` are omitted.
-    static func members(_ members: KeyValuePairs<String, JSONValue?>) -> JSONValue {
-        var object = JSONObject()
-        for (key, value) in members { if let value { object.append(key, value) } }
-        return .object(object)
-    }
 }
 
 /// Throws unless a file can be created or replaced at `path`. Commands call this before they change the cluster.

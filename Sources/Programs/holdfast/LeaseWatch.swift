@@ -1,5 +1,7 @@
 import ArgumentParser
+import CommandLineSupport
 import HoldfastClient
+import JSON
 import RPC
 
 struct Watch: ClusterCommand {

@@ -1,6 +1,7 @@
 import ArgumentParser
 import CommandLineSupport
 import HoldfastClient
+import JSON
 import RPC
 
 struct StatusCommand: ClusterCommand {

@@ -1,8 +1,10 @@
 import ArgumentParser
 import CProcess
 import ClusterIdentity
+import CommandLineSupport
 import DependencyEngine
 import DependencyEngineTools
+import EngineAgent
 import EnginePlugins
 import FoundationEssentials
 import Glibc
@@ -25,13 +27,7 @@ struct Holdfastd: AsyncParsableCommand {
 
     static func main() async {
         if CommandLine.arguments.dropFirst().first == "run" {
-            // These handlers apply until the agent installs its own. There is nothing to reload or to shut down before that.
-            signal(SIGHUP, SIG_IGN)
-            for number in [SIGTERM, SIGINT] { signal(number) { _ in _exit(0) } }
-            // Standard error is closed if the journal stops.
-            signal(SIGPIPE, SIG_IGN)
-            // libdispatch logs with `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
-            setenv("LIBDISPATCH_LOG", "NO", 0)
+            AgentProcess.prepareSignals()
         }
         holdfast_handle_crashes()
         await Self.main(nil)
@@ -49,8 +45,7 @@ struct RunCommand: AsyncParsableCommand {
 
     @concurrent
     func run() async throws {
-        let status = await AgentProcess.run(configurationPath: self.config)
-        guard status == 0 else { throw ExitCode(status) }
+        await runController(configurationPath: self.config)
     }
 }
 
@@ -73,7 +68,7 @@ struct CheckCommand: ParsableCommand {
             let configuration = try AgentConfiguration.load(path: self.config)
             if self.data { print(try configuration.checkData()) }
         } catch {
-            AgentProcess.printError("\(error)")
+            Terminal.printError("\(error)")
             throw ExitCode(EX_CONFIG)
         }
     }
@@ -122,7 +117,7 @@ struct RestoreCommand: ParsableCommand {
     @OptionGroup var cluster: NewClusterOptions
 
     func run() throws {
-        AgentProcess.printError(
+        Terminal.printError(
             Self.warning
                 + (self.yes
                     ? "\nYou have confirmed this with --yes."
@@ -130,7 +125,7 @@ struct RestoreCommand: ParsableCommand {
         )
         guard self.yes else { throw ExitCode(1) }
         try self.cluster.write(from: self.file)
-        AgentProcess.printError(
+        Terminal.printError(
             "restored \(self.file) to \(self.cluster.directory). Start its controllers, and give all clients the new \"ca-certificate\""
         )
     }
@@ -155,7 +150,7 @@ struct SalvageCommand: ParsableCommand {
     func run() throws {
         umask(0o077)
         do { print(try AgentConfiguration.load(path: self.config).salvageData(to: self.file)) } catch {
-            AgentProcess.printError("\(error)")
+            Terminal.printError("\(error)")
             throw ExitCode(1)
         }
     }
@@ -176,7 +171,7 @@ struct AdoptCommand: ParsableCommand {
 
     func run() throws {
         do { try AgentConfiguration.load(path: self.config).adoptDataDirectory() } catch {
-            AgentProcess.printError("\(error)")
+            Terminal.printError("\(error)")
             throw ExitCode(1)
         }
         print("adopted the directory. The other controllers still reject it if they know that it is outdated")
@@ -224,7 +219,7 @@ struct NewClusterOptions: ParsableArguments {
         do {
             try bootstrap.write()
         } catch {
-            AgentProcess.printError("\(error)")
+            Terminal.printError("\(error)")
             throw ExitCode(1)
         }
         print("export HOLDFAST_CONFIG=\(bootstrap.clientFile)")
@@ -267,9 +262,9 @@ struct ManifoldsCommand: AsyncParsableCommand {
                 try self.config.map { try AgentConfiguration.load(path: $0) }
                 ?? AgentConfiguration(dataDirectory: ".", listen: HostAndPort("localhost:17070"))
             let logger = Logger(label: "holdfastd") { StreamLogHandler.standardError(label: $0) }
-            print(try await Agent(configuration: configuration, logger: logger).engine.graph(format))
+            print(try await ControllerAgent(configuration: configuration, logger: logger).engine.graph(format))
         } catch let error as ConfigurationError {
-            AgentProcess.printError(error.description)
+            Terminal.printError(error.description)
             throw ExitCode(EX_CONFIG)
         }
     }
@@ -284,7 +279,7 @@ struct PluginStampCommand: ParsableCommand {
 
     func run() throws {
         do throws(PluginHostError) { print(try PluginHost.current().stamp.text) } catch {
-            AgentProcess.printError(error.description)
+            Terminal.printError(error.description)
             throw ExitCode(1)
         }
     }

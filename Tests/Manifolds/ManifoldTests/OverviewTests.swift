@@ -1,6 +1,7 @@
 import ClusterIdentity
 import DependencyEngine
 import HoldfastResources
+import JSON
 import RPC
 import Testing
 import Utilities

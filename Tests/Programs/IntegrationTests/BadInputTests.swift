@@ -1,4 +1,5 @@
 import ClusterIdentity
+import EngineAgent
 import Foundation
 import HoldfastAgent
 import TestSupport

@@ -1,5 +1,6 @@
 import APIServerManifold
 import ClusterIdentity
+import EngineAgent
 import EnginePlugins
 import Foundation
 import HoldfastAgent

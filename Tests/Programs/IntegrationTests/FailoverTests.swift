@@ -1,5 +1,6 @@
 import ClusterIdentity
 import HoldfastClient
+import JSON
 import RPC
 import TestSupport
 import Testing

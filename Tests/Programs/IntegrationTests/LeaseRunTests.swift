@@ -1,5 +1,6 @@
 import Foundation
 import HoldfastClient
+import JSON
 import RPC
 import TestSupport
 import Testing

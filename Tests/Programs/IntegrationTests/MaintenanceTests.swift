@@ -1,6 +1,7 @@
 import ClusterIdentity
 import Foundation
 import HoldfastClient
+import JSON
 import MetricsClient
 import NIOCore
 import RPC

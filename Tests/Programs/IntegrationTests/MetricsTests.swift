@@ -1,3 +1,4 @@
+import JSON
 import MetricsClient
 import NIOCore
 import NIOHTTP1

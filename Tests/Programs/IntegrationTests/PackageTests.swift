@@ -144,12 +144,13 @@ import Testing
             systemctl start holdfastd@{1..5}
             threads=('' engine NIO-SGLTN NIO-ELT TP-)
             for n in 1 2 3 4; do
-                # Stop one thread as a debugger would, until the process has ended.
+                # Stop these threads as a debugger would, until the process has ended. All thread pools have the same name.
                 python3 - $(grep -l "^${threads[n]}" /proc/$(show MainPID holdfastd@$n)/task/*/comm | cut -d/ -f5 | sort -n) <<END &
             import ctypes, os, sys
-            thread, SEIZE, INTERRUPT = int(sys.argv[1]), 0x4206, 0x4207
-            for request in SEIZE, INTERRUPT: assert ctypes.CDLL(None).ptrace(request, thread, 0, 0) == 0
-            while os.WIFSTOPPED(os.waitpid(thread, 0)[1]): pass
+            threads, SEIZE, INTERRUPT = [int(id) for id in sys.argv[1:]], 0x4206, 0x4207
+            for thread in threads:
+                for request in SEIZE, INTERRUPT: assert ctypes.CDLL(None).ptrace(request, thread, 0, 0) == 0
+            while os.WIFSTOPPED(os.waitpid(threads[0], 0)[1]): pass
             END
             done
             for n in 1 2 3 4; do

@@ -29,7 +29,7 @@ import Utilities
         try Bootstrap(directory: directory, controllers: [.init(id: 1, address: "127.0.0.1:1")]).write()
         var configuration = try AgentConfiguration.load(path: "\(directory)/1/holdfastd.json")
         configuration.listen = HostAndPort(host: "127.0.0.1", port: 0)
-        let agent = try await Agent(configuration: configuration, logger: Self.silent)
+        let agent = try await ControllerAgent(configuration: configuration, logger: Self.silent)
         let registry = MetricRegistry(prefix: "test_")
         let (started, continuation) = AsyncStream.makeStream(of: Services.self)
         let plugin = Manifold("plugin", needs: .leadership, .leases, .topics, .metrics) {
@@ -40,7 +40,7 @@ import Utilities
         try await agent.engine.install(Manifold.pluginServices(metrics: registry.factory) + [plugin])
         let running = Task {
             defer { continuation.finish() }
-            try await agent.run()
+            try await agent.engine.run()
         }
         defer { agent.engine.shutdown() }
         try await body(try #require(await started.first { _ in true }), registry)

@@ -1,5 +1,6 @@
 import ClusterIdentity
 import Foundation
+import JSON
 import MetricsClient
 import RPC
 import TestSupport

@@ -1,6 +1,7 @@
 import ClusterIdentity
 import Foundation
 import HoldfastAgent
+import JSON
 import RPC
 import TestSupport
 import Testing

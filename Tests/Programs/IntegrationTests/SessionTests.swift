@@ -1,4 +1,5 @@
 import HoldfastClient
+import JSON
 import RPC
 import TestSupport
 import Testing

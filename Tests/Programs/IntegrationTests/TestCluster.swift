@@ -2,6 +2,7 @@ import ClusterIdentity
 import Foundation
 import HoldfastAgent
 import HoldfastClient
+import JSON
 import MetricsClient
 import NIOPosix
 import NIOSSL

@@ -1,4 +1,5 @@
 import CProcess
+import CommandLineSupport
 import Dispatch
 import FoundationEssentials
 import Glibc

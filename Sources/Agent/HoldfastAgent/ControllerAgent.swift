@@ -1,6 +1,7 @@
 import APIServerManifold
 import DataDirectoryManifold
 package import DependencyEngine
+import EngineAgent
 import EnginePlugins
 import Glibc
 import GlobalClockUpdaterManifold
@@ -19,26 +20,23 @@ import OverviewManifold
 import PeerLinksManifold
 import Prometheus
 import RaftManifold
-import ServiceLifecycle
-import ServiceNotifierManifold
 import Systemd
 import Utilities
 
-/// One controller. It consists of an engine, which runs all workers, and a Unix socket for commands to the engine.
-package struct Agent: Service {
+/// One controller. It consists of an engine with all workers, and their configuration.
+package struct ControllerAgent: Sendable {
     package let engine: Engine
-    private let configuration: Watched<AgentConfiguration>
+    let configuration: Watched<AgentConfiguration>
     private let setConfiguration: Watched<AgentConfiguration>.Setter
     private let setPluginSettings: Watched<PluginSettings>.Setter
-    private let setReloadError: Watched<String?>.Setter
-    private let socket: EngineSocket
-    private let group: MultiThreadedEventLoopGroup
+    let control: EngineControl
+    let group: MultiThreadedEventLoopGroup
 
-    /// Installs the manifolds of all workers, and loads the plugins. The workers start when `run` is called.
+    /// Installs the manifolds of all workers, and loads the plugins. The workers start when the engine runs.
     ///
     /// - Parameters:
     ///   - droppedLogLines: returns how many lines the log has dropped, for a metric.
-    ///   - group: the event loops of the API server and the engine socket. Raft runs on its own event loop.
+    ///   - group: the event loops of the API server. Raft runs on its own event loop.
     package init(
         configuration: AgentConfiguration,
         logger: Logger,
@@ -52,18 +50,17 @@ package struct Agent: Service {
         }
         (self.configuration, self.setConfiguration) = Watched.make(configuration)
         self.group = group
-        let metrics = MetricRegistry(prefix: "holdfast_", helps: Self.engineMetrics)
+        let metrics = MetricRegistry(prefix: "holdfast_", helps: AgentProcess.engineMetrics)
         self.engine = Engine(logger: logger, metrics: metrics.factory)
         let plugins = AgentPlugins()
-        let access = EngineOperator(engine: self.engine, faultInjection: configuration.faultInjection, plugins: plugins)
-        self.socket = EngineSocket(path: "\(configuration.dataDirectory)/engine.socket", access: access, logger: logger)
-        let (reloadError, setReloadError) = Watched<String?>.make(nil)
-        self.setReloadError = setReloadError
+        var control = EngineControl(self.engine)
+        control.faultInjection = configuration.faultInjection
+        control.moreMethods["Plugins"] = { plugins.report }
+        self.control = control
         var manifolds = Self.manifolds(
             self.configuration,
-            reloadError: reloadError,
             droppedLogLines: droppedLogLines,
-            engine: access,
+            control: control,
             metrics: metrics,
             group: group
         )
@@ -78,9 +75,8 @@ package struct Agent: Service {
     /// Returns the agent's own manifolds, without those of plugins. docs/architecture.md describes how to add one.
     private static func manifolds(
         _ watched: Watched<AgentConfiguration>,
-        reloadError: Watched<String?>,
         droppedLogLines: @escaping @Sendable () -> Int,
-        engine: EngineOperator,
+        control: EngineControl,
         metrics: MetricRegistry,
         group: MultiThreadedEventLoopGroup
     ) -> [Manifold] {
@@ -89,7 +85,7 @@ package struct Agent: Service {
             host: configuration.listen.host,
             port: configuration.listen.port,
             group: group,
-            engine: engine,
+            engine: EngineControl.Access(control: control),
             version: programVersion
         )
         api.faultInjection = configuration.faultInjection
@@ -128,22 +124,9 @@ package struct Agent: Service {
             .apiServer(api),
             .metrics(registry: metrics, version: programVersion),
             .healthMonitor(droppedLogLines: droppedLogLines),
-            .overview { await engine.engine.report() },
-            .serviceNotifier(apiLoops: [group], reloadError: reloadError),
+            .overview { await control.engine.report() },
         ]
     }
-
-    /// Descriptions of the metrics that the engine reports.
-    private static let engineMetrics = [
-        "engine_starts": "Starts of a worker.",
-        "engine_failures": "Failures of a worker.",
-        "engine_bounces": "Restarts of a worker without a failure.",
-        "engine_abandoned": "Instances of a worker that did not stop in time.",
-        "engine_state": "1 for the current state of a worker, 0 for its previous states.",
-        "engine_start_seconds": "The time that a worker's start function took.",
-        "engine_ready_seconds": "The time from calling a worker's start function until the worker was ready.",
-        "engine_stop_seconds": "The time from requesting a worker's stop until it had stopped.",
-    ]
 
     /// Applies the settings of `file` that can change while the agent runs. Returns the names of the changed settings
     /// that need a restart of the agent.
@@ -151,33 +134,20 @@ package struct Agent: Service {
         let (configuration, needsRestart) = self.configuration.current.reloaded(from: file)
         self.setConfiguration.set(configuration)
         self.setPluginSettings.set(configuration.pluginSettings)
-        self.setReloadError.set(nil)
         return needsRestart
     }
 
-    /// Shows the error in the status of the service until the next successful reload.
-    func reloadFailed(_ error: ConfigurationError) { self.setReloadError.set(error.description) }
+}
 
-    /// Runs until the agent is shut down or the task is cancelled. Throws if an error ends the engine before that.
-    package func run() async throws {
-        try await withThrowingTaskGroup(of: Void.self) { tasks in
-            tasks.addTask {
-                // The socket belongs to the agent that has locked the data directory.
-                try? await self.engine.ready(["data-directory"])
-                await self.socket.run(on: self.group)
+extension EngineControl {
+    /// Passes the API server's calls to the engine.
+    fileprivate struct Access: EngineAccess {
+        let control: EngineControl
+
+        func call(_ method: String, parameters: [UInt8]) async throws(EngineAccessError) -> [UInt8] {
+            do { return try await self.control.call(method, parameters: parameters) } catch {
+                throw EngineAccessError(code: error.code, message: error.message)
             }
-            tasks.addTask { await self.notifyServiceManagerOfStop() }
-            // End the other tasks only after the engine has stopped, so that the socket can be used until then.
-            defer { tasks.cancelAll() }
-            try await self.engine.run()
-        }
-    }
-
-    private func notifyServiceManagerOfStop() async {
-        for await event in self.engine.observe() where event.engineState == .draining || event.engineState == .stopping
-        {
-            ServiceNotifier().notify(.stopping, .status(""))
-            return
         }
     }
 }

@@ -1,0 +1,83 @@
+import AgentCommands
+import ArgumentParser
+import CommandLineSupport
+import HoldfastClient
+import JSON
+
+/// Selects the controller whose engine executes a command.
+struct ControllerAddress: EngineAddress {
+    typealias Unit = ControllerUnit
+
+    static var moreCommands: [any ParsableCommand.Type] { [EnginePlugins.self] }
+
+    @Option(help: "The id or the address of a controller. (default: the leader)")
+    var controller: String?
+
+    @Option(help: "The path of a controller's engine.socket, which works even without the API server.")
+    var socket: String?
+
+    func validate() throws {
+        guard self.controller == nil || self.socket == nil else {
+            throw ValidationError("use --controller or --socket, not both")
+        }
+    }
+
+    func call(_ method: String, _ params: [String: String]) async throws -> (result: [UInt8], address: String?) {
+        if let socket = self.socket { return (try await callEngine(at: socket, method, params), socket) }
+        return try await withClient { client in
+            let connection = try await self.connect(client)
+            let response = try await connection.call(
+                facade: "Engine",
+                version: 1,
+                method: method,
+                params: JSONValue(params)
+            )
+            return (response.serialized, connection.address)
+        }
+    }
+
+    private func connect(_ client: LeaseClient) async throws -> ControllerConnection {
+        if let controller = self.controller { return try await client.controller(controller) }
+        do { return try await client.leader() } catch let error as LeaseClientError where error.code == .unreachable {
+            throw CommandError("\(error.message): use --controller or --socket to choose a controller")
+        }
+    }
+}
+
+struct ControllerUnit: JournalUnit {
+    static let program = "holdfastd"
+
+    @Option(help: "Show only the controller with this id. (default: all on this host)")
+    var controller: UInt64?
+
+    var unit: String? { self.controller.map { "holdfastd@\($0).service" } }
+}
+
+struct EnginePlugins: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "plugins",
+        abstract: "List the plugins, and why some of them were not loaded."
+    )
+
+    @OptionGroup var address: ControllerAddress
+    @OptionGroup var output: OutputOptions
+
+    func execute() async throws -> Int32 {
+        let (result, address) = try await self.address.call("Plugins", [:])
+        let plugins = try JSONValue.parse(result)
+        try self.output.print(plugins, text: "\(address ?? "")\n\(Self.text(plugins))")
+        return ExitStatus.success
+    }
+
+    private static func text(_ plugins: JSONValue) -> String {
+        guard let directory = plugins["directory"]?.string else { return "no plugin directory is configured" }
+        let loaded = (plugins["loaded"]?.array ?? []).map { plugin in
+            let workers = plugin["manifolds"]?.array?.compactMap(\.string) ?? []
+            return [plugin["name"]?.string ?? "", "loaded", workers.joined(separator: ", ")]
+        }
+        let refused = (plugins["refused"]?.array ?? []).map { plugin in
+            [plugin["name"]?.string ?? "", "refused", plugin["reason"]?.string ?? ""]
+        }
+        return "\(directory)\n" + Terminal.table(["PLUGIN", "STATE", "WORKERS OR REASON"], loaded + refused)
+    }
+}
