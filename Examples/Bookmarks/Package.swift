@@ -10,7 +10,7 @@ let package = Package(
     name: "bookmarks",
     platforms: [.macOS(.v15)],
     dependencies: [
-        .package(name: "holdfast", path: "../..", traits: []),
+        .package(name: "holdfast", path: "../..", traits: ["EngineAgent"]),
         // `traits: []` disables optional features, so that there is less to build.
         .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
         .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
@@ -22,14 +22,12 @@ let package = Package(
         .executableTarget(
             name: "Bookmarks",
             dependencies: [
-                .product(name: "DependencyEngine", package: "holdfast"),
-                .product(name: "DependencyEngineTools", package: "holdfast"),
+                .product(name: "EngineAgent", package: "holdfast"),
                 .product(name: "GRDB", package: "GRDB.swift"),
                 .product(name: "Hummingbird", package: "hummingbird"),
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
-                .product(name: "UnixSignals", package: "swift-service-lifecycle"),
             ],
             swiftSettings: settings
         ),

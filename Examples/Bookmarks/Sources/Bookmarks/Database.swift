@@ -1,4 +1,5 @@
 import DependencyEngine
+import EngineAgent
 import GRDB
 
 struct Bookmark: Codable, Sendable, Equatable, FetchableRecord, MutablePersistableRecord {
@@ -55,8 +56,8 @@ extension Input where Self == Resource<BookmarkStore> {
 
 extension Manifold {
     /// Opens the database. It is closed after all manifolds that use it have stopped.
-    static var database: Manifold {
-        Manifold(.database, needs: .databaseSettings) { settings in
+    static func database(_ settings: Setting<Configuration.Database>) -> Manifold {
+        Manifold(.database, needs: settings) { settings in
             DatabaseWorker(store: try BookmarkStore(DatabaseQueue(path: settings.path)))
         } provides: {
             $0.store

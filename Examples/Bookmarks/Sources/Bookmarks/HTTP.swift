@@ -1,5 +1,5 @@
 import DependencyEngine
-import DependencyEngineTools
+import EngineAgent
 import Hummingbird
 import Logging
 import NIOCore
@@ -12,9 +12,9 @@ extension Input where Self == Resource<Int> {
 
 extension Manifold {
     /// The HTTP server, which is ready when its port is bound. The first closure creates a new server for each start.
-    static var http: Manifold {
-        .service(.http, needs: .httpSettings, .database, .engine) { settings, store, engine in
-            HTTPServer(settings, makeRouter(store, engine))
+    static func http(_ settings: Setting<Configuration.HTTP>) -> Manifold {
+        .service(.http, needs: settings, .database) { settings, store in
+            HTTPServer(settings, makeRouter(store))
         } provides: {
             $0.port.current
         }
@@ -33,9 +33,9 @@ struct HTTPServer: Service {
         self.port = port
         self.application = Application(
             router: router,
-            configuration: ApplicationConfiguration(address: .hostname(settings.host, port: settings.port)),
+            configuration: ApplicationConfiguration(address: .hostname(settings.host, port: Int(settings.port))),
             onServerRunning: { channel in
-                setter.set(channel.localAddress?.port ?? settings.port)
+                setter.set(channel.localAddress?.port ?? 0)
                 WorkerContext.current?.ready()
             },
             logger: Logger.current
@@ -49,7 +49,7 @@ struct HTTPServer: Service {
 
 extension Bookmark: ResponseEncodable {}
 
-func makeRouter(_ store: BookmarkStore, _ engine: Engine) -> Router<BasicRequestContext> {
+func makeRouter(_ store: BookmarkStore) -> Router<BasicRequestContext> {
     let router = Router()
     router.get("bookmarks") { _, _ in
         try await store.all()
@@ -57,18 +57,6 @@ func makeRouter(_ store: BookmarkStore, _ engine: Engine) -> Router<BasicRequest
     router.post("bookmarks") { request, context in
         let bookmark = try await request.decode(as: Bookmark.self, context: context)
         return EditedResponse(status: .created, response: try await store.add(bookmark))
-    }
-    // These two routes show the state of the engine. `why` explains the state of one manifold, and `graph` draws all of
-    // them.
-    router.get("why/:name") { _, context in
-        do {
-            return try await engine.why(context.parameters.require("name")).text + "\n"
-        } catch let error as EngineError {
-            throw HTTPError(.notFound, message: "\(error)")
-        }
-    }
-    router.get("graph") { _, _ in
-        await engine.graph(.mermaid)
     }
     return router
 }

@@ -1,9 +1,10 @@
 import DependencyEngine
+import EngineAgent
 import Logging
 
 extension Manifold {
-    static var tidier: Manifold {
-        Manifold("tidier", needs: .tidierSettings, .database) { settings, store in
+    static func tidier(_ settings: Setting<Configuration.Tidier>) -> Manifold {
+        Manifold("tidier", needs: settings, .database) { settings, store in
             Tidier(store: store, interval: .seconds(settings.seconds))
         }
     }

@@ -1,5 +1,6 @@
 import DependencyEngine
 import DependencyEngineTesting
+import EngineAgent
 import Foundation
 import Testing
 
@@ -14,20 +15,18 @@ import class GRDB.DatabaseQueue
 /// All manifolds of the server, with a database in memory, a free port, and a configuration that the test can change.
 private struct Fixture {
     let store: BookmarkStore
-    let setter: Watched<Configuration>.Setter
+    let reload: @Sendable (Configuration) async -> [String]
     /// The port of the server, or 0 until the manifold `client` starts.
     let port: Watched<Int>
     let graph: Graph
 
-    init() throws {
-        var configuration = Configuration()
-        configuration.http.port = 0
-        let (watched, setter) = Watched.make(configuration)
+    init(port: UInt16 = 0) throws {
+        let (settings, reload) = Setting.make(Configuration(http: .init(port: port)))
         let (port, portSetter) = Watched.make(0)
-        self.setter = setter
+        self.reload = reload
         self.port = port
         self.store = try BookmarkStore(DatabaseQueue())
-        self.graph = try Graph.bookmarks(watching: .constant(.configuration, watched))
+        self.graph = try Bookmarks.graph(settings)
             .replacing(.database, with: self.store)
             .adding {
                 Manifold("client", needs: .http) { port in
@@ -69,17 +68,14 @@ private struct Fixture {
         let fixture = try Fixture()
         try await withEngine(fixture.graph.manifolds, clock: ManualClock()) { engine, _ in
             try await engine.ready(["http", "tidier"])
-            fixture.setter.update { $0.tidier.seconds = 5 }
-            try await until(engine) { $0["tidier"]?.generation == 2 && $0["tidier"]?.state == .ready }
-            #expect(await engine.report()["http"]?.generation == 1)
-            fixture.setter.update { $0.http.host = "localhost" }
-            try await until(engine) { $0["http"]?.generation == 2 && $0["http"]?.state == .ready }
-            #expect(await engine.report()["tidier"]?.generation == 2)
-            #expect(await engine.report()["database"]?.generation == 1)
+            var changed = Configuration(http: .init(port: 0), tidier: .init(seconds: 5))
+            #expect(await fixture.reload(changed) == ["tidier"])
+            changed.http.host = "localhost"
+            #expect(await fixture.reload(changed) == ["http"])
         }
     }
 
-    @Test("bookmarks can be added and listed over HTTP, and /why explains the state of a manifold")
+    @Test("bookmarks can be added and listed over HTTP")
     func requests() async throws {
         let fixture = try Fixture()
         try await withEngine(fixture.graph.manifolds, clock: ManualClock()) { engine, _ in
@@ -87,11 +83,6 @@ private struct Fixture {
             let added = try await fixture.request("bookmarks", body: #"{"url": "https://swift.org", "title": "Swift"}"#)
             #expect(added.status == 201)
             #expect(try await fixture.request("bookmarks").text.contains("swift.org"))
-
-            try await engine.park("tidier")
-            try await until(engine) { $0["tidier"]?.state == .parked }
-            #expect(try await fixture.request("why/tidier").text.contains("tidier: parked: parked on request"))
-            #expect(try await fixture.request("why/unknown").status == 404)
         }
     }
 
@@ -100,8 +91,7 @@ private struct Fixture {
         let first = try Fixture()
         try await withEngine(first.graph.manifolds, clock: ManualClock()) { engine, _ in
             try await engine.ready(["client"])
-            let second = try Fixture()
-            second.setter.update { $0.http.port = first.port.current }
+            let second = try Fixture(port: UInt16(first.port.current))
             try await withEngine(second.graph.manifolds, clock: ManualClock()) { engine, _ in
                 try await until(engine) { $0["http"]?.state == .backingOff }
                 let why = try await engine.why("client").text
