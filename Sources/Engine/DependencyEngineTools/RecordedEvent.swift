@@ -284,9 +284,10 @@ struct RecordedManifold: Codable, Sendable, Hashable {
     var drainDeadline: RecordedTime?
     var releasesInputs: Bool?
     var nested: Bool?
+    var parked: String?
 
     enum CodingKeys: String, CodingKey {
-        case name, site, type, edges, joins, collects, policy, nested
+        case name, site, type, edges, joins, collects, policy, nested, parked
         case isSignalled = "signalled"
         case isProbed = "probed"
         case readyWithin = "ready-within"
@@ -321,7 +322,8 @@ extension RecordedManifold {
             startDeadline: manifold.startDeadline.map { RecordedTime($0) },
             drainDeadline: manifold.drainDeadline.map { RecordedTime($0) },
             releasesInputs: manifold.releasesInputs ? true : nil,
-            nested: manifold.isNested ? true : nil
+            nested: manifold.isNested ? true : nil,
+            parked: manifold.parkReason
         )
     }
 
@@ -345,6 +347,7 @@ extension RecordedManifold {
         manifold.drainDeadline = self.drainDeadline?.duration
         manifold.releasesInputs = self.releasesInputs == true
         manifold.isNested = self.nested == true
+        manifold.parkReason = self.parked
         return manifold
     }
 

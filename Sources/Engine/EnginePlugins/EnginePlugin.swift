@@ -12,7 +12,7 @@ public import Logging
 /// }
 /// ```
 public protocol EnginePlugin {
-    /// Returns the plugin's manifolds. Called once, before the engine runs.
+    /// Returns the plugin's manifolds. Called when the plugin is added, which can happen while the engine runs.
     ///
     /// The method should return quickly and have no side effects, because the actual work belongs in the workers. If it
     /// throws an error, the plugin is rejected.

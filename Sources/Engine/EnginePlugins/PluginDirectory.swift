@@ -1,7 +1,7 @@
 #if canImport(Glibc)
-    import Glibc
+    package import Glibc
 #elseif canImport(Musl)
-    import Musl
+    package import Musl
 #endif
 
 /// A directory that contains plugins. Each file `*.so` is a plugin, except hidden files and files in subdirectories.
@@ -24,7 +24,7 @@ public struct PluginDirectory: Sendable, Hashable {
 
     /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a
     /// directory, or if another user can change its content or replace it.
-    func resolved() throws(PluginDirectoryError) -> PluginDirectory {
+    package func resolved() throws(PluginDirectoryError) -> PluginDirectory {
         guard let real = realpath(self.path, nil) else {
             throw errno == ENOENT ? .missing(path: self.path) : .unreadable(path: self.path, errno: errno)
         }
@@ -35,7 +35,7 @@ public struct PluginDirectory: Sendable, Hashable {
         return resolved
     }
 
-    func list() throws(PluginDirectoryError) -> [String] {
+    package func list(suffixes: [String] = [".so"]) throws(PluginDirectoryError) -> [String] {
         guard let directory = opendir(self.path) else { throw .unreadable(path: self.path, errno: errno) }
         defer { closedir(directory) }
         var names: [String] = []
@@ -43,7 +43,7 @@ public struct PluginDirectory: Sendable, Hashable {
             let name = withUnsafePointer(to: &entry.pointee.d_name) {
                 $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
             }
-            guard name.hasSuffix(".so"), !name.hasPrefix(".") else { continue }
+            guard suffixes.contains(where: name.hasSuffix), !name.hasPrefix(".") else { continue }
             names.append(name)
             guard names.count <= Self.largestCount else { throw .tooMany(path: self.path, limit: Self.largestCount) }
         }
@@ -74,7 +74,7 @@ public struct PluginDirectory: Sendable, Hashable {
 extension stat {
     /// Describes why other users can change the file, for example because of its permissions. Nil if only the current
     /// user and root can change it.
-    fileprivate var writableByOthers: String? {
+    package var writableByOthers: String? {
         if self.st_uid != 0, self.st_uid != geteuid() { return "belongs to user \(self.st_uid)" }
         if self.st_mode & S_IWOTH != 0 { return "is writable by all users" }
         if self.st_mode & S_IWGRP != 0 { return "is writable by group \(self.st_gid)" }
@@ -114,54 +114,37 @@ public enum PluginDirectoryError: Error, Sendable, Hashable, CustomStringConvert
     }
 }
 
-/// An open plugin file, which is examined before any of its code runs.
-final class PluginFile {
-    let size: Int
-    private let descriptor: Int32
+/// The content of a plugin's file. The loader uses only this copy, so the file can change at any time.
+package struct PluginFile: Sendable {
+    package let name: String
+    package let path: String
+    package let bytes: [UInt8]
+    /// Identifies the content (FNV-1a).
+    package let checksum: UInt64
 
-    /// Opens the file. Throws an error if this fails, if the file is not a regular one or is too large, or if other
-    /// users can change it.
-    init(path: String, largest: Int) throws(PluginFileError) {
-        let descriptor = open(path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK)
-        guard descriptor >= 0 else {
-            throw PluginFileError(errno == ELOOP ? .notAFile : .unreadable(String(cString: strerror(errno))))
+    /// Reads the file. Throws an error if this fails, if the file is not a regular one or is too large, or if other users can change it.
+    package init(_ name: String, in directory: PluginDirectory, largest: Int = PluginLoader.largestFile)
+        throws(PluginRejection)
+    {
+        func rejection(_ reason: PluginRejection.Reason) -> PluginRejection {
+            PluginRejection(plugin: name, reason: reason)
         }
-        self.descriptor = descriptor
+        (self.name, self.path) = (name, "\(directory.path)/\(name)")
+        let descriptor = open(self.path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK)
+        defer { close(descriptor) }
         var status = stat()
-        guard fstat(descriptor, &status) == 0 else {
-            self.size = 0
-            throw PluginFileError(.unreadable(String(cString: strerror(errno))))
+        guard descriptor >= 0, fstat(descriptor, &status) == 0 else {
+            throw rejection(errno == ELOOP ? .notAFile : .unreadable(String(cString: strerror(errno))))
         }
-        self.size = Int(status.st_size)
-        guard status.st_mode & S_IFMT == S_IFREG else { throw PluginFileError(.notAFile) }
-        if let problem = status.writableByOthers { throw PluginFileError(.writableByOthers(problem)) }
-        guard self.size <= largest else { throw PluginFileError(.tooLarge(bytes: self.size, limit: largest)) }
-    }
-
-    deinit {
-        close(self.descriptor)
-    }
-
-    /// The content of the file. Each part is read only when it is needed.
-    var bytes: ElfBytes {
-        ElfBytes(count: self.size) { range in
-            var bytes = [UInt8](repeating: 0, count: range.count)
-            var filled = 0
-            while filled < bytes.count {
-                let count = bytes.withUnsafeMutableBytes { buffer in
-                    pread(
-                        self.descriptor,
-                        buffer.baseAddress.map { $0 + filled },
-                        buffer.count - filled,
-                        range.lowerBound + filled
-                    )
-                }
-                if count < 0, errno == EINTR { continue }
-                guard count > 0 else { return nil }
-                filled += count
-            }
-            return bytes
+        guard status.st_mode & S_IFMT == S_IFREG else { throw rejection(.notAFile) }
+        if let problem = status.writableByOthers { throw rejection(.writableByOthers(problem)) }
+        guard status.st_size <= largest else { throw rejection(.tooLarge(bytes: Int(status.st_size), limit: largest)) }
+        var bytes = [UInt8](repeating: 0, count: Int(status.st_size))
+        guard read(descriptor, &bytes, bytes.count) == bytes.count else {
+            throw rejection(.unreadable("it ends too early"))
         }
+        self.bytes = bytes
+        self.checksum = bytes.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
     }
 }
 

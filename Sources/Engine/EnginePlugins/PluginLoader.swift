@@ -1,5 +1,7 @@
+import CCrash
 public import DependencyEngine
 public import Logging
+import Utilities
 
 #if canImport(Glibc)
     import Glibc
@@ -28,13 +30,15 @@ public struct PluginLoadResult: Sendable {
 /// Loads the plugins of a directory. Before any code of a plugin runs, its file is checked. A rejected plugin does not
 /// affect the others.
 ///
-/// Use it once, before the engine runs. Loading runs the initialisers and the entry point of each plugin on the current
+/// Loading runs the initialisers and the entry point of each plugin on the current
 /// thread. Plugins are never unloaded.
 public struct PluginLoader: Sendable {
     /// The program that loads the plugins.
     public let host: PluginHost
     private let logger: Logger
     private let settings: Watched<PluginSettings>
+    /// The checksum and the private copy of each file that was loaded.
+    private let copies = Locked<[String: (checksum: UInt64, path: String)]>([:])
 
     /// The maximum size of a plugin's file, in bytes.
     public static let largestFile = 256 << 20
@@ -72,7 +76,7 @@ public struct PluginLoader: Sendable {
         for manifold in graph.manifolds { names[manifold.name] = "this program (\(manifold.site))" }
         for name in try directory.list() {
             do throws(PluginRejection) {
-                let plugin = try self.load(name, in: directory, names: names)
+                let plugin = try self.load(PluginFile(name, in: directory), names: names)
                 for manifold in plugin.graph.manifolds { names[manifold.name] = "plugin \(name) (\(manifold.site))" }
                 outcome.plugins.append(plugin)
                 self.logger.info(
@@ -87,22 +91,15 @@ public struct PluginLoader: Sendable {
         return outcome
     }
 
-    private func load(
-        _ name: String,
-        in directory: PluginDirectory,
-        names: [String: String]
-    ) throws(PluginRejection) -> Plugin {
-        let path = "\(directory.path)/\(name)"
-        let graph: Graph
-        do throws(PluginFileError) {
-            let file = try PluginFile(path: path, largest: Self.largestFile)
-            if let reason = PluginInspection.rejection(of: file.bytes, for: self.host) { throw PluginFileError(reason) }
-            // This opens the file again by its path. That is safe, because only the current user and root can have
-            // changed the file since the inspection.
-            graph = try self.graph(of: try SharedObject(path: path), name: name, path: path)
-        } catch {
-            throw PluginRejection(plugin: name, reason: error.reason)
-        }
+    /// Whether code from a file with this name is in the process.
+    package func hasLoaded(_ name: String) -> Bool { self.copies.withLock { $0[name] != nil } }
+
+    /// Loads one plugin. `names` says for each existing manifold where it is declared.
+    package func load(_ file: PluginFile, names: [String: String]) throws(PluginRejection) -> Plugin {
+        let (name, path) = (file.name, file.path)
+        let graph = try attributingCrashes(to: name) {
+            Result { () throws(PluginFileError) in try self.graph(of: self.open(file), name: name, path: path) }
+        }.mapError { PluginRejection(plugin: name, reason: $0.reason) }.get()
         var names = names
         for manifold in graph.manifolds {
             if let owner = names.updateValue("itself (\(manifold.site))", forKey: manifold.name) {
@@ -110,6 +107,27 @@ public struct PluginLoader: Sendable {
             }
         }
         return Plugin(name: name, path: path, graph: graph)
+    }
+
+    /// Loads a private copy of the file. The process would crash if somebody overwrote a file that it has loaded.
+    private func open(_ file: PluginFile) throws(PluginFileError) -> SharedObject {
+        let bytes = ElfBytes(file.bytes)
+        if let reason = PluginInspection.rejection(of: bytes, for: self.host) { throw PluginFileError(reason) }
+        let segments = (try? ElfImage(bytes).segments) ?? []
+        guard segments.allSatisfy({ $0.offset <= bytes.count && $0.fileSize <= UInt64(bytes.count) - $0.offset }) else {
+            throw PluginFileError(.notAPlugin("it is incomplete"))
+        }
+        if let copy = self.copies.withLock({ $0[file.name] }) {
+            guard copy.checksum == file.checksum else { throw PluginFileError(.needsRestart) }
+            return try SharedObject(path: copy.path)
+        }
+        let object = try SharedObject(copying: file)
+        self.logger.info("backtraces show the plugin \(file.name) as \(object.path)")
+        self.copies.withLock { $0[file.name] = (file.checksum, object.path) }
+        if let entry = object.address(of: PluginEntry.symbol), let base = SharedObject.containing(entry)?.base {
+            holdfast_add_plugin(file.name, base, UInt(segments.map { $0.address &+ $0.fileSize }.max() ?? 0))
+        }
+        return object
     }
 
     private func graph(of object: SharedObject, name: String, path: String) throws(PluginFileError) -> Graph {
@@ -125,7 +143,7 @@ public struct PluginLoader: Sendable {
         guard let entry = object.address(of: PluginEntry.symbol) else { throw PluginFileError(.noEntry) }
         let context = PluginContext(name: name, path: path, logger: self.logger, settings: self.settings)
         switch PluginEntry.call(unsafeBitCast(entry, to: PluginEntry.Function.self), context) {
-        case .success(let graph)?: return Graph(graph.manifolds.map { $0.origin(name) })
+        case .success(let graph)?: return Graph(graph.manifolds.map { $0.origin(name).quarantinable() })
         case .failure(let error)?: throw PluginFileError(.entryFailed("\(error)"))
         case nil: throw PluginFileError(.entryFailed("its entry point returned nothing"))
         }
@@ -148,6 +166,7 @@ extension Engine {
 
 /// A shared object that was loaded into this process. It is never unloaded, because that is not safe with Swift code.
 struct SharedObject {
+    let path: String
     private let handle: UnsafeMutableRawPointer
 
     /// Loads the object, which runs its initialisers.
@@ -159,7 +178,26 @@ struct SharedObject {
         guard let handle = dlopen(path, RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE) else {
             throw PluginFileError(.notLoaded(dlerror().map { String(cString: $0) } ?? "no reason was given"))
         }
-        self.handle = handle
+        (self.path, self.handle) = (path, handle)
+    }
+
+    /// Loads the object from a file in memory, which also works if all writable file systems forbid code.
+    init(copying file: PluginFile) throws(PluginFileError) {
+        // Swift's module of the C library does not contain `memfd_create`.
+        typealias Function = @convention(c) (UnsafePointer<CChar>, UInt32) -> Int32
+        let closeOnExec: UInt32 = 1
+        let descriptor =
+            dlsym(nil, "memfd_create").map { unsafeBitCast($0, to: Function.self)(file.name, closeOnExec) } ?? -1
+        do throws(PluginFileError) {
+            guard descriptor >= 0, write(descriptor, file.bytes, file.bytes.count) == file.bytes.count else {
+                throw PluginFileError(.notLoaded("cannot copy it: \(String(cString: strerror(errno)))"))
+            }
+            // The descriptor stays open, because the system identifies loaded objects by their paths.
+            try self.init(path: "/proc/self/fd/\(descriptor)")
+        } catch {
+            close(descriptor)
+            throw error
+        }
     }
 
     /// The address of a symbol in this object or in a library that was loaded with it.

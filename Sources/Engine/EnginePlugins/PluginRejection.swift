@@ -37,6 +37,8 @@ public struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertibl
         case nameTaken(manifold: String, by: String)
         /// The engine has rejected the manifolds of the plugin. See `InstallError`.
         case notInstalled(InstallError)
+        /// Another version of the plugin is already loaded, and cannot be unloaded.
+        case needsRestart
     }
 
     /// The plugin's file name.
@@ -56,12 +58,13 @@ public struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertibl
         let problem =
             switch self.reason {
             case .unreadable(let why): "cannot be read (\(why)): check its permissions"
-            case .notAFile: "is not a regular file: replace it with the shared object itself"
+            case .notAFile: "is not a regular file: replace it with the file itself"
             case .writableByOthers(let problem):
                 "\(problem), so other users could run code in this program: "
                     + "change its owner to root and run chmod go-w on it"
-            case .tooLarge(let bytes, let limit): "has \(bytes) bytes, but the limit is \(limit): strip it"
+            case .tooLarge(let bytes, let limit): "has \(bytes) bytes, but the limit is \(limit): make it smaller"
             case .notAPlugin(let why): "cannot be used on this machine: \(why); \(rebuild)"
+            case .needsRestart: "has changed since it was loaded: restart this program to use the new version"
             case .noStamp: "has no stamp that identifies its build: \(rebuild)"
             case .otherEngine(let built, let here):
                 "was built for engine \(built), but this is engine \(here): \(rebuild)"

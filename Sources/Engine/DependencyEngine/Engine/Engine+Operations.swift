@@ -151,6 +151,15 @@ extension Engine {
         }
     }
 
+    /// Sets `parkReason` for all manifolds that are installed later, including nested ones.
+    package func parkOnInstall(_ reason: @escaping @Sendable (_ path: String, _ origin: String?) -> String?) {
+        self.parkReason = reason
+    }
+
+    package func isQuarantinable(_ path: String) throws(EngineError) -> Bool {
+        try self.withManifold(path) { $0.machine.nodes[$1].manifold?.isQuarantinable == true }
+    }
+
     /// Classifies an error. This does not run on the engine's actor, because `classify` is the user's code and may
     /// block.
     @concurrent private static func classify(

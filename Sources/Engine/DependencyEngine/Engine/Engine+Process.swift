@@ -1,3 +1,4 @@
+import CCrash
 import Logging
 import UnixSignals
 
@@ -14,6 +15,7 @@ extension Engine {
     /// After another signal at least a second later, workers stop without finishing their current work.
     ///
     /// The exit status is 0 after a clean shutdown. After a failed stop or an error that ends the engine, it is `EngineError.exitStatus`.
+    /// If a worker crashes the process, a line on standard error names it.
     ///
     /// To run the engine together with other services, use a `ServiceGroup` and call `exit` with
     /// `EngineError.exitStatus`.
@@ -29,6 +31,7 @@ extension Engine {
 
     /// - Parameter finish: called when the engine has ended. Returns the exit status.
     package nonisolated func runAndExit(_ finish: @escaping @Sendable (EngineError?) async -> Int32) async -> Never {
+        holdfast_attribute_crashes(nil)
         Task(executorPreference: Self.threads) {
             let signals = await UnixSignalsSequence(trapping: .sigterm, .sigint)
             Task.detached(executorPreference: Self.threads) {

@@ -50,6 +50,8 @@ public actor Engine: Service {
     var nested: [ManifoldID: Engine] = [:]
     /// Nested engines that have ended with abandoned workers.
     var endedNested: [(name: String, engine: Engine)] = []
+    /// Returns why a quarantinable manifold with this path and origin must be installed as parked. Must not block.
+    var parkReason: (@Sendable (String, String?) -> String?)?
     let metricsFactory: (any MetricsFactory)?
     /// The workers that need a task.
     let launches = AsyncStream.makeStream(of: WorkerHandle.self)
@@ -267,6 +269,13 @@ extension Engine {
 
     /// Removes and adds manifolds. All variants of `install` and `update` call this method.
     func change(removing removed: [String], installing manifolds: [Manifold]) throws(InstallError) {
+        var manifolds = manifolds
+        for index in manifolds.indices where manifolds[index].isQuarantinable {
+            manifolds[index].parkReason = self.parkReason?(
+                self.workerLog.pathPrefix + manifolds[index].name,
+                manifolds[index].origin
+            )
+        }
         let now = self.clock.elapsed
         try self.machine.update(removing: removed, installing: manifolds, now: now)
         let actions = self.machine.takeActions()

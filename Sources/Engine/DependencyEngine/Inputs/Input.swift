@@ -152,9 +152,12 @@ extension Output {
 }
 
 extension InputValues {
+    /// The manifold that starts.
+    package var manifold: Manifold { self.worker.manifold.value }
+
     /// Identifies the start for which these values are used.
     package var start: (engine: Engine, name: String, path: String, generation: Int) {
         let log = self.worker.log
-        return (self.engine, log.manifold, log.engine.pathPrefix + log.manifold, log.generation)
+        return (self.engine, log.manifold, log.path, log.generation)
     }
 }

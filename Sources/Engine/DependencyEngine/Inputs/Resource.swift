@@ -223,3 +223,14 @@ extension Input {
         AllInputs(resources: resources)
     }
 }
+
+/// Required inputs of any type, whose values the manifold does not receive.
+package struct NamedInputs: Input {
+    package let edges: [InputEdge]
+
+    package init(_ names: [String]) {
+        self.edges = names.map { InputEdge(name: $0, kind: .required, valueType: Self.self) }
+    }
+
+    package func received(from values: InputValues) {}
+}

@@ -104,7 +104,9 @@ extension EngineMachine {
     private static func check(_ edge: InputEdge, of user: SharedManifold, against provider: SharedManifold)
         throws(InstallError)
     {
-        guard ObjectIdentifier(edge.valueType) != ObjectIdentifier(provider.outputType) else { return }
+        guard ObjectIdentifier(edge.valueType) != ObjectIdentifier(provider.outputType),
+            edge.valueType != NamedInputs.self
+        else { return }
         throw .typeMismatch(
             name: provider.name,
             provided: "\(provider.outputType)",

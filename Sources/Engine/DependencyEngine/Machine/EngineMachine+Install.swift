@@ -101,6 +101,10 @@ extension EngineMachine {
         self.checkForMissingNames(of: id)
         self.report(.installed, id)
         self.checkStopTime(of: id)
+        if let reason = manifold.parkReason {
+            self.parkReasons[id] = reason
+            self.park(id)
+        }
         return id
     }
 
@@ -108,6 +112,7 @@ extension EngineMachine {
     /// name.
     mutating func remove(_ id: ManifoldID) {
         self.leaveGroups(id)
+        self.parkReasons[id] = nil
         self.removedIDs.append(id)
         self.obstacleCount += 1
         for input in self.nodes[id].inputs {

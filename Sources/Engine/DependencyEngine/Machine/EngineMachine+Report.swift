@@ -146,7 +146,7 @@ extension EngineMachine {
         case .down(.parkedByError(let reason)): return reason
         case .down(.failedTooOften):
             return "failed \(failures.inARow) times, last error: \(failures.lastError ?? "none")"
-        case .down(.parkedOnRequest): return "parked on request"
+        case .down(.parkedOnRequest): return self.parkReasons[id] ?? "parked on request"
         case .down(.finished): return "ended by itself"
         case .down(nil): return self.waitingText(id)
         }

@@ -215,7 +215,7 @@ extension EngineMachine {
     mutating func park(_ id: ManifoldID) {
         guard self.nodes[id].manifold != nil, self.nodes[id].hold != .parkedOnRequest else { return }
         self.endSettling(id)
-        self.report(.parked, id, reason: "on request")
+        self.report(.parked, id, reason: self.parkReasons[id] ?? "on request")
         self.requestStop(id, .parked)
         self.setHold(id, .parkedOnRequest)
         self.startDelayedDependents(id)
@@ -228,6 +228,7 @@ extension EngineMachine {
         let wasParked = self.nodes[id].hold != nil && self.nodes[id].retryAt == nil
         self.setHold(id, nil)
         if !self.nodes[id].isRunning { self.nodes[id].failures.forgetLatest() }
+        self.parkReasons[id] = nil
         if wasParked { self.report(.resumed, id) }
         self.startIfPossible(id)
     }

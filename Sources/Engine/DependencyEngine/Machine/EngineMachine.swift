@@ -38,6 +38,8 @@ package struct EngineMachine: Sendable {
     var shutdown = ShutdownProgress()
     /// The errors that end the engine, in the order in which they occurred.
     var fatalErrors: [FatalError] = []
+    /// See `Manifold.parkReason`. An entry is removed when its manifold is resumed.
+    var parkReasons: [ManifoldID: String] = [:]
     /// What went wrong during the shutdown, by the name of the manifold.
     var failedStops: [String: String] = [:]
     /// The time at which the current message is processed, as the duration since the engine was created.

@@ -210,7 +210,7 @@ extension Manifold {
         return Manifold(resource, site: site, edges: [], isProbed: false) { _ in wrap(ValueWorker(value: value)) }
     }
 
-    private init<Provided: Sendable>(
+    package init<Provided: Sendable>(
         _ resource: Resource<Provided>,
         site: String,
         edges: [InputEdge],
@@ -229,7 +229,7 @@ extension Manifold {
     }
 
     /// Returns a function that creates the `StartedWorker` for a worker.
-    private static func wrapper<W: Worker, Provided: Sendable>(
+    package static func wrapper<W: Worker, Provided: Sendable>(
         ready: (@Sendable @concurrent (W) async throws -> Void)?,
         provides: @escaping @Sendable (W) -> Provided
     ) -> @Sendable (W) -> StartedWorker {
@@ -250,7 +250,7 @@ extension Manifold {
         }
     }
 
-    private static func edges<each I: Input>(_ input: repeat each I) -> [InputEdge] {
+    package static func edges<each I: Input>(_ input: repeat each I) -> [InputEdge] {
         var edges: [InputEdge] = []
         for one in repeat each input { edges.append(contentsOf: one.edges) }
         return edges

@@ -5,7 +5,7 @@ public struct Manifold: Sendable {
     ///
     /// This is a class to save memory. The task of each worker stores several references to this object, and a
     /// reference is smaller than a copy of all closures.
-    final class StartedWorker: Sendable {
+    package final class StartedWorker: Sendable {
         let worker: any Worker
         /// Returns the value that the worker provides to other manifolds. Called when the worker is ready.
         let output: @Sendable () -> any Output
@@ -53,7 +53,16 @@ public struct Manifold: Sendable {
     var hasProbe = false
     /// Whether the worker is an engine; see `nested`.
     package var isNested = false
-    var liveness: Liveness?
+    package var liveness: Liveness?
+    /// Whether the manifold was declared with `quarantinable()`.
+    package var isQuarantinable = false
+    /// If this is set, the manifold is installed as parked.
+    package var parkReason: String?
+
+    /// Returns a copy that an agent parks if it keeps crashing the process, and that stays parked when the agent restarts.
+    ///
+    /// Use this for workers that the agent can do without. It is the default for plugins, and has no effect without the library `EngineAgent`.
+    public func quarantinable() -> Manifold { self.with(\.isQuarantinable, true) }
 
     /// Returns a copy whose worker is restarted if it gets stuck. By default, the engine does not check this.
     public func liveness(_ liveness: Liveness) -> Manifold { self.with(\.liveness, liveness) }

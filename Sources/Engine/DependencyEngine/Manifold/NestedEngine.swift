@@ -166,6 +166,7 @@ extension Engine {
             pathPrefix: "\(path)/",
             ancestors: self.ancestors + [(self.events, self.workerLog.pathPrefix)]
         )
+        inner.assumeIsolated { [parkReason] in $0.parkReason = parkReason }
         if self.slots[worker.id].handle === worker { self.nested[worker.id] = inner }
         return inner
     }

@@ -1,3 +1,4 @@
+import CCrash
 import DequeModule
 import Dispatch
 import Utilities
@@ -98,10 +99,14 @@ final class WorkerThreads: TaskExecutor {
 
     private func run(_ activity: Activity) {
         let hasStarted = startThread(name: "workers") {
+            holdfast_add_signal_stack()
+            defer { holdfast_remove_signal_stack() }
             var idle = IdlePolicy()
             while let job = self.nextJob(activity, &idle) {
                 idle.foundWork()
-                job.part.runSynchronously(on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor())
+                attributingCrashes(to: job.worker?.log.path ?? "") {
+                    job.part.runSynchronously(on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor())
+                }
 
             }
         }
@@ -183,5 +188,15 @@ final class WorkerThreads: TaskExecutor {
         }
         for worker in workers { worker.reportBlockedThread() }
         if mustContinue { self.countSecond() }
+    }
+}
+
+/// Calls `body`. If this thread crashes in the meantime, the report names `worker`. Calls must not be nested.
+package func attributingCrashes<Result>(to worker: String, _ body: () -> Result) -> Result {
+    var worker = worker
+    return worker.withUTF8 { name in
+        holdfast_set_worker(name.baseAddress, name.count)
+        defer { holdfast_set_worker(nil, 0) }
+        return body()
     }
 }

@@ -31,6 +31,8 @@ final class WorkerLog: @unchecked Sendable {
     // This class is `@unchecked Sendable`, because `engine.recorderLock` protects `recorder`. Everything else is
     // constant.
     let manifold: String
+    /// The name in the outermost engine.
+    let path: String
     let generation: Int
     let attempt: Int
     let engine: EngineLog
@@ -38,6 +40,7 @@ final class WorkerLog: @unchecked Sendable {
 
     init(manifold: String, generation: Int, attempt: Int, engine: EngineLog) {
         self.manifold = manifold
+        self.path = engine.pathPrefix + manifold
         self.generation = generation
         self.attempt = attempt
         self.engine = engine
@@ -46,7 +49,7 @@ final class WorkerLog: @unchecked Sendable {
     /// The metadata for each log line of the worker. It is not stored, because most workers log nothing.
     var metadata: Logger.Metadata {
         [
-            "manifold": "\(self.engine.pathPrefix)\(self.manifold)", "generation": "\(self.generation)",
+            "manifold": "\(self.path)", "generation": "\(self.generation)",
             "attempt": "\(self.attempt)",
         ]
     }

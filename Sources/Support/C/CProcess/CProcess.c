@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 static int signal_descriptor = -1;
@@ -106,7 +107,7 @@ void holdfast_handle_crashes(void) {
 }
 
 /* Runs in the child. Between fork and exec, only async-signal-safe functions are allowed. */
-static void execute(char *const arguments[], pid_t parent, int ready[2]) {
+static void execute(char *const arguments[], pid_t parent, int ready[2], int returns_error) {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     /* Wait until the parent has left the process group. A SIGKILL for the group then cannot end the parent. */
     char byte;
@@ -117,6 +118,7 @@ static void execute(char *const arguments[], pid_t parent, int ready[2]) {
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
     execvp(arguments[0], arguments);
+    if (returns_error && write(ready[0], &errno, sizeof errno) > 0) _exit(126);
     int missing = errno == ENOENT;
     write_error(missing ? "holdfast: command not found: " : "holdfast: cannot execute ");
     write_error(arguments[0]);
@@ -124,11 +126,11 @@ static void execute(char *const arguments[], pid_t parent, int ready[2]) {
     _exit(missing ? 127 : 126);
 }
 
-pid_t holdfast_start_command(char *const arguments[]) {
+pid_t holdfast_start_command(char *const arguments[], int *error) {
     int ready[2];
-    if (pipe2(ready, O_CLOEXEC) != 0) return -1;
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ready) != 0) return -1;
     pid_t parent = getpid(), child = fork();
-    if (child == 0) execute(arguments, parent, ready);
+    if (child == 0) execute(arguments, parent, ready, error != NULL);
     if (child > 0) {
         setsid();
         /* Pass on the signals that the terminal sent to the process group before the child existed. */
@@ -141,6 +143,7 @@ pid_t holdfast_start_command(char *const arguments[]) {
         (void)!write(ready[1], "", 1);
     }
     close(ready[0]);
+    if (error) (void)!read(ready[1], error, sizeof *error);
     close(ready[1]);
     return child;
 }

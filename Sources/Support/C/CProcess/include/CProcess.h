@@ -34,7 +34,9 @@ int holdfast_child_events(void);
  *
  * The kernel kills the program when the calling thread ends. Like a shell, the child exits with 127 if the program does not exist,
  * and with 126 if it cannot be executed. Returns the process id, or -1 and errno.
+ *
+ * If `error` is not null, waits until the program runs. If it cannot be executed, stores the errno there instead of printing a message.
  */
-pid_t holdfast_start_command(char *const arguments[]);
+pid_t holdfast_start_command(char *const arguments[], int *error);
 
 #endif
