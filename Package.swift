@@ -43,6 +43,8 @@ let nioWebSocket = agentProduct("NIOWebSocket", "swift-nio")
 let openSSL = agentSystemLibrary("COpenSSL")
 let raft = agentSystemLibrary("CRaft")
 let sqlite = agentSystemLibrary("CSQLite")
+let subprocess = agentProduct("Subprocess", "swift-subprocess", trait: "EngineAgent")
+let system = agentProduct("SystemPackage", "swift-system", trait: "EngineAgent")
 let systemd = Target.Dependency.target(name: "CSystemd")
 let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift-service-lifecycle")
 
@@ -95,7 +97,8 @@ let package = Package(
         .library(name: "DependencyEngine", targets: ["DependencyEngine"]),
         .library(name: "DependencyEngineTools", targets: ["DependencyEngineTools"]),
         .library(name: "DependencyEngineTesting", targets: ["DependencyEngineTesting"]),
-        .library(name: "EngineAgent", targets: ["EngineAgent", "AgentCommands", "DependencyEngine"]),
+        .library(name: "EngineAgent", targets: ["EngineAgent", "AgentCommands", "DependencyEngine", "ProcessWorkers"]),
+        .library(name: "ProcessWorkers", targets: ["ProcessWorkers"]),
         .library(name: "EnginePlugins", targets: ["EnginePlugins"]),
         .library(name: "AgentServices", targets: ["AgentServices"]),
         .library(name: "Systemd", targets: ["Systemd"]),
@@ -128,6 +131,8 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
+        .package(url: "https://github.com/apple/swift-system", from: "1.5.0"),
+        .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2", traits: []),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],
     targets: [
@@ -152,6 +157,7 @@ let package = Package(
         ),
         // Without `pkgConfig`, packages that do not use this library get no warning if it is missing.
         .systemLibrary(name: "CSystemd", path: "Sources/Support/C/CSystemd"),
+        .target(name: "CCrash", path: "Sources/Support/C/CCrash"),
         .target(name: "CFileIdentity", path: "Sources/Support/C/CFileIdentity"),
         .target(name: "CProcess", path: "Sources/Support/C/CProcess"),
         .systemLibrary(name: "CChecksum", path: "Sources/Support/C/CChecksum"),
@@ -162,6 +168,7 @@ let package = Package(
         library("Sources/Support/CommandLineSupport", [argumentParser]),
         library("Sources/Support/JSON", [nioCore]),
         library("Sources/Support/Listening", [logging, nioCore, nioPosix]),
+        library("Sources/Support/Processes"),
         library("Sources/Support/Timing", [heap]),
         library("Sources/Support/Prometheus", [metrics]),
         library(
@@ -173,13 +180,18 @@ let package = Package(
         // Engine
         library(
             "Sources/Engine/DependencyEngine",
-            [deque, heap, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
+            ["CCrash", deque, heap, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
         ),
         library("Sources/Engine/DependencyEngineTools", ["DependencyEngine", heap]),
         library("Sources/Engine/DependencyEngineTesting", ["DependencyEngine", logging]),
-        library("Sources/Engine/EnginePlugins", ["DependencyEngine", logging]),
+        library("Sources/Engine/EnginePlugins", ["CCrash", "DependencyEngine", logging]),
 
         // Supervision: the process around an engine
+        .target(name: "CWorkerGuard", path: "Sources/Supervision/CWorkerGuard"),
+        library(
+            "Sources/Supervision/ProcessWorkers",
+            ["CProcess", "CWorkerGuard", "DependencyEngine", "Processes", logging, subprocess, system]
+        ),
         library(
             "Sources/Supervision/AgentCommands",
             ["CommandLineSupport", "JSON", "Systemd", argumentParser, nioCore, nioPosix]
@@ -188,7 +200,8 @@ let package = Package(
             "Sources/Supervision/EngineAgent",
             [
                 "AgentCommands", "CommandLineSupport", "CProcess", "DependencyEngine", "DependencyEngineTools", "JSON",
-                "Listening", "Prometheus", "Systemd", argumentParser, logging, metrics, nioCore, nioHTTP1, nioPosix,
+                "CCrash", "EnginePlugins", "Listening", "ProcessWorkers", "Prometheus", "Systemd", argumentParser,
+                logging, metrics, nioCore, nioHTTP1, nioPosix,
                 unixSignals,
             ]
         ),
@@ -296,7 +309,8 @@ let package = Package(
         executable(
             "Sources/Programs/holdfast",
             [
-                "AgentCommands", "CommandLineSupport", "CProcess", "HoldfastClient", "JSON", "RPC", "Systemd",
+                "AgentCommands", "CommandLineSupport", "CProcess", "HoldfastClient", "Processes", "JSON", "RPC",
+                "Systemd",
                 argumentParser, nioCore, nioPosix,
             ]
         ),
@@ -357,6 +371,10 @@ let package = Package(
         ),
 
         // Tests: Supervision
+        tests(
+            "Tests/Supervision/ProcessWorkersTests",
+            ["DependencyEngine", "DependencyEngineTesting", "ProcessWorkers", logging]
+        ),
         executable("Tests/Supervision/shop", ["DependencyEngine", "EngineAgent", logging]),
         tests(
             "Tests/Supervision/EngineAgentTests",
@@ -515,5 +533,6 @@ if Context.environment["HOLDFAST_EXAMPLES"] != nil {
     )
     addExample("LeaderWorker", in: "LeaderWorker", ["HoldfastClient", "HoldfastLeadership"])
     addExample("Quotes", in: "Tutorial", [nioCore, nioPosix])
+    addExample("stack", in: "Stack", hasTests: false, ["EngineAgent", "ProcessWorkers"])
     addExample("Tides", in: "FirstSteps", hasTests: false, [])
 }

@@ -8,8 +8,6 @@ import JSON
 struct ControllerAddress: EngineAddress {
     typealias Unit = ControllerUnit
 
-    static var moreCommands: [any ParsableCommand.Type] { [EnginePlugins.self] }
-
     @Option(help: "The id or the address of a controller. (default: the leader)")
     var controller: String?
 
@@ -51,33 +49,4 @@ struct ControllerUnit: JournalUnit {
     var controller: UInt64?
 
     var unit: String? { self.controller.map { "holdfastd@\($0).service" } }
-}
-
-struct EnginePlugins: ClusterCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "plugins",
-        abstract: "List the plugins, and why some of them were not loaded."
-    )
-
-    @OptionGroup var address: ControllerAddress
-    @OptionGroup var output: OutputOptions
-
-    func execute() async throws -> Int32 {
-        let (result, address) = try await self.address.call("Plugins", [:])
-        let plugins = try JSONValue.parse(result)
-        try self.output.print(plugins, text: "\(address ?? "")\n\(Self.text(plugins))")
-        return ExitStatus.success
-    }
-
-    private static func text(_ plugins: JSONValue) -> String {
-        guard let directory = plugins["directory"]?.string else { return "no plugin directory is configured" }
-        let loaded = (plugins["loaded"]?.array ?? []).map { plugin in
-            let workers = plugin["manifolds"]?.array?.compactMap(\.string) ?? []
-            return [plugin["name"]?.string ?? "", "loaded", workers.joined(separator: ", ")]
-        }
-        let refused = (plugins["refused"]?.array ?? []).map { plugin in
-            [plugin["name"]?.string ?? "", "refused", plugin["reason"]?.string ?? ""]
-        }
-        return "\(directory)\n" + Terminal.table(["PLUGIN", "STATE", "WORKERS OR REASON"], loaded + refused)
-    }
 }

@@ -3,6 +3,7 @@ import CommandLineSupport
 import Dispatch
 import Glibc
 import HoldfastClient
+import Processes
 import Utilities
 
 /// The process that starts the command of `lease run`, and ends all its processes before the lease ends.
@@ -15,7 +16,7 @@ import Utilities
 /// its output while the command runs.
 struct CommandGuard {
     /// The name of the process. It does not contain "holdfast", so that `pkill holdfast` leaves the guard running.
-    static let name = "lease-guard"
+    static let name = ProcessTree.leaseGuard
     /// The environment variable with the tokens of this run and of all runs around it.
     static let outerTokens = "HOLDFAST_OUTER_TOKENS"
 
@@ -72,7 +73,7 @@ struct CommandGuard {
         setenv("HOLDFAST_TOKENS", tokens, 1)
         setenv(Self.outerTokens, getenv(Self.outerTokens).map { "\(String(cString: $0)) \(tokens)" } ?? tokens, 1)
         setenv("HOLDFAST_SLOT", "\(first.slot)", 1)
-        self.firstProcess = holdfast_start_command(self.job.arguments.map { strdup($0) } + [nil])
+        self.firstProcess = holdfast_start_command(self.job.arguments.map { strdup($0) } + [nil], nil)
         if self.firstProcess < 0 { Notices.print("\(CommandError("cannot start the command", errno: errno))") }
         return self.firstProcess > 0
     }
@@ -104,14 +105,12 @@ struct CommandGuard {
 
     /// Reaps the children that have ended. Returns whether any are left.
     private mutating func reap() -> Bool {
-        var status: Int32 = 0
-        while true {
-            let child = waitpid(-1, &status, WNOHANG)
-            guard child > 0 else { return child == 0 }
-            guard child == self.firstProcess, self.outcome.termination == nil else { continue }
-            self.outcome.termination = Termination(status)
-            if case .signalled = self.outcome.termination { self.isInterrupted = true }
+        let (hasChildren, termination) = ProcessTree.reap(watching: self.firstProcess)
+        if self.outcome.termination == nil {
+            self.outcome.termination = termination
+            if case .signalled = termination { self.isInterrupted = true }
         }
+        return hasChildren
     }
 
     private mutating func handle(_ message: GuardMessage) {
@@ -147,9 +146,7 @@ struct CommandGuard {
         let isFirst = self.terminated.isEmpty
         for process in ProcessTree.descendants()
         where (isFirst || process.isChild) && self.terminated.insert(process.id).inserted {
-            kill(process.id, SIGTERM)
-            // A stopped process handles signals only after it was continued.
-            kill(process.id, SIGCONT)
+            process.requestEnd()
         }
     }
 

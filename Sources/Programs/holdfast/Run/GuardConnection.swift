@@ -3,6 +3,7 @@ import CommandLineSupport
 import Dispatch
 import FoundationEssentials
 import Glibc
+import Processes
 import Utilities
 
 /// A message from `lease run` to its `CommandGuard`.
@@ -121,7 +122,7 @@ struct GuardConnection: Sendable {
             DispatchQueue(label: "waiting for the outcome").async {
                 var socket = self.socket
                 let outcome = socket.receive(CommandOutcome.self)?.first
-                if outcome == nil { self.afterGuard.sync { self.killCommand() } }
+                if outcome == nil { self.afterGuard.sync { ProcessTree.killAll(except: self.otherChildren) } }
                 continuation.resume(returning: outcome)
             }
         }
@@ -143,15 +144,6 @@ struct GuardConnection: Sendable {
             guard child == process else { continue }
             let isStopped = status & 0xFF == 0x7F
             if isStopped { kill(child, SIGCONT) } else { return }
-        }
-    }
-
-    /// Kills the processes that this process has adopted from a killed guard.
-    private func killCommand() {
-        while case let rest = ProcessTree.descendants(except: self.otherChildren), !rest.isEmpty {
-            for process in rest { process.forceEnd() }
-            usleep(10_000)
-            while waitpid(-1, nil, WNOHANG) > 0 {}
         }
     }
 }

@@ -4,6 +4,7 @@ import CommandLineSupport
 import Dispatch
 import Glibc
 import HoldfastClient
+import Processes
 import Utilities
 
 struct LeaseRun: ClusterCommand {

@@ -1,31 +1,40 @@
 import FoundationEssentials
-import Glibc
+package import Glibc
 
 /// A process that this process has started, directly or indirectly.
-struct Descendant: CustomStringConvertible {
-    let id: pid_t
-    let name: String
-    let group: pid_t?
+package struct Descendant: CustomStringConvertible {
+    package let id: pid_t
+    package let name: String
+    package let group: pid_t?
     /// Whether this process is the direct parent.
-    let isChild: Bool
-    let isZombie: Bool
+    package let isChild: Bool
+    package let isZombie: Bool
     /// Whether the descendant is the `CommandGuard` of a nested run.
-    let isGuard: Bool
+    package let isGuard: Bool
 
     /// Whether the descendant runs as another user, so that this process may not send signals to it.
-    var isProtected: Bool { !self.isZombie && kill(self.id, 0) < 0 && errno == EPERM }
+    package var isProtected: Bool { !self.isZombie && kill(self.id, 0) < 0 && errno == EPERM }
 
     /// Kills the descendant, unless it is the guard of a nested run. That guard revokes its leases and ends by itself when
     /// its `lease run` is killed.
-    func forceEnd() { kill(self.id, self.isGuard ? SIGCONT : SIGKILL) }
+    package func forceEnd() { kill(self.id, self.isGuard ? SIGCONT : SIGKILL) }
 
-    var description: String { "\(self.name) (\(self.id))" }
+    /// Sends a signal, and continues the descendant, because a stopped process would not handle it.
+    package func requestEnd(with signal: Int32 = SIGTERM) {
+        kill(self.id, signal)
+        kill(self.id, SIGCONT)
+    }
+
+    package var description: String { "\(self.name) (\(self.id))" }
 }
 
 /// Finds the descendants of this process in `/proc`. Call `holdfast_adopt_orphans` first, so that daemons remain
 /// descendants.
-enum ProcessTree {
-    static var isAvailable: Bool { access("/proc/thread-self/children", R_OK) == 0 }
+package enum ProcessTree {
+    /// The name of the process that guards the command of `lease run`.
+    package static let leaseGuard = "lease-guard"
+
+    package static var isAvailable: Bool { access("/proc/thread-self/children", R_OK) == 0 }
 
     /// `/proc` can belong to an outer PID namespace. It then lists several ids for each process. This is the position of
     /// the id that this process must use.
@@ -37,7 +46,7 @@ enum ProcessTree {
     /// returns none.
     ///
     /// - Parameter excluded: processes to leave out, together with their descendants.
-    static func descendants(except excluded: Set<pid_t> = []) -> [Descendant] {
+    package static func descendants(except excluded: Set<pid_t> = []) -> [Descendant] {
         var found: [Descendant] = []
         var parents = ["self"]
         while let parent = parents.popLast() {
@@ -57,7 +66,7 @@ enum ProcessTree {
                         group: number("NSpgid"),
                         isChild: parent == "self",
                         isZombie: status["State"]?.first?.first == "Z",
-                        isGuard: status["Name"] == [CommandGuard.name[...]]
+                        isGuard: status["Name"] == [Self.leaseGuard[...]]
                             && Self.program(of: String(child)) == Self.program(of: "thread-self")
                     )
                 )
@@ -65,6 +74,28 @@ enum ProcessTree {
             }
         }
         return found
+    }
+
+    /// Reaps the children that have ended. Returns whether any are left, and how `process` has ended if it was one of them.
+    package static func reap(watching process: pid_t) -> (hasChildren: Bool, termination: Termination?) {
+        var (status, termination) = (Int32(0), Termination?.none)
+        while true {
+            let child = waitpid(-1, &status, WNOHANG)
+            guard child > 0 else { return (child == 0, termination) }
+            if child == process { termination = Termination(status) }
+        }
+    }
+
+    /// Kills all descendants, and blocks until they have ended.
+    package static func killAll(except excluded: Set<pid_t> = []) {
+        var pause: UInt32 = 1_000
+        while case let rest = Self.descendants(except: excluded), !rest.isEmpty {
+            // Give the guard of a `lease run` about a second to revoke its leases.
+            for process in rest where process.name != Self.leaseGuard || pause == 500_000 { process.forceEnd() }
+            usleep(pause)
+            pause = min(2 * pause, 500_000)
+            while waitpid(-1, nil, WNOHANG) > 0 {}
+        }
     }
 
     private static func program(of process: String) -> String? {
@@ -91,7 +122,7 @@ enum ProcessTree {
 }
 
 /// Blocks until some bytes can be read, and returns them. Returns `nil` at the end of the file and after an error.
-func readBytes(from descriptor: Int32) -> [UInt8]? {
+package func readBytes(from descriptor: Int32) -> [UInt8]? {
     let bytes = [UInt8](unsafeUninitializedCapacity: 16_384) { buffer, count in
         repeat { count = read(descriptor, buffer.baseAddress, buffer.count) } while count < 0 && errno == EINTR
         count = max(count, 0)
@@ -100,15 +131,17 @@ func readBytes(from descriptor: Int32) -> [UInt8]? {
 }
 
 /// How a process has ended.
-enum Termination: Codable, Equatable {
+package enum Termination: Codable, Equatable, Sendable {
     case exited(Int32)
     case signalled(Int32)
 
     /// Reads a status of `waitpid`.
-    init(_ status: Int32) { self = status & 0x7F == 0 ? .exited(status >> 8 & 0xFF) : .signalled(status & 0x7F) }
+    package init(_ status: Int32) {
+        self = status & 0x7F == 0 ? .exited(status >> 8 & 0xFF) : .signalled(status & 0x7F)
+    }
 
     /// The exit status that a shell would show.
-    var exitStatus: Int32 {
+    package var exitStatus: Int32 {
         switch self {
         case .exited(let status): status
         case .signalled(let number): 128 + number

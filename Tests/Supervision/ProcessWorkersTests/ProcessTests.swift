@@ -1,0 +1,121 @@
+import DependencyEngine
+import DependencyEngineTesting
+import Glibc
+import Logging
+import ProcessWorkers
+import TestSupport
+import Testing
+import Utilities
+
+@Suite(.timeLimit(.minutes(5))) struct ProcessTests {
+    private struct Log: LogHandler {
+        let lines = Locked<[String]>([])
+        var metadata: Logger.Metadata = [:]
+        var logLevel = Logger.Level.info
+
+        subscript(metadataKey key: String) -> Logger.MetadataValue? {
+            get { self.metadata[key] }
+            set { self.metadata[key] = newValue }
+        }
+
+        func log(event: LogEvent) { self.lines.withLock { $0.append("\(event.message)") } }
+    }
+
+    private let log = Log()
+    private var logger: Logger { Logger(label: "test") { _ in self.log } }
+    private var lines: [String] { self.log.lines.withLock { $0 } }
+
+    private func shell(_ script: String) -> Manifold { .process("shell") { Program("bash", ["-c", script]) } }
+
+    /// Waits until the script has printed a process id.
+    private func printedID() async throws -> pid_t {
+        try await eventually("a process id") { self.lines.contains { pid_t($0) != nil } }
+        return try #require(self.lines.compactMap { pid_t($0) }.first)
+    }
+
+    @Test("a program gets its arguments and environment from its inputs, and its end is a failure with its last output")
+    func inputs() async throws {
+        let word = Resource<String>("word")
+        let manifold = Manifold.process("echo", needs: word) { word in
+            Program("sh", ["-c", "echo $0 $WORD $PWD >&2", word], environment: ["WORD": word], directory: "/")
+        }
+        try await withEngine([.constant(word, "hi"), manifold]) { engine, _ in
+            try await until(engine) { $0["echo"]?.state == .backingOff }
+            #expect(await engine.report()["echo"]?.lastError == "sh ended with status 0; its last output: hi hi /")
+        }
+    }
+
+    @Test("a missing program never becomes ready")
+    func missing() async throws {
+        try await withEngine([.process("missing") { Program("/missing") }], logger: self.logger) { engine, _ in
+            try await until(engine) { $0["missing"]?.state == .backingOff }
+            #expect(await engine.report()["missing"]?.lastError == "cannot run /missing: No such file or directory")
+        }
+        #expect(!self.lines.contains("missing ready"))
+    }
+
+    @Test("a server behind a wrapper gets the stop signal, and its last lines are logged")
+    func wrapper() async throws {
+        let manifold = self.shell(
+            "(trap 'seq -f line%g 3000; exit' TERM; echo $BASHPID; while sleep 0.1; do :; done) & wait"
+        )
+        try await withEngine([manifold], logger: self.logger) { engine, _ in
+            let server = try await self.printedID()
+            try await engine.stop("shell")
+            #expect(kill(server, 0) != 0 && self.lines.contains("line3000"))
+        }
+    }
+
+    @Test("a daemon that ignores the stop signal is killed after the declared time")
+    func daemon() async throws {
+        try await withEngine([self.shell("trap '' TERM; setsid sleep 999 & echo $!; wait")], logger: self.logger) {
+            engine,
+            clock in
+            let daemon = try await self.printedID()
+            try await engine.ready(["shell"])
+            try await engine.park("shell")
+            clock.advance(by: .seconds(10))
+            try await until(engine) { $0["shell"]?.state == .parked }
+            #expect(kill(daemon, 0) != 0)
+        }
+    }
+
+    @Test("a failed program restarts only after its daemons are gone")
+    func leftovers() async throws {
+        try await withEngine([self.shell("trap '' TERM; setsid sleep 999 & echo $!")], logger: self.logger) {
+            engine,
+            _ in
+            try await until(engine) { $0["shell"]?.state == .backingOff }
+            #expect(kill(try await self.printedID(), 0) != 0)
+        }
+    }
+
+    @Test("a worker fails if its guard is killed")
+    func killedGuard() async throws {
+        try await withEngine([self.shell("sleep 999 & echo $PPID; wait")], logger: self.logger) { engine, _ in
+            kill(try await self.printedID(), SIGKILL)
+            try await until(engine) { $0["shell"]?.lastError?.hasSuffix("was killed") == true }
+        }
+    }
+
+    @Test("lines are split at 8 KiB, and run throws the exit status")
+    func longLines() async throws {
+        let error = await #expect(throws: ProgramError.self) {
+            try await withLogger(self.logger) { _ in
+                try await Program("sh", ["-c", "printf '%8192s\\n%8193s'; exit 3"]).run()
+            }
+        }
+        #expect(error?.status == 3 && self.lines.map(\.count) == [8_192, 8_192, 1])
+    }
+
+    @Test("a cancelled run ends its program")
+    func cancelled() async throws {
+        let task = withLogger(self.logger) { _ in
+            Task { try await Program("sh", ["-c", "trap '' TERM; echo $$; sleep 999"]).run(stopTime: .zero) }
+        }
+        let id = try await self.printedID()
+        task.cancel()
+        await #expect(throws: CancellationError.self) { try await task.value }
+        #expect(kill(id, 0) != 0)
+    }
+}
