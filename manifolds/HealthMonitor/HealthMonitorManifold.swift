@@ -8,7 +8,10 @@ import Utilities
 
 extension Manifold {
     /// Checks the disk, the certificate and the load every second, and logs an event if an operator has to act.
-    package static func healthMonitor(droppedLogLines: @escaping @Sendable () -> Int) -> Manifold {
+    package static func healthMonitor(
+        droppedLogLines: @escaping @Sendable () -> Int,
+        rejectedPlugins: @escaping @Sendable () -> [String]
+    ) -> Manifold {
         Manifold(.health, needs: .dataDirectory, .identity.deferred, .leaseManager.deferred) {
             directory,
             identity,
@@ -17,7 +20,8 @@ extension Manifold {
                 path: directory.path,
                 identity: identity,
                 leases: leases,
-                droppedLogLines: droppedLogLines
+                droppedLogLines: droppedLogLines,
+                rejectedPlugins: rejectedPlugins
             )
         } provides: {
             $0.health.watched
@@ -31,6 +35,7 @@ struct HealthMonitorWorker: Worker {
     let identity: Deferred<ControllerIdentity>
     let leases: Deferred<any LeaseService>
     let droppedLogLines: @Sendable () -> Int
+    let rejectedPlugins: @Sendable () -> [String]
 
     func run(_ context: WorkerContext) async throws {
         try await context.untilStopped {
@@ -59,6 +64,7 @@ struct HealthMonitorWorker: Worker {
         if statvfs(self.path, &disk) == 0 { health.availableBytes = UInt64(disk.f_bavail) * UInt64(disk.f_frsize) }
         health.certificateExpiry = self.identity.current?.certificates.current.expiry
         health.droppedLogLines = self.droppedLogLines()
+        health.rejectedPlugins = self.rejectedPlugins()
         return health
     }
 }

@@ -20,6 +20,7 @@ enum HealthMetrics {
                 $0.certificateExpiry.map { [MetricSample(real: $0.timeIntervalSince1970)] } ?? []
             },
             build.counter("log_dropped_lines", "Lines that the log did not accept.") { $0.droppedLogLines },
+            build.gauge("plugins_rejected", "Plugins that were rejected.") { $0.rejectedPlugins.count },
         ]
     }
 }

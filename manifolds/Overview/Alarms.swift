@@ -150,6 +150,17 @@ extension ClusterView {
                 )
             )
         }
+        if let reason = report.rejectedPlugin {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastPluginRejected",
+                    text: "Controller \(id) has rejected a plugin.",
+                    detail: reason,
+                    remedy:
+                        "Fix the problem that 'holdfast engine plugins --controller \(id)' shows, and reload the controller."
+                )
+            )
+        }
         alarms += report.problems.map { Alarm($0, of: id) }
         let health = report.health.flatMap(NodeHealth.init)
         if health == .diskSlow {

@@ -30,6 +30,8 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var availableBytes: UInt64?
     /// In seconds since 1970.
     var certificateExpiry: Double?
+    /// Why the first rejected plugin was rejected.
+    var rejectedPlugin: String?
     var problems: [Problem] = []
     /// What the controller's clients have done since its start.
     var totals = Activity()

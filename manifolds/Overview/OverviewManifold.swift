@@ -27,6 +27,7 @@ extension Manifold {
                 if let raft = raft.current { report.add(raft.statistics) }
                 if let leases = leases.current { report.totals.add(leases.statistics) }
                 if let api = api.current { report.totals.add(api.statistics) }
+                report.rejectedPlugin = health.current?.current.rejectedPlugins.first.map { String($0.prefix(500)) }
                 report.availableBytes = health.current?.current.availableBytes
                 report.certificateExpiry = health.current?.current.certificateExpiry?.timeIntervalSince1970
                 return report

@@ -35,11 +35,13 @@ package struct ControllerAgent: Sendable {
     /// Installs the manifolds of all workers, and loads the plugins. The workers start when the engine runs.
     ///
     /// - Parameters:
+    ///   - recordsFaults: whether to use a `FaultHistory`, which handles the crashes of the whole process.
     ///   - droppedLogLines: returns how many lines the log has dropped, for a metric.
     ///   - group: the event loops of the API server. Raft runs on its own event loop.
     package init(
         configuration: AgentConfiguration,
         logger: Logger,
+        recordsFaults: Bool = false,
         droppedLogLines: @escaping @Sendable () -> Int = { 0 },
         group: MultiThreadedEventLoopGroup = .singleton
     ) async throws {
@@ -52,31 +54,47 @@ package struct ControllerAgent: Sendable {
         self.group = group
         let metrics = MetricRegistry(prefix: "holdfast_", helps: AgentProcess.engineMetrics)
         self.engine = Engine(logger: logger, metrics: metrics.factory)
-        let plugins = AgentPlugins()
         var control = EngineControl(self.engine)
         control.faultInjection = configuration.faultInjection
-        control.moreMethods["Plugins"] = { plugins.report }
-        self.control = control
+        if recordsFaults {
+            control.faults = await FaultHistory(
+                directory: configuration.dataDirectory,
+                engine: self.engine,
+                logger: logger
+            )
+        }
+        // The workers are declared before the plugins are loaded, but run only afterwards.
+        let (watchedControl, setControl) = Watched.make(control)
         var manifolds = Self.manifolds(
             self.configuration,
             droppedLogLines: droppedLogLines,
-            control: control,
+            control: watchedControl,
             metrics: metrics,
             group: group
         )
         if configuration.pluginDirectory != nil { manifolds += Manifold.pluginServices(metrics: metrics.factory) }
-        let graph = Graph(manifolds)
-        try await self.engine.install(graph)
+        try await self.engine.install(manifolds)
         let (settings, setSettings) = Watched.make(configuration.pluginSettings)
         self.setPluginSettings = setSettings
-        try await plugins.load(configuration, settings: settings, into: self.engine, beside: graph, logger: logger)
+        if let directory = configuration.pluginDirectory {
+            control.plugins = try await AgentPlugins(
+                directory: directory,
+                engine: self.engine,
+                faults: control.faults,
+                logger: logger,
+                settings: settings
+            )
+            if configuration.requiresPlugins { try control.plugins?.requireAll() }
+        }
+        self.control = control
+        setControl.set(control)
     }
 
     /// Returns the agent's own manifolds, without those of plugins. docs/architecture.md describes how to add one.
     private static func manifolds(
         _ watched: Watched<AgentConfiguration>,
         droppedLogLines: @escaping @Sendable () -> Int,
-        control: EngineControl,
+        control: Watched<EngineControl>,
         metrics: MetricRegistry,
         group: MultiThreadedEventLoopGroup
     ) -> [Manifold] {
@@ -123,8 +141,8 @@ package struct ControllerAgent: Sendable {
             .leaseManager(),
             .apiServer(api),
             .metrics(registry: metrics, version: programVersion),
-            .healthMonitor(droppedLogLines: droppedLogLines),
-            .overview { await control.engine.report() },
+            .healthMonitor(droppedLogLines: droppedLogLines) { control.current.plugins?.rejections ?? [] },
+            .overview { await control.current.engine.report() },
         ]
     }
 
@@ -142,10 +160,10 @@ package struct ControllerAgent: Sendable {
 extension EngineControl {
     /// Passes the API server's calls to the engine.
     fileprivate struct Access: EngineAccess {
-        let control: EngineControl
+        let control: Watched<EngineControl>
 
         func call(_ method: String, parameters: [UInt8]) async throws(EngineAccessError) -> [UInt8] {
-            do { return try await self.control.call(method, parameters: parameters) } catch {
+            do { return try await self.control.current.call(method, parameters: parameters) } catch {
                 throw EngineAccessError(code: error.code, message: error.message)
             }
         }

@@ -22,6 +22,7 @@ package func runController(configurationPath path: String) async -> Never {
         let agent = try await ControllerAgent(
             configuration: configuration,
             logger: process.logger,
+            recordsFaults: true,
             droppedLogLines: { process.sink.droppedLines }
         )
         return ControllerProcess(agent: agent, path: path, process: process)

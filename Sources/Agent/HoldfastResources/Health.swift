@@ -11,6 +11,8 @@ package struct Health: Sendable {
     package var availableBytes: UInt64?
     package var certificateExpiry: Date?
     package var droppedLogLines = 0
+    /// The reason for each rejected plugin.
+    package var rejectedPlugins: [String] = []
 
     package init() {}
 }

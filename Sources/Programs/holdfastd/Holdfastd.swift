@@ -5,7 +5,6 @@ import CommandLineSupport
 import DependencyEngine
 import DependencyEngineTools
 import EngineAgent
-import EnginePlugins
 import FoundationEssentials
 import Glibc
 import HoldfastAgent
@@ -49,12 +48,12 @@ struct RunCommand: AsyncParsableCommand {
     }
 }
 
-struct CheckCommand: ParsableCommand {
+struct CheckCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "check",
-        abstract: "Check a configuration file, for example before a reload.",
+        abstract: "Check a configuration file and its plugins, for example before a reload.",
         discussion:
-            "Exit status: 0 if everything is valid, 78 otherwise. Plugins check their own settings when they read them."
+            "Exit status: 0 if everything is valid, 78 otherwise. This loads the plugins without starting their workers, so run it as the controller's user."
     )
 
     @Option(help: "The agent's configuration, a JSON file.")
@@ -63,10 +62,16 @@ struct CheckCommand: ParsableCommand {
     @Flag(help: "Also verify the data directory, without changing it. The controller must be stopped.")
     var data = false
 
-    func run() throws {
+    @concurrent func run() async throws {
         do {
-            let configuration = try AgentConfiguration.load(path: self.config)
+            var configuration = try AgentConfiguration.load(path: self.config)
             if self.data { print(try configuration.checkData()) }
+            guard configuration.pluginDirectory != nil else { return }
+            configuration.requiresPlugins = true
+            _ = try await ControllerAgent(
+                configuration: configuration,
+                logger: Logger(label: "check", factory: SwiftLogNoOpLogHandler.init)
+            )
         } catch {
             Terminal.printError("\(error)")
             throw ExitCode(EX_CONFIG)
@@ -266,21 +271,6 @@ struct ManifoldsCommand: AsyncParsableCommand {
         } catch let error as ConfigurationError {
             Terminal.printError(error.description)
             throw ExitCode(EX_CONFIG)
-        }
-    }
-}
-
-struct PluginStampCommand: ParsableCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "plugin-stamp",
-        abstract: "Print the stamp that plugins for this program must have.",
-        discussion: "Scripts/plugin-sdk writes it to the SDK for plugins."
-    )
-
-    func run() throws {
-        do throws(PluginHostError) { print(try PluginHost.current().stamp.text) } catch {
-            Terminal.printError(error.description)
-            throw ExitCode(1)
         }
     }
 }

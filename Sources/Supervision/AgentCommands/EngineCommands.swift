@@ -15,8 +15,8 @@ public struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {
                 ReportCommand<Address>.self, EngineWhy<Address>.self, EngineImpact<Address>.self,
                 EngineGraph<Address>.self, EngineTimeline<Address>.self,
                 EngineHistory<Address.Unit>.self, EngineBounce<Address>.self, EnginePark<Address>.self,
-                EngineResume<Address>.self, EngineFail<Address>.self,
-            ] + Address.moreCommands
+                EngineResume<Address>.self, EngineFail<Address>.self, PluginsCommand<Address>.self,
+            ]
         )
     }
 
@@ -30,9 +30,6 @@ public struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {
 public protocol EngineAddress: ParsableArguments, Sendable {
     /// The options that select the same agent in the journal.
     associatedtype Unit: JournalUnit
-
-    /// Further subcommands of `engine`.
-    static var moreCommands: [any ParsableCommand.Type] { get }
 
     /// Calls a method of the engine. Returns the JSON text of the result, and the agent's address if the output should begin with it.
     func call(_ method: String, _ parameters: [String: String]) async throws -> (result: [UInt8], address: String?)
@@ -112,6 +109,34 @@ struct ReportCommand<Address: EngineAddress>: AsyncParsableCommand {
         if let missing = worker["details-missing"]?.string { return missing }
         let details = worker["details"]?.object ?? JSONObject()
         return details.map { "\($0.key) \($0.value.string ?? "")" }.sorted().joined(separator: ", ")
+    }
+}
+
+struct PluginsCommand<Address: EngineAddress>: AsyncParsableCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "plugins",
+            abstract: "List the plugins, and why some of them were not loaded."
+        )
+    }
+
+    @OptionGroup var options: EngineOptions<Address>
+
+    @concurrent func run() async throws { try await self.options.printResponse("Plugins", text: Self.text) }
+
+    private static func text(_ plugins: JSONValue) -> String {
+        guard let directory = plugins["directory"]?.string else { return "no plugin directory is configured" }
+        let loaded = (plugins["loaded"]?.array ?? []).map { plugin in
+            let workers = plugin["manifolds"]?.array?.compactMap(\.string) ?? []
+            return [
+                plugin["name"]?.string ?? "", plugin["needs-restart"] == true ? "changed, needs a restart" : "loaded",
+                workers.joined(separator: ", "),
+            ]
+        }
+        let refused = (plugins["refused"]?.array ?? []).map { plugin in
+            [plugin["name"]?.string ?? "", "refused", plugin["reason"]?.string ?? ""]
+        }
+        return "\(directory)\n" + Terminal.table(["PLUGIN", "STATE", "WORKERS OR REASON"], loaded + refused)
     }
 }
 

@@ -1,13 +1,14 @@
 import CommandLineSupport
+import Glibc
+import JSON
 import NIOCore
 import NIOPosix
-import JSON
 
 /// Calls a method of an agent's engine through the Unix socket at `path`, and returns the JSON text of the result.
 ///
 /// Throws an error with a message for the user if the call fails or takes more than ten seconds.
 public func callEngine(at path: String, _ method: String, _ parameters: [String: String]) async throws -> [UInt8] {
-let channel: NIOAsyncChannel<ByteBuffer, ByteBuffer>
+    let channel: NIOAsyncChannel<ByteBuffer, ByteBuffer>
     do {
         channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .connect(unixDomainSocketPath: path) { channel in
@@ -15,7 +16,7 @@ let channel: NIOAsyncChannel<ByteBuffer, ByteBuffer>
             }
     } catch {
         throw CommandError(
-            "cannot connect to \(path) (\(error)): start the agent, or get access to the file"
+            "cannot connect to \(path) (\((error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)")): start the agent, or get access to the file"
         )
     }
     // If the response takes longer than ten seconds, close the connection. This ends the loop below.
@@ -24,7 +25,8 @@ let channel: NIOAsyncChannel<ByteBuffer, ByteBuffer>
     var response = ByteBuffer()
     try await channel.executeThenClose { inbound, outbound in
         let call: JSONValue = [
-            "request-id": 1, "type": "Engine", "version": 1, "request": .string(method), "params": JSONValue(parameters),
+            "request-id": 1, "type": "Engine", "version": 1, "request": .string(method),
+            "params": JSONValue(parameters),
         ]
         var request = ByteBuffer(bytes: call.serialized)
         request.writeInteger(UInt8(ascii: "\n"))

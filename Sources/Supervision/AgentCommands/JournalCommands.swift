@@ -54,9 +54,8 @@ struct EngineHistory<Unit: JournalUnit>: AsyncParsableCommand {
 
     @concurrent func run() async throws {
         try await self.journal.printEntries(of: self.worker) { entry in
-            guard entry["EVENT"] != nil, let generation = entry["GENERATION"], let attempt = entry["ATTEMPT"] else {
-                return nil
-            }
+            guard entry["EVENT"] != nil else { return nil }
+            guard let generation = entry["GENERATION"], let attempt = entry["ATTEMPT"] else { return entry.message }
             return "generation \(generation), attempt \(attempt): \(entry.message)"
         }
     }

@@ -12,12 +12,12 @@ public protocol Agent: SendableMetatype {
     static var name: String { get }
     /// The text for `--version` and the log.
     static var version: String { get }
-    /// The workers that must be ready before the agent is ready and healthy. Nil means all workers outside nested engines.
+    /// The workers that must be ready before the agent is ready and healthy. Nil means all except nested and quarantinable ones.
     static var essentialWorkers: [String]? { get }
     /// The time limits of the engine.
     static var engineConfiguration: EngineConfiguration { get }
 
-    /// Declares the workers. Called once, and not again after a reload.
+    /// Declares the workers. Also called for each reload, which adds the new names and removes the missing ones.
     @GraphBuilder static func graph(_ settings: Setting<Settings>) throws -> Graph
 }
 
@@ -26,11 +26,14 @@ extension Agent {
     public static var name: String { "\(Self.self)".lowercased() }
     /// `0.0.0`.
     public static var version: String { "0.0.0" }
-    /// Nil, so all workers are essential.
+    /// Nil.
     public static var essentialWorkers: [String]? { nil }
     /// The default configuration.
     public static var engineConfiguration: EngineConfiguration { EngineConfiguration() }
 
     /// Runs the command in the program's arguments.
-    @concurrent public static func main() async { await AgentCommand<Self>.main(nil) }
+    @MainActor public static func main() async {
+        AgentProcess.silenceDispatch()
+        await AgentCommand<Self>.main(nil)
+    }
 }

@@ -4,6 +4,7 @@ import CommandLineSupport
 import DependencyEngine
 import FoundationEssentials
 import Glibc
+import Logging
 import Utilities
 
 /// The command line of an `Agent`.
@@ -13,7 +14,8 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
             commandName: Program.name,
             version: Program.version,
             subcommands: [
-                Run.self, Check.self, UnitCommand<Program>.self, Catalog.self, LogsCommand<UnitOption<Program>>.self,
+                Run.self, Check.self, UnitCommand<Program>.self, Catalog.self, PluginStampCommand.self,
+                LogsCommand<UnitOption<Program>>.self,
                 EngineCommand<SocketAddressOption<Program>>.self,
             ],
             defaultSubcommand: Run.self
@@ -27,10 +29,24 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
 
         @OptionGroup var options: RunOptions<Program>
         @OptionGroup var address: SocketAddressOption<Program>
+        @Option(
+            help: ArgumentHelp(
+                "Remember crashes and parks in this directory. (default: that of the service)",
+                valueName: "directory"
+            )
+        )
+        var state: String?
 
         @concurrent func run() async {
             let process = AgentProcess(name: Program.name)
-            await process.run { try await GraphAgent(self.options, socket: self.address.socket, in: process) }
+            await process.run {
+                try await GraphAgent(
+                    self.options,
+                    socket: self.address.socket,
+                    state: self.state ?? Program.serviceDirectory("STATE_DIRECTORY"),
+                    in: process
+                )
+            }
         }
     }
 
@@ -38,7 +54,7 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
         static var configuration: CommandConfiguration {
             .init(
                 commandName: "check",
-                abstract: "Check the settings and the graph. The exit status is 78 if they are invalid."
+                abstract: "Check the settings, the graph and the plugins. The exit status is 78 if they are invalid."
             )
         }
 
@@ -48,6 +64,11 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
             do {
                 let engine = Engine()
                 try await engine.install(Program.self, settings: Setting.make(self.settings.load().settings).settings)
+                if let directory = self.settings.plugins {
+                    let logger = Logger(label: Program.name, factory: SwiftLogNoOpLogHandler.init)
+                    try await AgentPlugins(directory: directory, engine: engine, faults: nil, logger: logger)
+                        .requireAll()
+                }
                 let report = await engine.report()
                 let required = report.manifolds.flatMap(\.inputs).filter { $0.kind == .required }.map(\.name)
                 // This is only a warning, because a worker can install others later.
@@ -81,6 +102,8 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         )
     )
     var config: String?
+    @Option(help: ArgumentHelp("Load plugins from this directory.", valueName: "directory"))
+    var plugins: String?
 
     var path: String? { self.config ?? ["/etc/\(Program.name).json"].first { access($0, F_OK) == 0 } }
 
@@ -110,8 +133,6 @@ struct UnitOption<Program: Agent>: JournalUnit {
 struct SocketAddressOption<Program: Agent>: EngineAddress {
     typealias Unit = UnitOption<Program>
 
-    static var moreCommands: [any ParsableCommand.Type] { [] }
-
     @Option(
         help: ArgumentHelp(
             "The control socket. (default: that of the service, or one in a private directory)",
@@ -132,9 +153,7 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
     }
 
     static func makeDefaultPath() throws -> String {
-        let runtime = ProcessInfo.processInfo.environment["RUNTIME_DIRECTORY"]?.split(separator: ":").first
-        // Ignore a directory that this process has inherited from another service.
-        if let runtime, runtime.contains("/\(Program.name)") { return "\(runtime)/engine.socket" }
+        if let directory = Program.serviceDirectory("RUNTIME_DIRECTORY") { return "\(directory)/engine.socket" }
         mkdir(Self.privateDirectory, 0o700)
         guard Self.hasPrivateDirectory else {
             throw CommandError("cannot create the private directory \(Self.privateDirectory): use --socket")
@@ -148,5 +167,14 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         let directories = [service, user, Self.hasPrivateDirectory ? Self.privateDirectory : nil].compactMap(\.self)
         let directory = directories.first { access("\($0)/engine.socket", W_OK) == 0 } ?? service
         return (try await callEngine(at: self.socket ?? "\(directory)/engine.socket", method, parameters), nil)
+    }
+}
+
+extension Agent {
+    /// A directory that systemd names in an environment variable. Nil if this process has inherited the variable from another service.
+    fileprivate static func serviceDirectory(_ variable: String) -> String? {
+        ProcessInfo.processInfo.environment[variable]?.split(separator: ":").map(String.init).first {
+            $0.contains("/\(Self.name)")
+        }
     }
 }

@@ -44,11 +44,13 @@ public struct AgentProcess: Sendable {
         for number in [SIGTERM, SIGINT] { signal(number) { _ in _exit(0) } }
         // Standard error is closed if the journal stops.
         signal(SIGPIPE, SIG_IGN)
-        // libdispatch logs with `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
-        setenv("LIBDISPATCH_LOG", "NO", 0)
+        Self.silenceDispatch()
         // Swift's own handler would not end the process after the watchdog's signal.
         if ServiceNotifier().watchdogTimeout != nil { holdfast_handle_crashes() }
     }
+
+    /// libdispatch logs with `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
+    static func silenceDispatch() { setenv("LIBDISPATCH_LOG", "NO", 0) }
 
     /// Calls `prepare`, which reads the settings and installs the workers. Then runs the engine, and ends the process after it.
     ///

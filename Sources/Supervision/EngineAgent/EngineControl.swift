@@ -5,26 +5,28 @@ import JSON
 
 /// Executes the `engine` commands inside the agent. Thread-safe.
 public struct EngineControl: Sendable {
-/// The error of a command.
-public struct Failure: Error, Hashable {
-/// `not found`, `not valid`, `forbidden`, `not implemented` or `try again`. Empty for all other errors.
-public var code: String
-/// The problem and its remedy.
-public var message: String
-}
+    /// The error of a command.
+    public struct Failure: Error, Hashable {
+        /// `not found`, `not valid`, `forbidden`, `not implemented` or `try again`. Empty for all other errors.
+        public var code: String
+        /// The problem and its remedy.
+        public var message: String
+    }
 
-/// The engine that receives the commands.
-public let engine: Engine
-/// Whether `engine fail` is allowed, for tests and drills.
-public var faultInjection = false
-/// Further methods without parameters, by their names.
-public var moreMethods: [String: @Sendable () -> any Encodable] = [:]
+    /// The engine that receives the commands.
+    public let engine: Engine
+    /// Whether `engine fail` is allowed, for tests and drills.
+    public var faultInjection = false
+    /// Stores parks and knows the crashes, if the agent has a directory for its state.
+    public var faults: FaultHistory?
+    /// The plugins, if the agent has a directory for them.
+    public var plugins: AgentPlugins?
 
-/// Creates the control for an engine.
-public init(_ engine: Engine) { self.engine = engine }
+    /// Creates the control for an engine.
+    public init(_ engine: Engine) { self.engine = engine }
 
-/// Runs `Report`, `Why`, `Impact`, `Graph`, `Timeline`, `Fail`, `Bounce`, `Park` or `Resume`. The parameters and the result are JSON objects.
-public func call(_ method: String, parameters: [UInt8]) async throws(Failure) -> [UInt8] {
+    /// Runs `Report`, `Plugins`, `Why`, `Impact`, `Graph`, `Timeline`, `Fail`, `Bounce`, `Park` or `Resume`. The parameters and the result are JSON objects.
+    public func call(_ method: String, parameters: [UInt8]) async throws(Failure) -> [UInt8] {
         do {
             guard let parameters = try JSONValue.parse(parameters).object else {
                 throw Failure.notValid("parameters must be an object")
@@ -54,12 +56,13 @@ public func call(_ method: String, parameters: [UInt8]) async throws(Failure) ->
             }
         }
         let encoder = JSONEncoder()
-if let method = self.moreMethods[method] { return try encoder.encode(method()) }
         switch method {
         case "Report": return try encoder.encode(await self.engine.detailedReport(within: .seconds(1)))
+        case "Plugins": return try encoder.encode(self.plugins?.report ?? AgentPlugins.Report())
         case "Why":
             let explanation = try await self.engine.why(name)
-            return try encoder.encode(Why(explanation: explanation, text: explanation.text))
+            let crash = self.faults?.lastCrash(of: explanation).map { "\n\($0)" } ?? ""
+            return try encoder.encode(Why(explanation: explanation, text: explanation.text + crash))
         case "Impact":
             let impact = try await self.engine.impact(name)
             return try encoder.encode(ImpactAnswer(impact: impact, text: impact.text))
@@ -76,11 +79,11 @@ if let method = self.moreMethods[method] { return try encoder.encode(method()) }
                 throw Failure.notValid("\"format\" must be \"dot\", \"mermaid\" or \"svg\"")
             }
             var report = await self.engine.report()
-let focus = parameters["focus"]?.string
-if parameters["nested"] == "folded" { report = report.foldingNested(except: focus) }
-if let focus { report = try report.focusing(on: focus) }
-if parameters["edges"] == "reduced" { report = report.withoutImpliedEdges() }
-return try encoder.encode(["format": format.rawValue, "text": report.graph(format)])
+            let focus = parameters["focus"]?.string
+            if parameters["nested"] == "folded" { report = report.foldingNested(except: focus) }
+            if let focus { report = try report.focusing(on: focus) }
+            if parameters["edges"] == "reduced" { report = report.withoutImpliedEdges() }
+            return try encoder.encode(["format": format.rawValue, "text": report.graph(format)])
         case "Fail":
             guard self.faultInjection else {
                 throw Failure(
@@ -90,8 +93,14 @@ return try encoder.encode(["format": format.rawValue, "text": report.graph(forma
             }
             try await self.engine.fail(name, InjectedFault())
         case "Bounce": try await self.engine.bounce(name)
-        case "Park": try await self.engine.park(name)
-        case "Resume": try await self.engine.resume(name)
+        case "Park":
+            try await self.engine.park(name)
+            guard try await self.save(name, { $0.park($1, at: Date()) }) else { throw Failure.notSaved }
+        case "Resume":
+            // Save first, because the worker may crash the process as soon as it runs.
+            let isSaved = try await self.save(name) { $0.resume($1) }
+            try await self.engine.resume(name)
+            guard isSaved else { throw Failure.notSaved }
         default:
             throw Failure(
                 code: "not implemented",
@@ -99,6 +108,14 @@ return try encoder.encode(["format": format.rawValue, "text": report.graph(forma
             )
         }
         return Data("{}".utf8)
+    }
+
+    /// Changes what the agent remembers about a worker, if that is quarantinable. Returns false if the disk fails.
+    private func save(_ worker: String, _ change: @escaping @Sendable (inout FaultRecord, String) -> Void) async throws
+        -> Bool
+    {
+        guard let faults = self.faults, try await self.engine.isQuarantinable(worker) else { return true }
+        return await Task(executorPreference: Engine.threads) { faults.update { change(&$0, worker) } }.value
     }
 
     private struct Why: Encodable {
@@ -133,8 +150,13 @@ return try encoder.encode(["format": format.rawValue, "text": report.graph(forma
 }
 
 extension EngineControl.Failure {
+    fileprivate static let notSaved = Self(
+        code: "",
+        message: "the change applies now, but cannot be saved for the next start: see the agent's log"
+    )
+
     fileprivate static func notValid(_ message: String) -> Self {
-Self(code: "not valid", message: message)
+        Self(code: "not valid", message: message)
     }
 }
 

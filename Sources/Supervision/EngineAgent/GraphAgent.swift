@@ -1,5 +1,6 @@
 import CoreMetrics
 import DependencyEngine
+import FoundationEssentials
 import Logging
 import Prometheus
 import Systemd
@@ -10,12 +11,15 @@ struct GraphAgent<Program: Agent>: Supervised {
     let control: EngineControl
     private let options: RunOptions<Program>
     private let path: Locked<String?>
+    private let settings: Setting<Program.Settings>
+    /// The names in the latest result of `Agent.graph`.
+    private let names: Locked<Set<String>>
     private let socket: String?
     private let process: AgentProcess
     private let update: @Sendable (Program.Settings) async -> [String]
 
     /// Reads the settings, and installs the workers.
-    init(_ options: RunOptions<Program>, socket: String?, in process: AgentProcess) async throws {
+    init(_ options: RunOptions<Program>, socket: String?, state: String?, in process: AgentProcess) async throws {
         self.path = Locked(options.settings.path)
         let file = try options.settings.load()
         process.sink.level = file.logLevel
@@ -32,7 +36,32 @@ struct GraphAgent<Program: Agent>: Supervised {
             metrics: options.listen == nil ? nil : metrics.factory
         )
         let (settings, update) = Setting.make(file.settings)
-        try await engine.install(Program.self, settings: settings)
+        var control = EngineControl(engine)
+        if let state {
+            do { try FileManager.default.createDirectory(atPath: state, withIntermediateDirectories: true) } catch {
+                throw ConfigurationError("cannot create \(state): check --state and the permissions")
+            }
+            control.faults = await FaultHistory(directory: state, engine: engine, logger: process.logger)
+        }
+        self.settings = settings
+        self.names = Locked(Set(try await engine.install(Program.self, settings: settings).names))
+        if let directory = options.settings.plugins {
+            let plugins = try await AgentPlugins(
+                directory: directory,
+                engine: engine,
+                faults: control.faults,
+                logger: process.logger
+            )
+            _ = metrics.add {
+                [
+                    FamilyBuilder(prefix: "", statistics: plugins).gauge(
+                        "plugins_rejected",
+                        "Plugins that were rejected."
+                    ) { $0.rejections.count }
+                ]
+            }
+            control.plugins = plugins
+        }
         if let address = options.listen {
             let pages = MonitorPages(
                 name: Program.name,
@@ -45,7 +74,7 @@ struct GraphAgent<Program: Agent>: Supervised {
             }
         }
         (self.control, self.options, self.socket, self.process, self.update) = (
-            EngineControl(engine), options, socket, process, update
+            control, options, socket, process, update
         )
     }
 
@@ -64,20 +93,39 @@ struct GraphAgent<Program: Agent>: Supervised {
         // A file that has disappeared is an error, and not a return to the defaults.
         let path = self.path.withLock { $0 } ?? self.options.settings.path
         let file = try SettingsFile<Program.Settings>(path: path)
+        try await Engine().install(Program.self, settings: Setting.make(file.settings).settings)
         self.path.withLock { $0 = path }
         self.process.sink.level = file.logLevel
         let affected = await self.update(file.settings)
-        return affected.isEmpty ? "no worker has to restart" : "new settings for \(affected.abbreviated())"
+        let (graph, old) = (try Program.graph(self.settings), self.names.withLock { $0 })
+        let (added, removed) = (
+            Graph(graph.manifolds.filter { !old.contains($0.name) }), old.subtracting(graph.names).sorted()
+        )
+        try await self.control.engine.install(added)
+        for name in removed { try? await self.control.engine.uninstall(name) }
+        self.names.withLock { $0 = Set(graph.names) }
+        let changes = [("new settings for", affected), ("added", added.names), ("removed", removed)].filter {
+            !$1.isEmpty
+        }
+        return changes.isEmpty
+            ? "no worker has new settings" : changes.map { "\($0) \($1.abbreviated())" }.joined(separator: "; ")
     }
 }
 
 extension Engine {
     /// Installs an agent's graph. Every problem is a `ConfigurationError`, because a restart cannot help.
-    func install<Program: Agent>(_: Program.Type, settings: Setting<Program.Settings>) throws(ConfigurationError) {
+    @discardableResult
+    func install<Program: Agent>(_: Program.Type, settings: Setting<Program.Settings>) throws(ConfigurationError)
+        -> Graph
+    {
         if let problem = Program.engineConfiguration.problem {
             throw ConfigurationError("engineConfiguration: \(problem)")
         }
-        do { try self.install(Program.graph(settings)) } catch { throw ConfigurationError("\(error)") }
+        do {
+            let graph = try Program.graph(settings)
+            try self.install(graph)
+            return graph
+        } catch { throw ConfigurationError("\(error)") }
     }
 
     /// Whether the essential workers are ready, and a summary with the first root cause.
@@ -85,9 +133,14 @@ extension Engine {
         guard report.state == .running else { return (false, "the engine is \(report.state.rawValue)") }
         let installed = report.manifolds.filter { $0.state != .unknown }
         let ready = Set(installed.filter { $0.state == .ready || $0.state == .finished }.map(\.name))
-        let missing = (essential ?? installed.filter { $0.parent == nil }.map(\.name)).first { !ready.contains($0) }
+        let missing =
+            (essential
+            ?? installed.filter { $0.parent == nil && (try? self.isQuarantinable($0.name)) != true }.map(\.name)).first
+        { !ready.contains($0) }
         var text = "\(ready.count) of \(installed.count) workers are ready"
-        if let name = missing ?? installed.first(where: { $0.isFailing || $0.abandoned > 0 })?.name {
+        if let name = missing
+            ?? installed.first(where: { $0.isFailing || $0.abandoned > 0 || $0.state == .parked })?.name
+        {
             let cause = try? self.why(name).rootCauses.first
             text += "; \(cause?.name ?? name): \(cause?.reason ?? "not installed")"
         }

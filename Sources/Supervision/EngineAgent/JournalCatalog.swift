@@ -37,6 +37,18 @@ struct JournalCatalog {
             ("bounced", "The worker @WORKER@ is being restarted", why),
             ("stopped", "The worker @WORKER@ has stopped", why),
             ("parked", "The worker @WORKER@ is parked", "Start it with `\(self.program) engine resume @WORKER@`."),
+            (
+                "crashed", "The previous run of the agent has crashed",
+                "The lines before its end show where. A worker that keeps crashing may be quarantined."
+            ),
+            (
+                "quarantined", "The worker @WORKER@ is parked because it kept crashing the agent",
+                "Fix it, and run `\(self.program) engine resume @WORKER@`."
+            ),
+            (
+                "plugin-rejected", "A plugin was rejected",
+                "The other workers keep running. Fix the problem in the message, and reload."
+            ),
             ("resumed", "The worker @WORKER@ is no longer parked", why),
             (
                 "abandoned", "The worker @WORKER@ did not stop in time",

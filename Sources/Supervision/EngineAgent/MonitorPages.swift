@@ -61,7 +61,7 @@ struct MonitorPages: Sendable {
             <title>\(self.name.escapedForMarkup)</title>
             <style>
             :root { color-scheme: light dark; font: 15px system-ui, sans-serif; margin: 1em }
-            div, pre { overflow: auto } table { border-collapse: collapse }
+            pre { overflow: auto } svg { max-width: 100%; height: auto } table { border-collapse: collapse }
             td, th { text-align: left; padding: .3em 1.5em .3em 0; border-bottom: 1px solid #8884 }
             </style>
             <h1>\(self.name.escapedForMarkup) is \(health.isReady ? "healthy" : "not healthy")</h1>

@@ -32,7 +32,7 @@ struct SettingsFile<Settings: AgentSettings> {
     init(path: String?) throws(ConfigurationError) {
         do { try self.init(path.map(Self.read) ?? [:]) } catch {
             throw ConfigurationError(
-                "\(path ?? "the default settings"): \((error as? DecodingError)?.remedy ?? "\(error)")"
+                "\(path ?? "the default settings"): \(error)"
             )
         }
     }
@@ -50,25 +50,36 @@ struct SettingsFile<Settings: AgentSettings> {
     }
 
     private init(_ file: JSONValue) throws {
-        guard var given = file.object else { throw ConfigurationError("the settings must be a JSON object") }
-        if let name = given["log-level"] {
+        if let name = file["log-level"] {
             guard let level = name.string.flatMap(Logger.Level.init(rawValue:)) else {
                 throw ConfigurationError(
                     "\"log-level\" must be one of \(Logger.Level.allCases.map(\.rawValue).joined(separator: ", "))"
                 )
             }
             self.logLevel = level
-            given["log-level"] = nil
+
         }
-        self.settings = try Self.decode(Self.json(Settings()).merging(file, encodedFrom: Settings()))
+        self.settings = try Settings(file, otherKeys: ["log-level"])
+    }
+}
+
+extension AgentSettings {
+    /// Decodes and checks the settings. The message of an error names the key and the remedy.
+    init(_ file: JSONValue, otherKeys: [String] = []) throws {
+        guard file.object != nil else { throw ConfigurationError("the content must be a JSON object") }
+        do { self = try Self.decode(Self.json(Self()).merging(file, encodedFrom: Self())) } catch let error
+            as DecodingError
+        { throw ConfigurationError(error.remedy) }
         // A decoder ignores unknown keys. They are the ones that are missing when the result is encoded again.
-        try JSONValue.object(given).checkKeys(in: Self.json(self.settings), prefix: "")
-        try self.settings.validate()
+        var known = try Self.json(self).object ?? JSONObject()
+        for key in otherKeys { known[key] = .bool(true) }
+        try file.checkKeys(in: .object(known), prefix: "")
+        try self.validate()
     }
 
-    private static func decode(_ value: JSONValue) throws -> Settings {
-        func decode(_ value: JSONValue) throws -> Settings {
-            try JSONDecoder().decode(Settings.self, from: Data(value.serialized))
+    private static func decode(_ value: JSONValue) throws -> Self {
+        func decode(_ value: JSONValue) throws -> Self {
+            try JSONDecoder().decode(Self.self, from: Data(value.serialized))
         }
         do { return try decode(value) } catch DecodingError.dataCorrupted(let context) where context.codingPath.isEmpty
         {
@@ -88,7 +99,7 @@ struct SettingsFile<Settings: AgentSettings> {
         }
     }
 
-    private static func json(_ settings: Settings) throws -> JSONValue {
+    private static func json(_ settings: Self) throws -> JSONValue {
         try JSONValue.parse(Array(JSONEncoder().encode(settings)), limits: JSONLimits(maximumBytes: .max))
     }
 }
@@ -134,7 +145,7 @@ extension JSONValue {
         guard let members = self.object, let known = known.object else { return }
         for member in members where !member.value.isNull {
             guard let value = known[member.key] else {
-                let names = known.map { prefix + $0.key } + (prefix.isEmpty ? ["log-level"] : [])
+                let names = known.map { prefix + $0.key }
                 throw ConfigurationError(
                     "unknown setting \"\(prefix)\(member.key)\": remove it, or use a name such as \(names.sorted().joined(separator: ", "))"
                 )

@@ -34,6 +34,7 @@ struct SystemdReporter: Sendable {
         await self.notifier.reloading {
             do {
                 let result = try await self.agent.reload()
+                await self.agent.control.plugins?.reload()
                 self.logger.notice("reloaded the configuration: \(result)", metadata: ["event": "reloaded"])
                 self.reloadError.withLock { $0 = nil }
             } catch {
@@ -55,7 +56,10 @@ struct SystemdReporter: Sendable {
             if report.state == .idle { continue }
             guard report.state == .running else { return }
             let status = await self.agent.status(report)
-            let text = status.text + (self.reloadError.withLock { $0 }.map { "; the last reload failed: \($0)" } ?? "")
+            let rejection = self.agent.control.plugins?.rejections.first.map { "; \($0)" } ?? ""
+            let text =
+                status.text + rejection
+                + (self.reloadError.withLock { $0 }.map { "; the last reload failed: \($0)" } ?? "")
             if status.isReady, !exchange(&wasReady, with: true) {
                 self.logger.notice("ready: \(text)", metadata: ["event": "agent-ready"])
                 self.notifier.notify(.ready, .status(text))

@@ -15,8 +15,10 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
 
     func run() throws {
         let program = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
-        let config =
-            self.options.settings.config.map { ["--config", URL(filePath: $0).standardizedFileURL.path] } ?? []
+        let config = [("--config", self.options.settings.config), ("--plugins", self.options.settings.plugins)].flatMap
+        { option, path in
+            path.map { [option, URL(filePath: $0).standardizedFileURL.path] } ?? []
+        }
         let listen = self.options.listen.map { ["--listen", "\($0)"] } ?? []
         for path in [program] + config where ["/home/", "/root/", "/tmp/", "/var/tmp/"].contains(where: path.hasPrefix)
         {
@@ -50,6 +52,8 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
             RestartPreventExitStatus=CONFIG
             # Only the agent receives SIGTERM. It asks for more time while its workers stop.
             KillMode=mixed
+            # Keep running if an external program runs out of memory.
+            OOMPolicy=continue
             TimeoutStopSec=30
 
             CapabilityBoundingSet=

@@ -47,6 +47,7 @@ import Testing
             [ $(show Result shop) = success ]
             logged stopped EVENT=agent-stopped
             shop logs | grep -i watchdog
+            fails journalctl --grep "thread priority"
             """#
         )
     }
@@ -57,16 +58,39 @@ import Testing
     func terminal() async throws {
         try await self.run(
             #"""
-            echo '{"canSave": false}' >settings.json
+            echo '{"canSave": false, "regions": ["north"]}' >settings.json
             shop --config settings.json 2>log &
             await 'shop engine why database | grep ready'
             shop engine graph --reduce --fold --focus database | grep tenants
+            sed -i s/north/south/ settings.json
+            kill -HUP $!
+            await 'grep "added south; removed north" log'
+            await 'shop engine why south | grep ready'
             kill $!
             fails wait $!
             grep 'error .*database stopped.*the disk is full' log
             tail -n 1 log | grep agent-failed
             echo '{"cansave": false}' >settings.json
             for command in run check; do [ $(shop $command --config settings.json || echo $?) = 78 ]; done
+            """#
+        )
+    }
+
+    @Test("a worker that keeps crashing is quarantined, and programs end with a killed agent")
+    func faults() async throws {
+        try await self.run(
+            #"""
+            echo '{"traps": true}' >/etc/shop.json
+            for _ in 1 2 3; do SWIFT_BACKTRACE=enable=no fails shop --state state 2>log; done
+            grep 'the worker import has crashed' log
+            mkdir /plugins
+            echo '{"command": ["sh", "-c", "setsid sleep 999 & echo $! >/daemon; wait"], "probe": ["test", "-s", "/daemon"]}' >/plugins/job.program.json
+            shop --state state --plugins /plugins 2>log &
+            await 'shop engine why job | grep ": ready"'
+            shop engine why import | grep quarantined
+            await 'grep agent-ready log'
+            kill -KILL $!
+            await '! kill -0 $(cat /daemon)'
             """#
         )
     }

@@ -72,6 +72,8 @@ enum Container {
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: false)
         defer { try? FileManager.default.removeItem(at: directory) }
         try await FileManager.default.copyItem(at: self.package.value, to: directory.appending(path: "holdfast.deb"))
+        let sdk = try await self.package.value.deletingPathExtension().path + "-sdk.deb"
+        try FileManager.default.copyItem(atPath: sdk, toPath: "\(directory.path)/holdfast-sdk.deb")
         for name in programs {
             try FileManager.default.linkItem(at: program(name), to: directory.appending(path: name))
         }

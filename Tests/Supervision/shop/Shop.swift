@@ -8,6 +8,8 @@ import Logging
         var greeting = "hello"
         var savingSeconds = 0
         var canSave = true
+        var traps = false
+        var regions: [String] = []
     }
 
     static func graph(_ settings: Setting<Settings>) -> Graph {
@@ -19,6 +21,8 @@ import Logging
                 context.logger.info("saved")
             }
         }
+        if settings.current.traps { Manifold.job("import") { fatalError("bad record") }.quarantinable() }
+        for region in settings.current.regions { Manifold.job(region) {} }
         Manifold.nested("tenants", passing: Resource<Void>("database")) { _ in
             Manifold("web", needs: settings.greeting) { greeting in
                 Logger.current.info("greeting with \(greeting)")

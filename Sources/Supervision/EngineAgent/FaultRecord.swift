@@ -1,0 +1,72 @@
+import FoundationEssentials
+
+/// The crashes and parks that an agent remembers across restarts, and the rule for the quarantine.
+struct FaultRecord: Codable, Equatable, Sendable {
+    struct Crash: Codable, Equatable, Sendable {
+        /// Counts the crashes, because the wall clock can go back.
+        var number: Int
+        var time: Date
+        /// The path of the worker, or the name of a plugin that was being loaded.
+        var worker: String?
+        /// If no worker is known, the plugin whose code was on the stack.
+        var plugin: String?
+    }
+
+    private static let crashLimit = 3
+    private static let windowSeconds = 600.0
+
+    private var crashes: [Crash] = []
+    /// For a worker or a plugin, the number of the last crash before it was resumed or changed.
+    private var cleared: [String: Int] = [:]
+    private var pluginVersions: [String: UInt64] = [:]
+    /// When an operator has parked each worker.
+    private var parks: [String: Date] = [:]
+
+    mutating func addCrash(worker: String?, plugin: String?, at time: Date) {
+        self.crashes.append(
+            Crash(number: (self.crashes.last?.number ?? 0) + 1, time: time, worker: worker, plugin: plugin)
+        )
+        // Remove old crashes of the same origin first, so that the quarantine of other workers continues.
+        let same = self.crashes.indices.filter {
+            self.crashes[$0].worker == worker && self.crashes[$0].plugin == plugin
+        }
+        if same.count > Self.crashLimit { self.crashes.remove(at: same[0]) }
+        self.crashes = self.crashes.suffix(1_000)
+    }
+
+    mutating func park(_ worker: String, at time: Date) { self.parks[worker] = time }
+
+    mutating func resume(_ worker: String) {
+        self.parks[worker] = nil
+        self.cleared[worker] = self.crashes.last?.number
+    }
+
+    /// Records the checksum of a plugin. Crashes of earlier versions no longer count.
+    mutating func setVersion(_ version: UInt64, of plugin: String) {
+        if self.pluginVersions.updateValue(version, forKey: plugin) != version {
+            self.cleared[plugin] = self.crashes.last?.number
+        }
+    }
+
+    /// The crashes of a worker, of its nested workers, and of its plugin's code outside all workers.
+    func crashes(of worker: String, plugin: String?) -> [Crash] {
+        let cleared = max(self.cleared[worker] ?? 0, plugin.flatMap { self.cleared[$0] } ?? 0)
+        return self.crashes.filter { crash in
+            let isOwn =
+                crash.worker.map { "\($0)/".hasPrefix("\(worker)/") } ?? (plugin != nil && crash.plugin == plugin)
+            return isOwn && crash.number > cleared
+        }
+    }
+
+    func quarantineReason(of worker: String, plugin: String?) -> String? {
+        let times = self.crashes(of: worker, plugin: plugin).map(\.time)
+        let pair = zip(times, times.dropFirst(Self.crashLimit - 1)).first {
+            $1.timeIntervalSince($0) <= Self.windowSeconds
+        }
+        return pair.map { "quarantined at \($1.formatted(.iso8601)), after \(Self.crashLimit) crashes of the agent" }
+    }
+
+    func parkReason(of worker: String) -> String? {
+        self.parks[worker].map { "parked on request since \($0.formatted(.iso8601))" }
+    }
+}

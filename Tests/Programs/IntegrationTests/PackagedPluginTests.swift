@@ -1,0 +1,127 @@
+import Foundation
+import Testing
+
+/// Tests plugins with only the packages and the compiler, under the hardened unit.
+@Suite(.serialized, .enabled(if: canCreateNamespaces)) struct PackagedPluginTests {
+    private func run(controllers: Int, _ script: String) async throws {
+        try await Container.run(
+            #"""
+            cluster \#(controllers)
+            dpkg -i /test/holdfast-sdk.deb
+            export PATH="$PATH:\#(ProcessInfo.processInfo.environment["PATH"] ?? "")" HOME=/root
+            mkdir /plugins
+            sed -i 's|}$|, "plugin-directory": "/plugins"}|' */holdfastd.json
+            cp -r /usr/share/holdfast/plugin-template /template
+            rm /template/Sources/*
+            # Builds /template/Audit.so, whose worker on the leader runs the code $1. $2 runs when the plugin is loaded.
+            build() {
+                cat >/template/Sources/Plugin.swift <<END
+            import AgentServices; import DependencyEngine; import EnginePlugins; import Glibc
+            func recurse(_ depth: Int) -> Int { depth < 0 ? 0 : recurse(depth + 1) + 1 }
+            enum Plugin: EnginePlugin {
+                static func graph(_ context: PluginContext) -> Graph {
+                    let _ = ($2)
+                    Manifold("audit", needs: .leadership) { _ in ClosureWorker { context in $1; await context.stop.wait() } }
+                }
+            }
+            END
+                /template/build --name Audit --debug
+            }
+            why() { await "holdfast engine why $1 --controller 1 | grep '$2'"; }
+            systemctl start $(seq -f holdfastd@%g \#(controllers))
+            \#(script)
+            """#
+        )
+    }
+
+    @Test("a plugin that always traps on the leader crashes each controller at most three times, and no lease is lost")
+    func trapOnLeader() async throws {
+        try await self.run(
+            controllers: 3,
+            #"""
+            build '_ = Int("x")!'
+            holdfast lease run db --for 30s -- sh -c 'touch /held; while [ -e /held ]; do sleep 0.1; done' &
+            await '[ -e /held ]'
+            cp /template/Audit.so /plugins
+            systemctl kill --signal HUP holdfastd@{1,2,3}
+            await 'holdfast engine why audit | grep quarantined'
+            holdfast engine why audit | grep 'audit last crashed the agent'
+            logged 'the worker audit has crashed'
+            await 'holdfast engine history audit | grep "audit crashed the agent"'
+            for id in 1 2 3; do [ $(show NRestarts holdfastd@$id) -le 3 ]; done
+            rm /held
+            wait $!
+            """#
+        )
+    }
+
+    @Test("crashes in other tasks, on a full stack and during the load also end, and a new version runs again")
+    func otherCrashes() async throws {
+        try await self.run(
+            controllers: 1,
+            #"""
+            override holdfastd@1 RestartSec=0
+            deploy() { build "$@"; cp /template/Audit.so /plugins; systemctl stop holdfastd@1; systemctl start --no-block holdfastd@1; }
+            deploy 'Task.detached { _ = Int("x")! }'
+            await 'holdfast engine plugins | grep quarantined'
+            logged 'the plugin Audit.so has crashed'
+            deploy '_ = recurse(0)'
+            why audit quarantined
+            logged 'audit crashed the agent.*Segmentation'
+            deploy 'exit(1)'
+            why audit quarantined
+            deploy '_ = 1' 'Int("x")!'
+            await 'holdfast engine plugins | grep "outside its workers"'
+            deploy '_ = 1'
+            why audit ': ready'
+            """#
+        )
+    }
+
+    @Test("reloads add, reject and remove plugins without a restart, and a park survives one")
+    func lifeCycle() async throws {
+        try await self.run(
+            controllers: 1,
+            #"""
+            build '_ = 1'
+            cp /template/Audit.so /plugins
+            cat >/plugins/job.sh <<'END'
+            trap 'echo saved; exit' TERM
+            systemd-notify --ready
+            for _ in 1 2 3; do systemd-notify WATCHDOG=1; sleep 1; done
+            echo "stuck despite $WATCHDOG_USEC"
+            sleep 999 & wait
+            END
+            echo '{"command": ["sh", "job.sh"], "needs": ["audit"], "notify": true, "watchdog-seconds": 2}' >/plugins/job.program.json
+            systemctl reload holdfastd@1
+            for line in 'job ready' 'stuck despite 2000000' 'no heartbeat' saved; do logged "$line" WORKER=job; done
+            rm /plugins/job.*
+
+            : >/plugins/Audit.so
+            fails systemctl reload holdfastd@1
+            logged 'Audit.so cannot be used' EVENT=plugin-rejected
+            holdfast engine bounce audit
+            why audit ': ready'
+            rm /plugins/Audit.so
+            systemctl reload holdfastd@1
+            await '! holdfast engine report | grep "audit\|job"'
+            cp /template/Audit.so /plugins
+            systemctl reload holdfastd@1
+            why audit ': ready'
+            echo >>/plugins/Audit.so
+            systemctl reload holdfastd@1
+            await 'holdfast engine plugins | grep "needs a restart"'
+            [ $(show NRestarts) = 0 ]
+
+            for worker in audit overview; do holdfast engine park $worker; done
+            systemctl restart holdfastd@1
+            logged 'audit does not start until it is resumed'
+            why audit 'parked on request since'
+            why overview 'overview: ready'
+            holdfast engine resume audit --controller 1
+            systemctl restart holdfastd@1
+            why audit ': ready'
+            """#
+        )
+    }
+}

@@ -1,0 +1,70 @@
+import DependencyEngine
+import DependencyEngineTesting
+import FoundationEssentials
+import Glibc
+import Logging
+import Testing
+
+@testable import EngineAgent
+
+@Suite(.timeLimit(.minutes(5))) struct ProgramPluginTests {
+    private static let valid = #"{"command": ["sleep", "999"], "needs": ["port"]}"#
+
+    /// Runs the valid plugin `job`, and then reloads with another text or without the file. Returns its number of starts.
+    private func reload(with text: String?) async throws -> (generation: Int?, rejections: [String]) {
+        let directory = FileManager.default.temporaryDirectory.appending(path: "\(UUID())").path
+        mkdir(directory, 0o700)
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        func write(_ text: String, to name: String = "job.program.json", mode: mode_t = 0o644) throws {
+            try text.write(toFile: "\(directory)/\(name)", atomically: false, encoding: .utf8)
+            chmod("\(directory)/\(name)", mode)
+        }
+        try write(Self.valid)
+        try write("", to: "open.sh", mode: 0o666)
+        return try await withEngine([.constant(Resource<Int>("port"), 1)]) { engine, _ in
+            let plugins = try await AgentPlugins(
+                directory: directory,
+                engine: engine,
+                faults: nil,
+                logger: Logger(label: "test", factory: SwiftLogNoOpLogHandler.init)
+            )
+            try await engine.ready(["job"])
+            if let text { try write(text) } else { unlink("\(directory)/job.program.json") }
+            await plugins.reload()
+            try await engine.settled()
+            return (await engine.report()["job"]?.generation, plugins.rejections)
+        }
+    }
+
+    @Test("a reload restarts a changed program, and removes one whose file is gone")
+    func changes() async throws {
+        #expect(try await self.reload(with: Self.valid).generation == 1)
+        #expect(try await self.reload(with: Self.valid.replacing("999", with: "998")).generation == 2)
+        #expect(try await self.reload(with: nil).generation == nil)
+    }
+
+    @Test(
+        "an invalid file is reported with its key, and the running worker stays",
+        arguments: [
+            (#"{"command": ["true"], "directory": "/tmp"}"#, #""directory" uses /tmp"#),
+            ("{}", #""command" must be a list"#),
+            (#"{"command": "true"}"#, #""command" must be a list"#),
+            (#"{"command": ["missing"]}"#, #""command" begins with missing"#),
+            (#"{"command": ["sh", "-e", "open.sh"]}"#, "is writable by all users"),
+            (#"{"command": ["true"], "need": []}"#, #"unknown setting "need""#),
+            (#"{"command": ["true"], "needs": ["prot"]}"#, #""needs" contains the unknown worker prot"#),
+            (#"{"command": ["true"], "needs": ["job"]}"#, "cannot be installed"),
+            (#"{"command": ["true"], "stop-seconds": 86401}"#, #""stop-seconds" must be from 1 to 86400"#),
+        ]
+    )
+    func invalid(text: String, message: String) async throws {
+        let (generation, rejections) = try await self.reload(with: text)
+        #expect(generation == 1 && rejections.first?.contains(message) == true, "\(rejections)")
+    }
+
+    @Test("a file may have 32 KiB", arguments: [0, 1])
+    func size(excess: Int) async throws {
+        let padding = String(repeating: " ", count: 32 << 10 - Self.valid.count + excess)
+        #expect(try await self.reload(with: Self.valid + padding).rejections.count == excess)
+    }
+}
