@@ -180,3 +180,11 @@ tests:
       - expr: count by (job) (ALERTS{alertname="HoldfastDiskStalled",alertstate="firing"})
         eval_time: 30m
         exp_samples: *bad
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_plugins_rejected{job="holdfast-bad"}', values: '1x60'}
+      - {series: 'holdfast_plugins_rejected{job="holdfast-good"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HoldfastPluginRejected",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: *bad

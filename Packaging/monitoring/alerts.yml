@@ -86,6 +86,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "80 % of the allowed files are open."}
+      - alert: HoldfastPluginRejected
+        expr: holdfast_plugins_rejected > 0
+        labels: {severity: warning}
+        annotations: {summary: "A plugin was rejected."}
       - alert: HoldfastLogLinesDropped
         expr: increase(holdfast_log_dropped_lines_total[10m]) > 0
         labels: {severity: warning}
