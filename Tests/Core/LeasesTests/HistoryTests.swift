@@ -34,21 +34,24 @@ import Testing
         #expect(LeaseHistory().tenures(of: key("db"), current: lease) == [Tenure(holder: "a", token: FencingToken(1))])
     }
 
-    @Test("the history has a limit for all leases together, and then loses the oldest changes")
-    func limit() {
+    @Test(
+        "a quiet lease keeps its tenure next to a busy one, and next to many leases of another model",
+        arguments: [false, true]
+    )
+    func limit(isOtherModel: Bool) {
         var history = LeaseHistory()
-        for number in 1...LeaseLimits.historyEntries + 1 {
-            let token = FencingToken(UInt64(number))
-            history.append(.claimed(key(number < 3 ? "old" : "new"), holder: "a", token: token), date: UInt64(number))
+        history.append(.claimed(key("quiet"), holder: "a", token: FencingToken(1)), date: 1)
+        history.append(.revoked(key("quiet"), holder: "a", token: FencingToken(1)), date: 2)
+        #expect(!history.hasBeenFull)
+        for number in 2...UInt64(2 * LeaseLimits.historyEntries) {
+            let other = isOtherModel ? LeaseKey(namespace: "lease", model: "other", name: "\(number)") : key("busy")
+            history.append(.claimed(other, holder: "b", token: FencingToken(number)), date: number)
         }
-        #expect(history.entries.count == LeaseLimits.historyEntries)
+        #expect(history.hasBeenFull && history.entries.count <= LeaseLimits.historyEntries)
         #expect(
-            history.tenures(of: key("old"), current: nil) == [Tenure(holder: "a", token: FencingToken(2), start: 2)]
-        )
-        history.append(.revoked(key("old"), holder: "a", token: FencingToken(1)), date: 9)
-        #expect(
-            history.tenures(of: key("old"), current: nil).last
-                == Tenure(holder: "a", token: FencingToken(1), end: 9, reason: .revoked)
+            history.tenures(of: key("quiet"), current: nil) == [
+                Tenure(holder: "a", token: FencingToken(1), start: 1, end: 2, reason: .revoked)
+            ]
         )
     }
 }

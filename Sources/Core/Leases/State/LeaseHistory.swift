@@ -1,5 +1,3 @@
-import DequeModule
-
 /// The latest tenures of a lease, as users see them.
 package struct Tenure: Hashable, Sendable {
     package enum End: String, Hashable, Sendable {
@@ -37,11 +35,34 @@ package struct LeaseHistory: Sendable {
         var date: UInt64
     }
 
-    private(set) var entries = Deque<Entry>()
+    private(set) var entries = [Entry]()
+    /// How many entries remain when the history is full.
+    private static let keptEntries = LeaseLimits.historyEntries * 3 / 4
+
+    /// Whether entries may have been removed.
+    package var hasBeenFull: Bool { self.entries.count > Self.keptEntries }
 
     mutating func append(_ event: LeaseEvent, date: UInt64) {
-        if self.entries.count == LeaseLimits.historyEntries { self.entries.removeFirst() }
+        if self.entries.count == LeaseLimits.historyEntries { self.makeSpace() }
         self.entries.append(Entry(event: event, date: date))
+    }
+
+    /// Removes entries. Models get equal shares. Within a model, the last tenure of each lease is kept first, then the one before it, and so on.
+    private mutating func makeSpace() {
+        var counts: [UInt64: Int] = [:]
+        var models: [String: [(depth: Int, index: Int)]] = [:]
+        for index in self.entries.indices.reversed() {
+            let key = self.entries[index].event.key
+            let hash = key.stableHash
+            // A tenure has two entries. Sessions come last, because each has a new name.
+            models[key.model, default: []].append((key.isSession ? .max : counts[hash, default: 0] / 2, index))
+            counts[hash, default: 0] += 1
+        }
+        let ranked = models.values.flatMap {
+            $0.sorted { $0.depth < $1.depth }.enumerated().map { (rank: $0, index: $1.index) }
+        }
+        let kept = ranked.sorted { ($0.rank, $1.index) < ($1.rank, $0.index) }.prefix(Self.keptEntries)
+        self.entries = kept.map(\.index).sorted().map { self.entries[$0] }
     }
 
     /// The tenures of a lease that began or ended within the history, oldest first.
