@@ -55,6 +55,12 @@ package struct RPCConnectError: Error, Sendable, CustomStringConvertible {
             )
         case NIOSSLError.uncleanShutdown, NIOSSLError.handshakeFailed(.sslError([.eofDuringHandshake])):
             self.init(.protocolViolation, "\(address) closed the connection", cause: cause)
+        case let error as NIOSSLExtraError where error == .failedToValidateHostname:
+            self.init(
+                .notTrusted,
+                "the certificate of \(address) is for another host: connect with a name that it contains",
+                cause: cause
+            )
         case is NIOSSLError, is BoringSSLError, is NIOSSLExtraError:
             self.init(
                 .notTrusted,
@@ -67,7 +73,11 @@ package struct RPCConnectError: Error, Sendable, CustomStringConvertible {
                 self.init(connecting: address, cause: first.error)
                 self.cause = error
             } else {
-                self.init(.unreachable, "\(address) cannot be resolved: check the name of the host", cause: error)
+                self.init(
+                    .unreachable,
+                    "\(address) cannot be resolved: check the name of the host, and whether DNS works",
+                    cause: error
+                )
             }
         case let error as IOError where error.errnoCode == ECONNREFUSED:
             self.init(.unreachable, "\(address) refuses connections: is the controller running?", cause: cause)

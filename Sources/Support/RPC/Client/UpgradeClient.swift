@@ -18,7 +18,7 @@ package enum UpgradeClient {
     ///     the bytes of WebSocket frames, which they can read with `WebSocket`.
     ///   - serverName: the name that the server's certificate must contain. With `nil`, the certificate must contain
     ///     the server's IP address. `tls` can switch off this check.
-    ///   - timeout: the time limit for connecting, the TLS handshake and the upgrade together.
+    ///   - timeout: the time limit for connecting, the TLS handshake and the upgrade together. It begins after the look-up in DNS.
     ///   - configure: adds the new protocol's handlers to the channel. It runs on the event loop and must add them
     ///     before it returns. If the future that it returns fails, the connection is closed.
     package static func connect(
@@ -45,32 +45,39 @@ package enum UpgradeClient {
         let eventLoop = group.next()
         let promise = eventLoop.makePromise(of: (any Channel).self)
         let limit = TimeAmount(timeout)
-        let deadline = NIODeadline.now() + limit
-        ClientBootstrap(group: eventLoop)
-            .connectTimeout(limit)
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .channelInitializer { [head, webSocket] channel in
-                channel.eventLoop.makeCompletedFuture {
-                    var limits = NIOHTTPDecoderLimitConfiguration()
-                    limits.maxHeaderListSize = 16 * 1024
-                    let decoder = HTTPResponseDecoder(leftOverBytesStrategy: .forwardBytes, limitConfiguration: limits)
-                    let codec = HTTPCodec(encoder: HTTPRequestEncoder(), decoder: ByteToMessageHandler(decoder))
-                    try channel.pipeline.syncOperations.addHandlers([
-                        NIOSSLClientHandler(context: tls, serverHostname: serverName), codec.encoder, codec.decoder,
-                        UpgradeClientHandler(
-                            address: address,
-                            request: head,
-                            webSocket: webSocket,
-                            deadline: deadline,
-                            codec: codec,
-                            configure: configure,
-                            promise: promise
-                        ),
-                    ])
+        HostResolver.shared.addresses(of: host, on: eventLoop).flatMap {
+            [head, webSocket] addresses -> EventLoopFuture<any Channel> in
+            let deadline = NIODeadline.now() + limit
+            return ClientBootstrap(group: eventLoop)
+                .resolver(KnownAddresses(addresses: addresses, loop: eventLoop))
+                .connectTimeout(limit)
+                .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+                .channelInitializer { channel in
+                    channel.eventLoop.makeCompletedFuture {
+                        var limits = NIOHTTPDecoderLimitConfiguration()
+                        limits.maxHeaderListSize = 16 * 1024
+                        let decoder = HTTPResponseDecoder(
+                            leftOverBytesStrategy: .forwardBytes,
+                            limitConfiguration: limits
+                        )
+                        let codec = HTTPCodec(encoder: HTTPRequestEncoder(), decoder: ByteToMessageHandler(decoder))
+                        try channel.pipeline.syncOperations.addHandlers([
+                            NIOSSLClientHandler(context: tls, serverHostname: serverName), codec.encoder, codec.decoder,
+                            UpgradeClientHandler(
+                                address: address,
+                                request: head,
+                                webSocket: webSocket,
+                                deadline: deadline,
+                                codec: codec,
+                                configure: configure,
+                                promise: promise
+                            ),
+                        ])
+                    }
                 }
-            }
-            .connect(host: host, port: port)
-            .whenFailure { promise.fail(RPCConnectError(connecting: address, cause: $0)) }
+                .connect(host: host, port: port)
+        }
+        .whenFailure { promise.fail(RPCConnectError(connecting: address, cause: $0)) }
         return promise.futureResult
     }
 }

@@ -15,7 +15,9 @@ final class ConnectionLimiter: ChannelDuplexHandler {
 
     let id: UInt64
     /// The client's IP address.
-    let address: String
+    private(set) var address: String
+    /// The first bytes from a trusted proxy, until its `ProxyHeader` is complete.
+    private var proxyBytes: ByteBuffer?
     private(set) var isLoggedIn = false
     private(set) var group: ConnectionGroup?
     private let server: ServerContext
@@ -36,6 +38,9 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         self.server = server
         self.id = id
         self.address = address
+        if server.limits.trustedProxies.contains(String(address.trimmingPrefix("::ffff:"))) {
+            self.proxyBytes = ByteBuffer()
+        }
     }
 
     var isPaused: Bool { self.pause != nil }
@@ -46,6 +51,10 @@ final class ConnectionLimiter: ChannelDuplexHandler {
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
+        self.register(context)
+    }
+
+    private func register(_ context: ChannelHandlerContext) {
         let (limiter, eventLoop) = (NIOLoopBound(self, eventLoop: context.eventLoop), context.eventLoop)
         self.budgets = self.server.anonymous.add(self.id, from: self.address, loggedIn: self.server.loggedInCount) {
             eventLoop.execute { limiter.value.disconnect() }
@@ -67,6 +76,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if self.proxyBytes != nil { return self.readProxyHeader(Self.unwrapInboundIn(data), context) }
         guard self.hasBudget || self.isPaused else { return context.fireChannelRead(data) }
         let bytes = Self.unwrapInboundIn(data)
         if !exchange(&self.hasReceived, with: true) {
@@ -75,6 +85,20 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         }
         self.charge(max(bytes.readableBytes, ClientBudget.readBytes))
         if self.isPaused { self.delayed.append(bytes) } else { context.fireChannelRead(data) }
+    }
+
+    private func readProxyHeader(_ more: ByteBuffer, _ context: ChannelHandlerContext) {
+        var bytes = self.proxyBytes.take() ?? ByteBuffer()
+        bytes.writeImmutableBuffer(more)
+        switch ProxyHeader(reading: &bytes) {
+        case .incomplete: self.proxyBytes = bytes
+        case .invalid: self.disconnect()
+        case .client(let address):
+            self.server.anonymous.remove(self.id, from: self.address)
+            self.address = address ?? self.address
+            self.register(context)
+            if bytes.readableBytes > 0 { self.channelRead(context: context, data: NIOAny(bytes)) }
+        }
     }
 
     func read(context: ChannelHandlerContext) {

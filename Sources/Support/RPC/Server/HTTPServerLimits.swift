@@ -10,6 +10,8 @@ package import NIOCore
 
 /// The limits that the server sets for its clients. All sizes are in bytes.
 package struct HTTPServerLimits: Sendable, Hashable {
+    /// The IP addresses of load balancers whose `ProxyHeader` replaces their own address in limits and logs.
+    package var trustedProxies: [String] = []
     /// The maximum size of a request's URL and all its headers together. A larger request is answered with status
     /// 431.
     package var requestHeadBytes = 8 << 10

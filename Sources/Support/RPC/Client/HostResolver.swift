@@ -1,0 +1,118 @@
+import Dispatch
+import Glibc
+import NIOCore
+import NIOPosix
+import Utilities
+
+/// Looks up host names, and uses the last known addresses while DNS is slow or fails. Thread-safe.
+package final class HostResolver: Sendable {
+    private struct Host {
+        var addresses: [String] = []
+        /// The look-up in progress. Its answer is stored even if nobody waits for it any more.
+        var lookup: EventLoopFuture<Void>?
+        /// The position of the address that the next connection tries first.
+        var turn = Int.random(in: 0..<1_000)
+    }
+
+    package static let shared = HostResolver(HostResolver.askSystem)
+    /// The system's resolver waits 5 s for each of up to three servers.
+    private static let longestWait = TimeAmount.seconds(12)
+    private static let waitWithKnownAddresses = TimeAmount.milliseconds(50)
+
+    private let hosts = Locked<[String: Host]>([:])
+    private let ask: @Sendable (String) -> [String]
+
+    /// - Parameter ask: blocks, and returns the IP addresses of a name.
+    init(_ ask: @escaping @Sendable (String) -> [String]) { self.ask = ask }
+
+    /// The last known IP addresses of each name.
+    package var known: [String: [String]] { self.hosts.withLock { $0.mapValues(\.addresses) }.filter { !$1.isEmpty } }
+
+    /// Adds addresses from an earlier run.
+    package func remember(_ known: [String: [String]]) {
+        self.hosts.withLock { hosts in
+            for (name, addresses) in known where hosts[name]?.addresses ?? [] == [] {
+                hosts[name, default: Host()].addresses = addresses
+            }
+        }
+    }
+
+    /// Looks up all of these `host:port` texts. Returns as soon as one has an address, all have failed, or the task is cancelled.
+    package func waitForAny(of addresses: [String]) async {
+        let (results, continuation) = AsyncStream.makeStream(of: Bool.self)
+        let names = addresses.compactMap { try? HostAndPort($0).host }
+        for name in names {
+            self.addresses(of: name, on: MultiThreadedEventLoopGroup.singleton.any(), takesTurn: false).whenSuccess {
+                continuation.yield(!$0.isEmpty)
+            }
+        }
+        _ = await results.prefix(names.count).contains(true)
+    }
+
+    /// Returns the IP addresses of a host, or none. Each call begins with another one, because they can be different controllers.
+    func addresses(of name: String, on loop: any EventLoop, takesTurn: Bool = true) -> EventLoopFuture<[String]> {
+        guard !name.isIPAddress else { return loop.makeSucceededFuture([name]) }
+        let answered = loop.makePromise(of: Void.self)
+        let host = self.hosts.withLock { hosts in
+            var host = hosts[name] ?? Host()
+            host.lookup = host.lookup ?? self.lookUp(name)
+            host.turn += takesTurn ? 1 : 0
+            hosts[name] = host
+            return host
+        }
+        let limit = loop.scheduleTask(in: host.addresses.isEmpty ? Self.longestWait : Self.waitWithKnownAddresses) {
+            answered.succeed()
+        }
+        host.lookup?.cascade(to: answered)
+        return answered.futureResult.map {
+            limit.cancel()
+            let addresses = self.hosts.withLock { $0[name]?.addresses ?? [] }
+            return addresses.indices.map { addresses[($0 + host.turn) % addresses.count] }
+        }
+    }
+
+    private func lookUp(_ name: String) -> EventLoopFuture<Void> {
+        DispatchQueue(label: "DNS").asyncWithFuture(eventLoop: MultiThreadedEventLoopGroup.singleton.any()) {
+            let addresses = self.ask(name)
+            self.hosts.withLock { hosts in
+                hosts[name]?.lookup = nil
+                if !addresses.isEmpty { hosts[name]?.addresses = addresses.sorted() }
+            }
+        }
+    }
+
+    @Sendable private static func askSystem(_ name: String) -> [String] {
+        var (hints, list) = (addrinfo(), UnsafeMutablePointer<addrinfo>?.none)
+        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
+        guard getaddrinfo(name, nil, &hints, &list) == 0, let list else { return [] }
+        defer { freeaddrinfo(list) }
+        return sequence(first: list.pointee) { $0.ai_next?.pointee }.prefix(64).compactMap { entry in
+            var text = [CChar](repeating: 0, count: 64)
+            guard getnameinfo(entry.ai_addr, entry.ai_addrlen, &text, 64, nil, 0, NI_NUMERICHOST) == 0 else {
+                return nil
+            }
+            return String(validating: text.prefix { $0 != 0 }, as: UTF8.self)
+        }
+    }
+}
+
+/// Gives SwiftNIO the addresses to try.
+struct KnownAddresses: Resolver, Sendable {
+    let addresses: [String]
+    let loop: any EventLoop
+
+    func initiateAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { self.answer(.inet, port) }
+    func initiateAAAAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { self.answer(.inet6, port) }
+    func cancelQueries() {}
+
+    private func answer(_ family: NIOBSDSocket.ProtocolFamily, _ port: Int) -> EventLoopFuture<[SocketAddress]> {
+        self.loop.makeSucceededFuture(
+            self.addresses.compactMap { try? SocketAddress(ipAddress: $0, port: port) }.filter { $0.protocol == family }
+        )
+    }
+}
+
+extension String {
+    /// Whether this host is an IPv4 or IPv6 address, and not a name.
+    package var isIPAddress: Bool { (try? SocketAddress(ipAddress: self, port: 0)) != nil }
+}
