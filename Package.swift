@@ -263,7 +263,7 @@ let package = Package(
 
         // The agent's workers
         manifold("DataDirectory", ["LogStore"]),
-        manifold("Identity", ["ClusterIdentity"]),
+        manifold("Identity", ["ClusterIdentity", "RPC"]),
         manifold("OperationHub", ["LeaseQueue", "Leases"]),
         manifold("PeerLinks", ["ClusterIdentity", "PeerLink"]),
         manifold(

@@ -1,8 +1,9 @@
-import ClusterIdentity
+package import ClusterIdentity
 package import DependencyEngine
 import FoundationEssentials
 import HoldfastResources
 import Logging
+import RPC
 import Utilities
 
 extension Manifold {
@@ -12,10 +13,17 @@ extension Manifold {
     /// At the first start, the worker waits while a file cannot be read, or while a certificate is not valid at the current time,
     /// because the clock can be wrong after a boot. The engine shuts down after any other problem with the files. After a later
     /// start, the worker keeps the previous identity instead.
-    package static var identity: Manifold {
+    package static func identity(tls: @escaping @Sendable () -> TLSSettings) -> Manifold {
         let last = LastIdentity()
         return Manifold(.identity, needs: .dataDirectory) { directory in
-            IdentityWorker(identity: try last.load(from: directory))
+            let identity = try last.load(from: directory)
+            // The worker repeats this, and logs the error.
+            _ = try? identity.certificates.apply(tls(), now: Date())
+            let file = directory.file("addresses.json")
+            try? HostResolver.shared.remember(
+                JSONDecoder().decode([String: [String]].self, from: Data(contentsOf: URL(filePath: file)))
+            )
+            return IdentityWorker(identity: identity, tls: tls, addressFile: file)
         } provides: {
             $0.identity
         }
@@ -38,6 +46,7 @@ private final class LastIdentity: Sendable {
             do {
                 var identity = try IdentityFiles(directory: directory.file("identity")).load()
                 identity.starts = try last?.starts ?? StartHistory(path: directory.file("starts.json"))
+                if let last { identity.certificates.inherit(from: last.certificates) }
                 last = identity
                 return identity
             } catch {
@@ -51,12 +60,15 @@ private final class LastIdentity: Sendable {
 
 struct IdentityWorker: Worker {
     let identity: ControllerIdentity
+    let tls: @Sendable () -> TLSSettings
+    let addressFile: String
 
     func run(_ context: WorkerContext) async throws {
         try await context.untilStopped {
             try await withThrowingDiscardingTaskGroup { group in
                 group.addTask { try await self.saveStarts(context.logger) }
                 group.addTask { try await self.followCertificates(context) }
+                group.addTask { try await self.saveAddresses(context) }
             }
         }
     }
@@ -73,13 +85,30 @@ struct IdentityWorker: Worker {
         }
     }
 
+    /// Keeps the IP addresses of the other controllers in a file, so that a restart does not need DNS.
+    private func saveAddresses(_ context: WorkerContext) async throws {
+        var saved: [String: [String]] = [:]
+        while true {
+            try await context.clock.sleep(for: .seconds(1))
+            let known = HostResolver.shared.known
+            guard known != saved else { continue }
+            if (try? writePrivate(String(decoding: JSONEncoder().encode(known), as: UTF8.self), to: self.addressFile))
+                != nil
+            {
+                saved = known
+            }
+        }
+    }
+
     private func followCertificates(_ context: WorkerContext) async throws {
         let store = self.identity.certificates
         var logged = store.current
         var problem: String?
         while true {
+            var isReplaced = false
             do throws(IdentityError) {
                 try store.refresh(now: Date())
+                isReplaced = try store.apply(self.tls(), now: Date())
                 problem = nil
             } catch {
                 if exchange(&problem, with: error.message) != error.message {
@@ -87,7 +116,7 @@ struct IdentityWorker: Worker {
                 }
             }
             let current = store.current
-            if current.own != logged.own || current.authorities != logged.authorities {
+            if isReplaced || current.own != logged.own || current.authorities != logged.authorities {
                 logged = current
                 context.logger.notice(
                     "new connections use new certificates, which are valid until \(current.expiry.formatted(.iso8601))",

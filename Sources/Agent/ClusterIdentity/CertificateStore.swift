@@ -13,6 +13,8 @@ package final class CertificateStore: Sendable {
     private let certificates: Locked<Certificates>
     /// Held while the files are used. Reading `current` does not wait for this lock.
     private let fileLock = Locked(())
+    /// See `TLSSettings.names`.
+    private let names = Locked<[String]>([])
 
     init(_ current: Certificates, cluster: ClusterDescription, files: IdentityFiles?) {
         self.certificates = Locked(current)
@@ -33,9 +35,32 @@ package final class CertificateStore: Sendable {
         try self.replaceKey(now: now)
     }
 
+    /// Uses the operator's certificate, and adds missing names to the controller's own. Returns whether the former has changed.
+    package func apply(_ settings: TLSSettings, now: Date) throws(IdentityError) -> Bool {
+        self.names.withLock { $0 = settings.names }
+        if !settings.names.isEmpty, let own = try? Certificate(pem: self.current.controller.certificate),
+            !settings.names.allSatisfy(own.isValid)
+        {
+            try self.replaceKey(now: now)
+        }
+        let pem = try settings.read()
+        guard pem != self.current.external.withLock({ $0?.pem }) else { return false }
+        let new = try pem.map { pem throws(IdentityError) in try ExternalCertificate(pem, now: now) }
+        self.current.external.withLock { $0 = new }
+        return true
+    }
+
+    /// Keeps the operator's certificate of an earlier store, because its files may be invalid by now.
+    package func inherit(from earlier: CertificateStore) {
+        let external = earlier.current.external.withLock { $0 }
+        self.current.external.withLock { $0 = external }
+    }
+
     /// Creates a new key and a new certificate for this controller.
     package func replaceKey(now: Date) throws(IdentityError) {
-        try self.change(now: now) { try $0.issue(to: self.cluster, by: $0.signer(of: self.cluster), now: now) }
+        try self.change(now: now) {
+            try $0.issue(to: self.cluster, by: $0.signer(of: self.cluster), names: self.names.withLock { $0 }, now: now)
+        }
     }
 
     /// Creates the identity of the new controller `cluster.controllerID`. Returns the contents of its files, by their paths in its data
@@ -82,7 +107,7 @@ package final class CertificateStore: Sendable {
     package func useNextAuthority(now: Date) throws(IdentityError) {
         try self.change(now: now) { files in
             let next = try files.signer(of: self.cluster, key: files.nextAuthorityKey)
-            var changes = try files.issue(to: self.cluster, by: next, now: now)
+            var changes = try files.issue(to: self.cluster, by: next, names: self.names.withLock { $0 }, now: now)
             changes[files.authorityKey] = next.pem.privateKey
             return changes
         }
@@ -114,7 +139,8 @@ package final class CertificateStore: Sendable {
                         cluster: self.cluster,
                         authority: authority,
                         controller: controller,
-                        now: now
+                        now: now,
+                        external: new.external
                     )
                 }
                 if !changes.isEmpty { try files.replace(changes) }

@@ -1,5 +1,7 @@
 package import FoundationEssentials
+import NIOCore
 import NIOSSL
+import Utilities
 
 /// The certificate of a controller and the authorities that it trusts, after they have been checked.
 package struct Certificates: Sendable {
@@ -24,17 +26,28 @@ package struct Certificates: Sendable {
     let controller: CertificateAndKey
     let serverTLS: NIOSSLContext
     let peerTLS: NIOSSLContext
+    /// Like `serverTLS`, but uses `external` if there is one, unless the client asks for the name `juju-apiserver`.
+    let clientPortTLS: NIOSSLContext
+    /// Later versions of these certificates share this value.
+    let external: Locked<ExternalCertificate?>
 
-    /// When the certificate of the controller or of its issuer expires, whichever is earlier.
-    package var expiry: Date { min(self.own.expiry, self.issuer.expiry) }
+    /// When the first of the certificates in use expires.
+    package var expiry: Date {
+        min(self.own.expiry, self.issuer.expiry, self.external.withLock { $0?.expiry } ?? .distantFuture)
+    }
 
     /// Whether an authority that `earlier` trusted is not trusted any more. Connections that relied on it must then be closed.
     package func hasRemovedAuthority(since earlier: Certificates) -> Bool {
         !earlier.authorities.allSatisfy(self.authorities.contains)
     }
 
-    init(cluster: ClusterDescription, authority: String, controller: CertificateAndKey, now: Date) throws(IdentityError)
-    {
+    init(
+        cluster: ClusterDescription,
+        authority: String,
+        controller: CertificateAndKey,
+        now: Date,
+        external: Locked<ExternalCertificate?> = Locked(nil)
+    ) throws(IdentityError) {
         let authorities: [Certificate]
         let certificate: Certificate
         let key: PrivateKey
@@ -85,6 +98,7 @@ package struct Certificates: Sendable {
         self.issuer = Summary(issuer)
         self.own = Summary(certificate)
         self.controller = controller
+        self.external = external
         do {
             let chain: [NIOSSLCertificateSource] = try NIOSSLCertificate.fromPEMBytes(
                 Array(controller.certificate.utf8)
@@ -102,6 +116,12 @@ package struct Certificates: Sendable {
             server.certificateVerification = .optionalVerification
             server.trustRoots = roots
             self.serverTLS = try NIOSSLContext(configuration: server)
+            server.sslContextCallback = { client, promise in
+                promise.succeed(
+                    client.serverHostname == "juju-apiserver" ? .noChanges : external.withLock { $0?.tls } ?? .noChanges
+                )
+            }
+            self.clientPortTLS = try NIOSSLContext(configuration: server)
 
             var peer = TLSConfiguration.makeClientConfiguration()
             peer.minimumTLSVersion = .tlsv12

@@ -24,7 +24,7 @@ package struct ClusterAuthority: Sendable {
         self.clusterID = clusterID
         let key = try PrivateKey()
         let certificate = try Certificate(
-            // Each authority needs its own name, because TLS finds the issuer of a certificate by name.
+            // Each authority needs its own name, because TLS finds the issuer of a certificate by name. Clients recognize its first words.
             name: "Holdfast cluster \(clusterID) \(UInt32.random(in: .min ... .max))",
             key: key,
             validity: now - 60...now + 20 * Self.year,
@@ -45,11 +45,12 @@ package struct ClusterAuthority: Sendable {
     }
 
     /// Creates the certificate of a controller. The certificate is valid for the hosts `juju-apiserver` and
-    /// `localhost`, and for the host in the controller's address.
+    /// `localhost`, for the host in the controller's address, and for `names`.
     ///
     /// It also contains a `ControllerURI`, from which other controllers read the controller's id.
     package func issue(
         to controller: ClusterController,
+        names: [String] = [],
         now: Date = Date(),
         validFor lifetime: TimeInterval = year
     ) throws -> CertificateAndKey {
@@ -58,6 +59,7 @@ package struct ClusterAuthority: Sendable {
         guard !host.contains(where: { $0 == "," || $0.isNewline }) else {
             throw IdentityError(.invalidCluster, "\"\(host)\" is not a valid host name")
         }
+        let hosts = ([host] + names).map { "\(isIPAddress($0) ? "IP" : "DNS"):\($0)" }
         let uri = ControllerURI(clusterID: self.clusterID, controllerID: controller.id)
         let key = try PrivateKey()
         let issuer = try Certificate(pem: self.pem.certificate)
@@ -72,7 +74,7 @@ package struct ClusterAuthority: Sendable {
                 "basicConstraints": "critical,CA:FALSE", "keyUsage": "critical,digitalSignature",
                 "extendedKeyUsage": "serverAuth,clientAuth", "authorityKeyIdentifier": "keyid:always",
                 "subjectAltName":
-                    "URI:\(uri),DNS:juju-apiserver,DNS:localhost,\(isIPAddress(host) ? "IP" : "DNS"):\(host)",
+                    "URI:\(uri),DNS:juju-apiserver,DNS:localhost,\(hosts.joined(separator: ","))",
             ]
         )
         return CertificateAndKey(certificate: try certificate.pem(), privateKey: try key.pem())

@@ -115,9 +115,11 @@ package struct IdentityFiles: Sendable, Hashable {
     }
 
     /// Creates a new key and certificate for the controller. Returns the contents of their files, by path.
-    func issue(to cluster: ClusterDescription, by authority: ClusterAuthority, now: Date) throws -> [String: String] {
+    func issue(to cluster: ClusterDescription, by authority: ClusterAuthority, names: [String] = [], now: Date) throws
+        -> [String: String]
+    {
         guard let controller = cluster.controllers.first(where: { $0.id == cluster.controllerID }) else { return [:] }
-        let issued = try authority.issue(to: controller, now: now)
+        let issued = try authority.issue(to: controller, names: names, now: now)
         return [self.certificate: issued.certificate, self.privateKey: issued.privateKey]
     }
 

@@ -119,6 +119,11 @@ final class Certificate {
         return X509_verify(self.pointer, X509_get0_pubkey(authority.pointer)) == 1
     }
 
+    func isValid(for host: String) -> Bool {
+        (isIPAddress(host) ? X509_check_ip_asc(self.pointer, host, 0) : X509_check_host(self.pointer, host, 0, 0, nil))
+            == 1
+    }
+
     func belongs(to key: PrivateKey) -> Bool {
         defer { ERR_clear_error() }
         return X509_check_private_key(self.pointer, key.pointer) == 1

@@ -1,4 +1,5 @@
 package import APIServerManifold
+package import ClusterIdentity
 package import EngineAgent
 package import EnginePlugins
 import FoundationEssentials
@@ -21,6 +22,7 @@ package struct AgentConfiguration: Sendable, Hashable {
     package var metricsListen: HostAndPort?
     /// Whether clients can read the metrics without a log-in.
     package var hasPublicMetrics = false
+    package var tls = TLSSettings()
     package var limits = APILimits()
     package var logLevel = Logger.Level.info
     /// How followers forward operations to the leader.
@@ -130,6 +132,11 @@ extension AgentConfiguration {
         func absolute(_ path: String) -> String { URL(filePath: path, relativeTo: parent).standardizedFileURL.path }
         self.dataDirectory = absolute(self.dataDirectory)
         self.pluginDirectory = self.pluginDirectory.map(absolute)
+        self.tls.certificate = self.tls.certificate.map(absolute)
+        self.tls.key = self.tls.key.map(absolute)
+        guard (self.tls.certificate == nil) == (self.tls.key == nil) else {
+            throw ConfigurationError("specify both \"tls-certificate\" and \"tls-key\", or neither")
+        }
     }
 
     /// Returns a copy of this configuration with those new settings that can take effect while the agent runs. Also
@@ -141,6 +148,7 @@ extension AgentConfiguration {
         var new = self
         new.leaseTransport = file.leaseTransport
         new.logLevel = file.logLevel
+        new.tls = file.tls
         new.pluginSettings = file.pluginSettings
         return (new, Setting.all.filter { !$0.isEqual(new, file) }.map(\.name))
     }
@@ -200,7 +208,18 @@ private struct Setting: Sendable {
                 guard let plugins = value.object, plugins.allSatisfy({ $0.value.object != nil }) else { return nil }
                 return Dictionary(uniqueKeysWithValues: plugins.map { ($0.key, $0.value.serialized) })
             },
-        ] + Self.limits
+        ] + Self.network + Self.limits
+
+    private static let network = [
+        Setting("tls-certificate", \.tls.certificate, "the path of a file") { Self.path($0).map(Optional.some) },
+        Setting("tls-key", \.tls.key, "the path of a file") { Self.path($0).map(Optional.some) },
+        Setting("tls-names", \.tls.names, "a list of at most 64 host names or IP addresses") { value in
+            Self.list(value) { $0.wholeMatch(of: /[A-Za-z0-9][A-Za-z0-9.\-]{0,252}/) == nil ? Self.ipAddress($0) : $0 }
+        },
+        Setting("trusted-proxies", \.limits.server.trustedProxies, "a list of at most 64 IP addresses") {
+            Self.list($0, Self.ipAddress)
+        },
+    ]
 
     private static let limits = [
         Setting("limits.connections", \.limits.server.connections, 1...1_000_000),
@@ -252,6 +271,13 @@ private struct Setting: Sendable {
         self.init(name, property, "an integer from \(range.lowerBound) to \(range.upperBound)") { value in
             value.int.map { Int($0) }.flatMap { range.contains($0) ? $0 : nil }
         }
+    }
+
+    private static func ipAddress(_ text: String) -> String? { try? SocketAddress(ipAddress: text, port: 0).ipAddress }
+
+    private static func list(_ value: JSONValue, _ convert: (String) -> String?) -> [String]? {
+        let texts = value.array?.prefix(64).compactMap { $0.string.flatMap(convert) }
+        return texts?.count == value.array?.count ? texts : nil
     }
 
     private static func path(_ value: JSONValue) -> String? { value.string.flatMap { $0.isEmpty ? nil : $0 } }

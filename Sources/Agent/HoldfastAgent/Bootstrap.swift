@@ -31,6 +31,14 @@ package struct Bootstrap: Sendable {
         self.tokensAbove = tokensAbove
     }
 
+    /// Whether an earlier call of `write` has created a cluster with these addresses.
+    package var isWritten: Bool {
+        guard self.backup == nil,
+            let file = try? JSONValue.parse(Array(Data(contentsOf: URL(filePath: self.clientFile))))
+        else { return false }
+        return file["controllers"] == .array(self.controllers.map { .string($0.address) })
+    }
+
     /// Writes `ID/holdfastd.json` and `ID/data/` for each controller, where `ID` is the controller's id. Also writes
     /// `authority/` and `client.json`. Throws if the directory already contains a cluster.
     package func write() throws {

@@ -128,7 +128,7 @@ package struct ControllerAgent: Sendable {
         )
         return [
             .dataDirectory(path: configuration.dataDirectory),
-            .identity,
+            .identity(tls: { watched.current.tls }),
             .peerLinks(),
             .operationHub(),
             .raft(options: raft),

@@ -1,0 +1,66 @@
+import FoundationEssentials
+import NIOSSL
+
+/// What an operator has configured for the certificates that clients see.
+package struct TLSSettings: Sendable, Hashable {
+    /// The path of a certificate from another authority, followed by its intermediate certificates.
+    package var certificate: String?
+    package var key: String?
+    /// More host names and IP addresses for the controller's own certificate.
+    package var names: [String] = []
+
+    package init() {}
+
+    /// Throws an error if the files cannot be used.
+    package func check() throws(IdentityError) {
+        if let pem = try self.read() { _ = try ExternalCertificate(pem, now: Date()) }
+    }
+
+    func read() throws(IdentityError) -> CertificateAndKey? {
+        guard let certificate = self.certificate, let key = self.key else { return nil }
+        let files = IdentityFiles(directory: "")
+        do { return CertificateAndKey(certificate: try files.read(certificate), privateKey: try files.read(key)) } catch
+        {
+            throw IdentityError(
+                .inaccessible,
+                "cannot read \(certificate) or \(key): check \"tls-certificate\", \"tls-key\" and the permissions",
+                cause: error
+            )
+        }
+    }
+}
+
+/// A certificate from another authority than the cluster's, after it has been checked.
+struct ExternalCertificate: Sendable {
+    let pem: CertificateAndKey
+    let expiry: Date
+    private(set) var tls = NIOSSLContextConfigurationOverride()
+
+    init(_ pem: CertificateAndKey, now: Date) throws(IdentityError) {
+        guard let leaf = try? Certificate.all(in: pem.certificate).first,
+            let chain = try? NIOSSLCertificate.fromPEMBytes(Array(pem.certificate.utf8))
+        else {
+            throw IdentityError(
+                .malformed,
+                "\"tls-certificate\" is not valid: use a file with complete PEM certificates"
+            )
+        }
+        guard (try? leaf.belongs(to: PrivateKey(pem: pem.privateKey))) == true,
+            let key = try? NIOSSLPrivateKey(bytes: Array(pem.privateKey.utf8), format: .pem)
+        else {
+            throw IdentityError(
+                .mismatched,
+                "\"tls-key\" must be the unencrypted PEM key of the first certificate in \"tls-certificate\""
+            )
+        }
+        guard leaf.notBefore <= now, now <= leaf.notAfter else {
+            throw IdentityError(
+                .expired,
+                "\"tls-certificate\" is valid only from \(leaf.notBefore) to \(leaf.notAfter): renew it, or check the clock"
+            )
+        }
+        (self.pem, self.expiry) = (pem, leaf.notAfter)
+        self.tls.certificateChain = chain.map { .certificate($0) }
+        self.tls.privateKey = .privateKey(key)
+    }
+}
