@@ -14,9 +14,9 @@ import Utilities
 /// HTTP request.
 enum APIRoute: Sendable, Hashable {
     /// The path `/api`, for the whole controller. Clients can also use leases on this path. The leases then belong to
-    /// the cluster's only model.
+    /// the account's default model.
     case controller
-    /// The path `/model/<uuid>/api`, for one model. The log-in fails if the model does not exist.
+    /// The path `/model/<name or uuid>/api`, for one model. The log-in fails if the account has no such model.
     case model(String)
     /// Plain HTTP requests, without a WebSocket.
     case http

@@ -68,7 +68,11 @@ extension Manifold {
                     engine: options.engine,
                     faultInjection: options.faultInjection,
                     version: options.version,
-                    accounts: AccountDirectory(initial: identity.value.accounts, limits: options.limits),
+                    accounts: AccountDirectory(
+                        initial: identity.value.accounts,
+                        firstModel: identity.value.model,
+                        limits: options.limits
+                    ),
                     audit: AuditLog(logger: .current),
                     hasPublicMetrics: options.hasPublicMetrics,
                     overview: overview

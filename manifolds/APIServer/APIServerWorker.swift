@@ -40,6 +40,7 @@ package struct APIServerWorker: Worker {
             socket: Int32? = nil,
             on group: any EventLoopGroup,
             connections: Int,
+            isForClients: Bool = false,
             _ route: @escaping HTTPRouter
         )
             async throws -> HTTPServer
@@ -51,7 +52,7 @@ package struct APIServerWorker: Worker {
                 port: address.port,
                 socket: socket,
                 group: group,
-                tls: { services.identity.serverTLS },
+                tls: { isForClients ? services.identity.clientPortTLS : services.identity.serverTLS },
                 limits: limits,
                 logger: logger,
                 router: route
@@ -74,6 +75,7 @@ package struct APIServerWorker: Worker {
                 socket: options.socket,
                 on: options.group,
                 connections: options.limits.server.connections,
+                isForClients: true,
                 router.route
             )
             // Debian resolves a machine's own name to 127.0.1.1.

@@ -36,7 +36,7 @@ struct HealthWarnings {
         {
             self.nextCertificateWarning = now + .seconds(86_400)
             let message =
-                "a certificate in \(self.path)/identity is valid only until \(expiry.formatted(.iso8601)): run "
+                "a certificate in \(self.path)/identity or in \"tls-certificate\" is valid only until \(expiry.formatted(.iso8601)): run "
                 + "'holdfast cluster certificates', and check the clock"
             events.append(HealthEvent(name: "certificate-due", message: message))
         }

@@ -1,3 +1,4 @@
+import Consensus
 import JSON
 import RPC
 import Utilities
@@ -26,6 +27,23 @@ extension ClusterView {
             ]
         }
         return .object(json)
+    }
+
+    var statuses: JSONValue {
+        .array(
+            self.controllers.map { controller -> JSONValue in
+                let report = self.report(of: controller)
+                let problem =
+                    report == nil
+                    ? "controller \(self.id) gets no reports from it" : report?.health.flatMap(NodeHealth.init)?.problem
+                return [
+                    "id": .number(controller.id), "address": .string(controller.address),
+                    "reachable": .bool(report != nil),
+                    "role": .text(report?.role), "term": .number(report?.term), "version": .text(report?.version),
+                    "problem": .text(problem),
+                ]
+            }
+        )
     }
 
     private func age(_ time: Uptime) -> JSONValue { .int((self.now - time).wholeMilliseconds) }

@@ -70,6 +70,8 @@ struct OverviewWorker: Worker, ClusterOverview {
         (self.identity, self.links, self.workers, self.measure) = (identity, links, workers, measure)
     }
 
+    var statuses: [UInt8] { (self.view.watched.current?.statuses ?? []).serialized }
+
     func next(after cursor: Int64?, showsErrors: Bool) async -> [UInt8]? {
         for await view in self.view.watched.changes() {
             guard let view else { break }

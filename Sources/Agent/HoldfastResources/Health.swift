@@ -24,4 +24,7 @@ package protocol ClusterOverview: Sendable {
     ///
     /// - Parameter showsErrors: whether alarms contain error messages.
     func next(after cursor: Int64?, showsErrors: Bool) async -> [UInt8]?
+
+    /// What each controller has last reported, as a JSON list for `Cluster.Status`.
+    var statuses: [UInt8] { get }
 }

@@ -105,6 +105,20 @@ class DashboardTests(unittest.TestCase):
             self.page.expect(found)
             self.page.expect("job-48", is_shown=False)
 
+    def test_a_user_can_choose_only_among_its_own_models(self):
+        for model in "red", "blue", "green":
+            self.cluster.holdfast("model", "add", model)
+            self.cluster.holdfast("lease", "claim", f"{model}-job", "--model", model, "--for", "1h")
+        token = self.cluster.holdfast("account", "add", "alice", "--role", "user", "--model", "red", "--model", "blue")["token"]
+        self.page.log_in(self.cluster.addresses[2], token, "alice")
+        self.page.click("Leases")
+        self.page.expect("red-job")
+        self.page.expect("blue", "select")
+        self.page.expect("green", is_shown=False)
+        self.page.find("option:last-child").click()
+        self.page.expect("blue-job")
+        self.page.expect("red-job", is_shown=False)
+
     def test_a_search_can_have_64_bytes(self):
         self.claim("x" * 70)
         self.log_in()

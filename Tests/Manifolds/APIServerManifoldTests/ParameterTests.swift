@@ -94,7 +94,11 @@ import Testing
     )
     func duration(value: JSONValue, expected: String) {
         let text = self.message { () throws(RPCFailure) in
-            let item = try LeaseItem(["lease": "db", "duration-ms": value], knowing: ["duration-ms"], model: "m")
+            let item = try LeaseItem(
+                ["lease": "db", "duration-ms": value],
+                knowing: ["duration-ms"],
+                models: ModelAccess(defaultUUID: "m")
+            )
             _ = try item.duration()
         }
         #expect(text == expected)
@@ -102,7 +106,11 @@ import Testing
 
     @Test("a whole number with an exponent is accepted")
     func exponent() throws {
-        let item = try LeaseItem(["lease": "db", "duration-ms": 3e4], knowing: ["duration-ms"], model: "m")
+        let item = try LeaseItem(
+            ["lease": "db", "duration-ms": 3e4],
+            knowing: ["duration-ms"],
+            models: ModelAccess(defaultUUID: "m")
+        )
         #expect(try item.duration() == 30_000)
     }
 
@@ -118,7 +126,9 @@ import Testing
     )
     func leaseName(value: JSONValue, expected: String) {
         #expect(
-            self.message { () throws(RPCFailure) in _ = try LeaseItem(["lease": value], model: "m") } == expected
+            self.message { () throws(RPCFailure) in
+                _ = try LeaseItem(["lease": value], models: ModelAccess(defaultUUID: "m"))
+            } == expected
         )
     }
 
@@ -126,7 +136,7 @@ import Testing
     func longestName() throws {
         let name = String(repeating: "ü", count: 256)
         #expect(
-            try LeaseItem(["lease": .string(name)], model: "m").key
+            try LeaseItem(["lease": .string(name)], models: ModelAccess(defaultUUID: "m")).key
                 == LeaseKey(namespace: "lease", model: "m", name: name)
         )
     }
@@ -134,7 +144,7 @@ import Testing
     @Test("an item that is not an object is rejected")
     func itemType() {
         #expect(
-            self.message { () throws(RPCFailure) in _ = try LeaseItem("db", model: "m") }
+            self.message { () throws(RPCFailure) in _ = try LeaseItem("db", models: ModelAccess(defaultUUID: "m")) }
                 == #"an item of "leases" must be an object"#
         )
     }

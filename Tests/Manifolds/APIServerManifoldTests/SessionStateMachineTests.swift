@@ -14,6 +14,7 @@ import Testing
         APIClient(
             tag: try #require(EntityTag(tag)),
             account: nil,
+            models: ModelAccess(defaultUUID: "m"),
             quota: AccountQuota(1, role: .admin, APILimits(), sharing: SharedQuota(APILimits())),
             address: ""
         )

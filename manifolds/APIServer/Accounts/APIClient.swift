@@ -9,6 +9,7 @@ final class APIClient: Sendable {
     let tag: EntityTag
     /// `nil` for a controller, which logs in with its certificate.
     let account: APIAccount?
+    let models: ModelAccess
     let quota: AccountQuota
     /// The client's IP address.
     let address: String
@@ -22,16 +23,27 @@ final class APIClient: Sendable {
     /// Whether the results of granted claims and extensions leave out the fields that repeat the request.
     let wantsBriefResults: Bool
 
-    init(tag: EntityTag, account: APIAccount?, quota: AccountQuota, address: String, wantsBriefResults: Bool = false) {
+    init(
+        tag: EntityTag,
+        account: APIAccount?,
+        models: ModelAccess,
+        quota: AccountQuota,
+        address: String,
+        wantsBriefResults: Bool = false
+    ) {
         self.tag = tag
         self.account = account
         self.isJoining = account?.joiningID != nil
+        self.models = models
         self.quota = quota
         self.address = address
         self.wantsBriefResults = wantsBriefResults
     }
 
     var role: Role { self.account?.role ?? .admin }
+
+    /// Whether the client looks after the whole cluster, and not only after the models of a team.
+    var operatesCluster: Bool { self.role.includes(.operator) && self.account?.models.contains(0) != false }
 
     /// Whether the name of a holder or of a pin's entity belongs to this client.
     private func owns(_ name: String) -> Bool { Holder.owner(of: name.utf8) == self.tag.name }
@@ -107,7 +119,8 @@ final class APIClient: Sendable {
         guard !isReserved || self.role == .operator && !operation.kind.requestsLease else {
             throw .permissionDenied("the namespace \(namespace) is reserved for Juju's agents")
         }
-        guard self.role == .user else { return }
+        // Quotas count by the holder's name, so the operator of one team must not use the names of another.
+        guard self.role == .user || !self.operatesCluster && operation.kind.requestsLease else { return }
         switch operation.kind {
         case .claim, .extend, .revoke:
             guard let holder = operation.holder else {

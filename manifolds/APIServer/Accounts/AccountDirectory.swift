@@ -23,14 +23,14 @@ final class AccountDirectory: Sendable {
     private let controllers: AccountQuota
     private let state: Locked<State>
 
-    init(initial: [Account], limits: APILimits) {
+    init(initial: [Account], firstModel: String, limits: APILimits) {
         self.limits = limits
         self.shared = SharedQuota(limits)
         self.controllers = AccountQuota(.controllers, role: .admin, limits, sharing: self.shared)
         let interval = Duration.milliseconds(limits.loginIntervalMilliseconds)
         self.state = Locked(
             State(
-                accounts: Accounts(AccountTable(), initial: initial),
+                accounts: Accounts(initial: initial, firstModel: .first(uuid: firstModel)),
                 agentLogins: TokenBucket(capacity: limits.loginBurst, interval: interval),
                 failedLogins: TokenBucket(capacity: limits.loginBurst == 0 ? 10 : limits.loginBurst, interval: interval)
             )
@@ -46,11 +46,13 @@ final class AccountDirectory: Sendable {
     ///
     /// - Parameters:
     ///   - controller: the id in the client's certificate, if it has one.
+    ///   - name: the model in the path of the connection, if any.
     ///   - end: ends the client's calls and its connection. Called on any thread if its token is revoked.
     func logIn(
         _ login: Login,
         on connection: RPCConnectionInfo,
         controller: UInt64?,
+        model name: String?,
         end: @escaping @Sendable (_ reason: String) -> Void
     ) throws(RPCFailure) -> APIClient? {
         guard let tag = EntityTag(login.tag) else { return nil }
@@ -59,7 +61,8 @@ final class AccountDirectory: Sendable {
             if tag.kind == .controller {
                 guard let controller, tag.name == "\(controller)" else { return nil }
             } else {
-                account = state.accounts.accounts(token: login.token).first { $0.permitsLogin(as: tag) }
+                let matches = state.accounts.accounts(token: login.token).filter { $0.permitsLogin(as: tag) }
+                account = matches.first { state.accounts.model(name, of: $0) != nil } ?? matches.first
                 guard let account else { return nil }
                 quota =
                     state.quotas[account.name]
@@ -74,10 +77,22 @@ final class AccountDirectory: Sendable {
                     throw .tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds)
                 }
             }
+            guard let model = state.accounts.model(name, of: account) else {
+                throw name.map(RPCFailure.unknownModel)
+                    ?? .permissionDenied(
+                        "the default model of this account was removed: name another model, or add the account again"
+                    )
+            }
+            // Copy the UUID, so that the threads of different connections do not contend for the reference count of one string.
+            let models = ModelAccess(defaultUUID: String(decoding: Array(model.uuid.utf8), as: UTF8.self)) {
+                [account] name in
+                self.state.withLock { $0.accounts.model(name, of: account) }
+            }
             try quota.addConnection()
             let client = APIClient(
                 tag: tag,
                 account: account,
+                models: models,
                 quota: quota,
                 address: connection.address,
                 wantsBriefResults: login.wantsBriefResults
@@ -106,26 +121,27 @@ final class AccountDirectory: Sendable {
 
     // MARK: Changes
 
-    /// Uses `table` if it is newer than the current one, and disconnects the clients whose tokens are no longer valid.
+    /// Uses `table` if it is newer than the current one, and disconnects the clients whose account has changed or lost a model.
     ///
     /// - Parameter initial: the accounts in `cluster.json`, or `nil` if they have not changed.
     func update(_ table: AccountTable, initial: [Account]? = nil) {
         let revoked = self.state.withLock { state -> [@Sendable (String) -> Void] in
             let old = state.accounts
             guard table.version > old.table.version || initial != nil else { return [] }
-            let accounts = Accounts(
-                table.version > old.table.version ? table : old.table,
-                initial: initial ?? old.initial
-            )
+            var accounts = initial.map { Accounts(initial: $0, firstModel: old.firstModel) } ?? old
+            accounts.update(table.version > old.table.version ? table : old.table)
             state.accounts = accounts
+            let removed = Set(old.modelsByName.values.lazy.filter { accounts.modelsByName[$0.uuid] != $0 })
             state.quotas = state.quotas.filter { accounts.byName[$0.key]?.role == $0.value.role }
             // A joining host needs the response of the call that removes its account. That call checks the account itself.
-            return state.clients.values.filter {
-                !$0.client.isJoining && $0.client.account.map { accounts.byName[$0.name] != $0 } ?? false
+            return state.clients.values.filter { client, _ in
+                guard !client.isJoining, let account = client.account else { return false }
+                return accounts.byName[account.name] != account
+                    || removed.contains { account.models.contains($0.number) || $0.uuid == client.models.defaultUUID }
             }
             .map(\.end)
         }
-        for end in revoked { end("the token was revoked") }
+        for end in revoked { end("the token was revoked, or the account's models have changed") }
     }
 
     /// Reads the table that `follow` has saved. Raft applies the end of its log only when there is a leader. Without this file, a
@@ -145,21 +161,32 @@ final class AccountDirectory: Sendable {
 
     /// Applies the changes in the replica and saves them in `file`, until the task is cancelled. This blocks the thread at times.
     func follow(_ raft: Deferred<any RaftService>, savingTo file: String?, logger: Logger) async {
-        var saved = self.current.table.version
+        let (changes, continuation) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+        let saved = self.current.table.version
+        async let _ = self.save(changes, to: file, after: saved, logger)
         for await case let raft? in raft.changes() {
             for await _ in raft.statusChanges() {
                 self.update(raft.read { $0.accounts })
-                let table = self.current.table
-                guard let file, table.version > saved else { continue }
-                do {
-                    try writePrivate(String(decoding: JSONEncoder().encode(table), as: UTF8.self), to: file)
-                    saved = table.version
-                } catch {
-                    logger.warning(
-                        "cannot write \(file), so a restart can bring back old tokens until there is a leader: \(error)"
-                    )
-                }
+                continuation.yield()
             }
+        }
+    }
+
+    private func save(_ changes: AsyncStream<Void>, to file: String?, after version: UInt64, _ logger: Logger) async {
+        var saved = version
+        for await _ in changes {
+            let table = self.current.table
+            guard let file, table.version > saved else { continue }
+            do {
+                try writePrivate(String(decoding: JSONEncoder().encode(table), as: UTF8.self), to: file)
+                saved = table.version
+            } catch {
+                logger.warning(
+                    "cannot write \(file), so a restart can bring back old tokens until there is a leader: \(error)"
+                )
+            }
+            // Pause for up to a second, so that adding thousands of accounts does not write the whole file for each one.
+            try? await Task.sleep(for: .microseconds(100 * table.records.count))
         }
     }
 }

@@ -102,7 +102,9 @@ final class AuditLog: Sendable {
                 case .applied, .rejected: "not applied"
                 }
             let key = operation.command.key
-            self.record(.leaseChanged, client, "requested \(action) on \(key.namespace)/\(key.name): \(result)")
+            let model =
+                client.models.find(key.model).flatMap { $0.number == 0 ? nil : " in the model \($0.name)" } ?? ""
+            self.record(.leaseChanged, client, "requested \(action) on \(key.namespace)/\(key.name)\(model): \(result)")
         }
     }
 

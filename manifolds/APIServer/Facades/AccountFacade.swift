@@ -17,36 +17,50 @@ extension Facade {
         methods: [
             "List": .task(.scan) { call async throws(RPCFailure) in
                 _ = try Fields(call.parameters, knowing: [])
-                let accounts = try await call.currentAccounts().byName.values.sorted { $0.name < $1.name }
-                return .value(["accounts": .array(accounts.map(\.json))])
+                let accounts = try await call.currentAccounts()
+                return .value([
+                    "accounts": .array(
+                        accounts.byName.values.sorted { $0.name < $1.name }.map { .object(accounts.json($0)) }
+                    )
+                ])
             },
             "Add": .task { call async throws(RPCFailure) in
-                let fields = try Fields(call.parameters, knowing: ["name", "role", "token"])
+                let fields = try Fields(call.parameters, knowing: ["name", "role", "token", "models"])
                 guard let role = Role(rawValue: try fields.requiredText("role", bytes: 1...64)) else {
                     throw .notValid("\"role\" must be user, agent, operator or admin")
                 }
-                let new = APIAccount(
-                    name: try fields.accountName(isAgent: role == .agent),
-                    role: role,
-                    tokenHash: try fields.tokenHash()
-                )
-                guard !new.name.hasPrefix(joinAccountPrefix) else {
-                    throw .notValid("names such as \(new.name) are reserved for join tokens")
+                let tag = try fields.accountName(fields.requiredText("name", bytes: 1...128), isAgent: role == .agent)
+                guard !tag.hasPrefix(joinAccountPrefix) else {
+                    throw .notValid("names such as \(tag) are reserved for join tokens")
                 }
+                let hash = fields.raw("token") == nil ? nil : try fields.tokenHash()
                 return try await call.changeAccount("add") { accounts throws(RPCFailure) in
-                    guard accounts.byName[new.name] ?? new == new else {
-                        throw RPCFailure(
-                            code: "already exists",
-                            message: "\(new.name) already exists: rotate its token, or remove it first"
+                    let models = try fields.models(for: role, in: accounts)
+                    let name = role == .agent && models[0].number != 0 ? "\(tag):\(models[0].name)" : tag
+                    // An account whose models were all removed can be declared anew.
+                    guard let old = accounts.byName[name], !accounts.models(of: old).isEmpty else {
+                        return (
+                            name,
+                            APIAccount(
+                                name: name,
+                                role: role,
+                                tokenHash: try fields.tokenHash(),
+                                models: models.map(\.number)
+                            )
                         )
                     }
-                    guard accounts.table.records.count < LeaseLimits.accounts else {
-                        throw RPCFailure(
-                            code: RPCFailure.quotaCode,
-                            message: "there are \(LeaseLimits.accounts) accounts: remove some"
-                        )
+                    let remedy: String? =
+                        if old.role != role {
+                            "with another role: remove it first"
+                        } else if !models.allSatisfy(accounts.models(of: old).contains) {
+                            "with other models: use 'holdfast model grant'"
+                        } else if hash ?? old.tokenHash != old.tokenHash {
+                            "with another token: rotate its token, or remove it first"
+                        } else { nil }
+                    if let remedy {
+                        throw RPCFailure(code: "already exists", message: "\(name) already exists \(remedy)")
                     }
-                    return (new.name, new)
+                    return (name, old)
                 }
             },
             "Rotate": .task { call async throws(RPCFailure) in
@@ -92,11 +106,44 @@ extension FacadeCall {
     )
         async throws(RPCFailure) -> RPCResult
     {
+        try await self.changeRecord { accounts throws(RPCFailure) in
+            let (name, new) = try change(accounts)
+            let models =
+                new?.models ?? [0] == [0] ? "" : " of \(accounts.models(of: new).map(\.name).joined(separator: ", "))"
+            return RecordChange(
+                operation: accounts.byName[name] == new ? nil : accounts.operation(setting: name, to: new),
+                action: "\(verb) \(name)\(new.map { " (\($0.role.rawValue)\(models))" } ?? "")",
+                response: new.map(accounts.json) ?? ["account": .string(name)]
+            )
+        }
+    }
+
+    /// A change of one account or model.
+    struct RecordChange {
+        /// Nil if there is nothing to change.
+        var operation: LeaseOperation?
+        /// Describes the change in the audit log.
+        var action: String
+        var response: JSONObject
+    }
+
+    /// Applies a change, and adds `changed` to its response. Calls `plan` again if another client has changed the table first.
+    func changeRecord(_ plan: (Accounts) throws(RPCFailure) -> RecordChange) async throws(RPCFailure) -> RPCResult {
         for _ in 1...100 {
             let accounts = try await self.currentAccounts()
-            let (name, new) = try change(accounts)
-            let result = RPCResult.value(new?.json ?? ["account": .string(name)])
-            guard accounts.byName[name] != new else { return result }
+            var change = try plan(accounts)
+            change.response["changed"] = .bool(change.operation != nil)
+            let result = RPCResult.value(.object(change.response))
+            guard let operation = change.operation else { return result }
+            guard
+                accounts.table.records.count < LeaseLimits.accounts
+                    || accounts.table.records[operation.command.key.name] != nil
+            else {
+                throw RPCFailure(
+                    code: RPCFailure.quotaCode,
+                    message: "there are \(LeaseLimits.accounts) accounts and models: remove some"
+                )
+            }
             if accounts.table.version == 0, let id = self.services.currentIdentity.value.possiblyOlderControllers.first
             {
                 throw RPCFailure(
@@ -106,12 +153,11 @@ extension FacadeCall {
                 )
             }
             let outcome = await withCheckedContinuation { continuation in
-                let operation = accounts.operation(setting: name, to: new)
                 self.services.perform(
                     LeaseCall(operations: [operation], timeout: .seconds(5)) { continuation.resume(returning: $1[0]) }
                 )
             }
-            let action = "requested to \(verb) \(name)\(new.map { " (\($0.role.rawValue))" } ?? "")"
+            let action = "requested to \(change.action)"
             switch outcome {
             case .applied(.notHeld, _): continue
             case .applied(.accountChanged, _):
@@ -128,14 +174,27 @@ extension FacadeCall {
     }
 }
 
-extension APIAccount {
-    fileprivate var json: JSONValue { ["account": .string(self.name), "role": .string(self.role.rawValue)] }
+extension Accounts {
+    fileprivate func json(_ account: APIAccount) -> JSONObject {
+        var json: JSONObject = ["account": .string(account.name), "role": .string(account.role.rawValue)]
+        if account.role != .admin { json["models"] = .array(self.models(of: account).map { .object($0.json) }) }
+        return json
+    }
 }
 
 extension Fields {
-    /// Returns the tag for the field `name`, which can be a tag or a short name such as `alice`, `mysql` or `mysql/0`.
-    fileprivate func accountName(isAgent: Bool) throws(RPCFailure) -> String {
-        let name = try self.requiredText("name", bytes: 1...128)
+    /// Returns the models in the field `models`, by default the first model.
+    fileprivate func models(for role: Role, in accounts: Accounts) throws(RPCFailure) -> [Model] {
+        guard self.raw("models") ?? [] != [] else { return [accounts.firstModel] }
+        guard role != .admin else { throw .notValid("administrators can use all models: name none") }
+        return try self.list("models", atMost: role == .agent ? 1 : Model.grantLimit).map { name throws(RPCFailure) in
+            guard let model = accounts.modelsByName[name.string ?? ""] else { throw .unknownModel(name.string ?? "") }
+            return model
+        }
+    }
+
+    /// Returns the tag for a name, which can be a tag or a short name such as `alice`, `mysql` or `mysql/0`.
+    fileprivate func accountName(_ name: String, isAgent: Bool) throws(RPCFailure) -> String {
         let prefix = isAgent ? name.contains("/") ? "unit-" : "application-" : "user-"
         let kinds: [EntityTag.Kind] = isAgent ? [.unit, .application] : [.user]
         let tags = [name, prefix + (isAgent ? name.replacing("/", with: "-") : name)].compactMap(EntityTag.init)
@@ -150,9 +209,14 @@ extension Fields {
         return tag.description
     }
 
-    fileprivate func account(in accounts: Accounts) throws(RPCFailure) -> APIAccount {
-        let found = [false, true].compactMap { (try? self.accountName(isAgent: $0)).flatMap { accounts.byName[$0] } }
-        let name = try self.requiredText("name", bytes: 1...128)
+    func account(in accounts: Accounts) throws(RPCFailure) -> APIAccount {
+        let name = try self.requiredText("name", bytes: 1...256)
+        let (short, model) = (String(name.prefix { $0 != ":" }), String(name.drop { $0 != ":" }))
+        let tags = [false, true].compactMap { try? self.accountName(short, isAgent: $0) }
+        let found = tags.compactMap { accounts.byName[$0 + model] }
+        if found.isEmpty, model.isEmpty, let agent = accounts.byName.values.first(where: { tags.contains($0.tag) }) {
+            throw .notValid("name the agent's model, as in \(agent.name)")
+        }
         guard found.count < 2 else { throw .notValid("use the full name: \(found[0].name) or \(found[1].name)") }
         guard let account = found.first else {
             throw RPCFailure(

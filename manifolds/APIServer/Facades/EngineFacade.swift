@@ -45,6 +45,7 @@ extension Facade.Method {
     ) -> Self {
         let isChange = engineChanges.contains(method)
         return .task(isChange ? .ordinary : .scan) { call async throws(RPCFailure) in
+            guard call.client.operatesCluster else { throw .permissionDenied("this requires the model controller") }
             if injectsFault, !call.services.faultInjection {
                 throw RPCFailure(
                     code: "forbidden",

@@ -85,8 +85,6 @@ struct Facade: Sendable {
 struct FacadeCall: Sendable {
     let parameters: JSONValue
     let client: APIClient
-    /// The cluster's only model.
-    let model: String
     let services: APIServices
     /// This token is cancelled when the connection closes.
     let cancellation: CancellationToken
@@ -97,6 +95,8 @@ struct FacadeCall: Sendable {
     /// regularly.
     let pinged: @Sendable () -> Void
 
+    /// The UUID of the connection's model.
+    var model: String { self.client.models.defaultUUID }
     var caller: EntityTag { self.client.tag }
 }
 
@@ -105,7 +105,7 @@ struct FacadeRegistry: Sendable {
     static let all = FacadeRegistry(
         [
             .admin, .pinger, .leadershipService, .leadershipPinning, .singular, .raftLease, .lease, .cluster, .engine,
-            .account, .certificates, .members, .join, .backup, .overview,
+            .account, .model, .certificates, .members, .join, .backup, .overview,
         ]
             + Facade.jujuModel
     )

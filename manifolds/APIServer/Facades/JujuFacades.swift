@@ -171,7 +171,9 @@ private enum Singular {
         let tag = try fields.requiredText(field, bytes: 1...EntityTag.maximumLength)
         let names = ["model-": call.model, "controller-": call.services.identity.clusterID]
         guard let (_, name) = names.first(where: { tag == $0 + $1 }) else { throw .permissionDenied }
-        return LeaseKey(namespace: LeaseNamespace.singularController, model: call.model, name: name)
+        // The lease of the whole cluster is the same for the connections of all models.
+        let model = name == call.model ? call.model : call.services.identity.model
+        return LeaseKey(namespace: LeaseNamespace.singularController, model: model, name: name)
     }
 
     /// Waits without a time limit until each of the leases has been free at least once, and then replies.

@@ -5,15 +5,18 @@ import Utilities
 
 extension Facade {
     /// The methods that python-libjuju calls in `Controller.connect` and `Model.connect`. Each facade has one version for the
-    /// client 2.9 and one for the client 3.6. The model contains no machines or applications.
+    /// client 2.9 and one for the client 3.6. The models contain no machines or applications.
     static let jujuModel: [Facade] =
         Self.versions(
             "ModelManager",
             [5, 9],
             [
-                "ListModels": .immediate { ["user-models": [["model": $0.modelInfo]]] },
-                "ListModelSummaries": .immediate { ["results": [["result": $0.modelInfo]]] },
-                "ModelInfo": .immediate { ["results": [["result": $0.modelInfo]]] },
+                "ListModels": .immediate { call in ["user-models": .array(call.models.map { ["model": call.info($0)] })]
+                },
+                "ListModelSummaries": .immediate { call in
+                    ["results": .array(call.models.map { ["result": call.info($0)] })]
+                },
+                "ModelInfo": .immediate { ["results": $0.requestedModels] },
             ]
         )
         + Self.versions(
@@ -36,7 +39,7 @@ extension Facade {
             "Client",
             [2, 6],
             [
-                "ModelInfo": .immediate { $0.modelInfo },
+                "ModelInfo": .immediate { call in call.client.models.find(call.model).map(call.info) ?? [:] },
                 "WatchAll": .immediate { call in
                     call.client.hasNewWatcher.withLock { $0 = true }
                     return ["watcher-id": "1"]
@@ -63,12 +66,29 @@ extension Facade {
 }
 
 extension FacadeCall {
-    /// Describes the cluster's only model. The clients ask for the addresses of all controllers only if its name is `controller`.
-    fileprivate var modelInfo: JSONValue {
+    fileprivate var models: [Model] { self.services.accounts.current.models(of: self.client.account) }
+
+    /// A result for each model in the parameter `entities`.
+    fileprivate var requestedModels: JSONValue {
+        let tags =
+            self.parameters["entities"]?.array?.prefix(LeaseCallLimits.itemsPerCall).map { $0["tag"]?.string ?? "" }
+            ?? [self.model]
+        return .array(
+            tags.map { tag -> JSONValue in
+                guard let model = self.client.models.find(String(tag.trimmingPrefix("model-"))) else {
+                    return .object(RPCFailure.permissionDenied.asItem)
+                }
+                return ["result": self.info(model)]
+            }
+        )
+    }
+
+    fileprivate func info(_ model: Model) -> JSONValue {
         [
-            "name": "controller", "uuid": .string(self.model), "type": "iaas",
+            "name": .string(model.name), "uuid": .string(model.uuid), "type": "iaas",
             "owner-tag": .string(ClusterBootstrap.administrator),
-            "controller-uuid": .string(self.services.identity.clusterID), "is-controller": true, "life": "alive",
+            "controller-uuid": .string(self.services.identity.clusterID), "is-controller": .bool(model.number == 0),
+            "life": "alive",
         ]
     }
 }

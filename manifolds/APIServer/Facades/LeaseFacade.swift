@@ -69,7 +69,7 @@ extension Facade.Method {
             let bulk = try BulkParameters(call.parameters)
             let globalTime = call.services.globalTime
             let (operations, invalid) = InvalidItems.decode(bulk.items) { value throws(RPCFailure) in
-                let item = try LeaseItem(value, knowing: known, model: call.model)
+                let item = try LeaseItem(value, knowing: known, models: call.client.models)
                 return LeaseOperation(
                     id: (isQuery ? nil : try item.operationID()) ?? call.client.operationIDs.next(),
                     notAfter: isQuery ? .zero : try item.notAfter(now: globalTime),

@@ -1,3 +1,4 @@
+import DependencyEngine
 import HoldfastResources
 import JSON
 import Leases
@@ -27,7 +28,7 @@ enum LeaseReads {
     static func check(_ call: FacadeCall) async throws(RPCFailure) -> RPCResult {
         let bulk = try BulkParameters(call.parameters)
         let (queries, invalid) = InvalidItems.decode(bulk.items) { value throws(RPCFailure) in
-            let item = try LeaseItem(value, knowing: ["holder", "instance", "token"], model: call.model)
+            let item = try LeaseItem(value, knowing: ["holder", "instance", "token"], models: call.client.models)
             return Query(
                 key: item.key,
                 holder: try item.fields.text("holder", bytes: LeaseCallLimits.nameBytes),
@@ -77,9 +78,12 @@ enum LeaseReads {
         )
         var query = LeaseQuery(
             namespace: parameters.namespace,
-            model: call.model,
+            model: parameters.model,
             prefix: parameters.prefix,
-            after: try self.lastKey(parameters, model: call.model),
+            after: try self.lastKey(
+                parameters,
+                models: ModelAccess(defaultUUID: parameters.model, find: call.client.models.find)
+            ),
             // Request one more lease than needed, to find out whether there is another page.
             limit: parameters.limit + 1
         )
@@ -112,18 +116,18 @@ enum LeaseReads {
     ///
     /// `after` can be an object with `lease`, `namespace` and `model`, for example the last entry of the previous page.
     /// If the call lists only one namespace, `after` can also be the name of the lease.
-    private static func lastKey(_ parameters: PageParameters, model: String) throws(RPCFailure) -> LeaseKey? {
+    private static func lastKey(_ parameters: PageParameters, models: ModelAccess) throws(RPCFailure) -> LeaseKey? {
         switch parameters.fields.raw("after") {
         case nil:
             return nil
         case .object(let object)?:
-            return try Fields(.object(object), knowing: nil, of: "\"after\"").leaseKey(model: model)
+            return try Fields(.object(object), knowing: nil, of: "\"after\"").leaseKey(models: models)
         case .string?:
             guard let namespace = parameters.namespace else {
                 throw .notValid("\"after\" must be an object with lease and namespace when no \"namespace\" is given")
             }
             let name = try parameters.fields.requiredText("after", bytes: LeaseCallLimits.nameBytes)
-            return LeaseKey(namespace: namespace, model: model, name: name)
+            return LeaseKey(namespace: namespace, model: parameters.model, name: name)
         case .some:
             throw .notValid("\"after\" must be a lease's name or an object")
         }
@@ -133,10 +137,12 @@ enum LeaseReads {
 
     /// Returns the latest tenures of one lease, oldest first. The dates are in milliseconds since 1970.
     static func history(_ call: FacadeCall) async throws(RPCFailure) -> RPCResult {
-        let item = try LeaseItem(call.parameters, knowing: ["timeout-ms"], model: call.model)
+        let item = try LeaseItem(call.parameters, knowing: ["timeout-ms"], models: call.client.models)
         let tenures = try await call.services.read(timeout: try item.fields.timeout()) { leases, timeout in
             try await leases.history(item.key, timeout: timeout)
         }
+        let isIncomplete =
+            call.services.raft.current?.read { $0.history.hasBeenFull } == true || tenures.contains { $0.start == nil }
         return .writing { text in
             text.writeStaticString("{\"tenures\":[")
             for (index, tenure) in tenures.enumerated() {
@@ -147,7 +153,7 @@ enum LeaseReads {
                 if let reason = tenure.reason { text.writeMember(",\"reason\":", reason.rawValue) }
                 text.writeStaticString("}")
             }
-            text.writeStaticString("]}")
+            text.writeStaticString(isIncomplete ? "],\"incomplete\":true}" : "]}")
         }
     }
 
@@ -170,7 +176,7 @@ enum LeaseReads {
         }
         let query = WatchQuery(
             namespace: parameters.namespace,
-            model: call.model,
+            model: parameters.model,
             prefix: parameters.prefix,
             after: after,
             limit: parameters.limit
@@ -202,7 +208,7 @@ enum LeaseReads {
     static func wait(_ call: FacadeCall, _ reply: RPCReply) throws(RPCFailure) {
         let bulk = try BulkParameters(call.parameters, timeouts: LeaseCallLimits.waitMilliseconds)
         let (waits, invalid) = InvalidItems.decode(bulk.items) { value throws(RPCFailure) in
-            let item = try LeaseItem(value, knowing: ["holder", "instance", "token"], model: call.model)
+            let item = try LeaseItem(value, knowing: ["holder", "instance", "token"], models: call.client.models)
             return (key: item.key, condition: try item.waitCondition())
         }
         call.whenFree(waits, timeout: bulk.timeout) { result in

@@ -113,7 +113,7 @@ extension Facade {
                 call.services.audit.record(.backupTaken, call.client, "took a backup at entry \(backup.index)")
                 return .value([
                     "bytes": .int(Int64(backup.snapshot.count)), "index": .int(Int64(clamping: backup.index)),
-                    "term": .int(Int64(clamping: backup.term)), "model": .string(call.model),
+                    "term": .int(Int64(clamping: backup.term)), "model": .string(call.services.identity.model),
                 ])
             },
             "Read": .task(.scan) { call async throws(RPCFailure) in

@@ -45,7 +45,7 @@ extension Facade {
             "Next": .task(.wait) { call async throws(RPCFailure) in
                 let cursor = try Fields(call.parameters, knowing: ["after"])
                     .whole("after", in: 0...LeaseCallLimits.largestInteger, unit: "milliseconds")
-                let showsErrors = call.client.role.includes(.operator)
+                let showsErrors = call.client.operatesCluster
                 guard let json = await call.services.overview?.current?.next(after: cursor, showsErrors: showsErrors)
                 else {
                     throw .tryAgain("the worker overview does not run", retryAfter: 1_000)
@@ -71,6 +71,7 @@ extension APIServices {
             "cluster-id": .string(identity.clusterID), "version": .string(self.version),
         ]
         answer["problem"] = status?.health.problem.map(JSONValue.string)
+        answer["reports"] = self.overview?.current.flatMap { try? JSONValue.parse($0.statuses) }
         answer["last-id"] = identity.members.current.lastID.map { .int(Int64(clamping: $0)) }
         if let leader = status?.leader { answer["leader"] = Self.controller(leader.id, leader.address) }
         return .object(answer)

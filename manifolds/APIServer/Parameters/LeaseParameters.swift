@@ -44,6 +44,7 @@ struct BulkParameters: Sendable {
 struct PageParameters: Sendable {
     let fields: Fields
     let namespace: String?
+    let model: String
     let prefix: String
     let limit: Int
     let timeout: Duration
@@ -62,9 +63,7 @@ struct PageParameters: Sendable {
         self.fields = fields
         self.timeout = try fields.timeout(in: timeouts, default: defaultTimeout)
         self.namespace = try fields.text("namespace", bytes: LeaseCallLimits.nameBytes)
-        if let model = try fields.text("model", bytes: LeaseCallLimits.nameBytes), model != call.model {
-            throw .unknownModel(model)
-        }
+        self.model = try call.client.models.uuid(in: fields)
         self.prefix = try fields.text("prefix", bytes: 0...LeaseCallLimits.nameBytes.upperBound) ?? ""
         self.limit = Int(
             try fields.whole("limit", in: LeaseCallLimits.listItems, unit: unit) ?? LeaseCallLimits.defaultListItems
@@ -81,11 +80,11 @@ struct LeaseItem: Sendable {
     ///
     /// - Parameters:
     ///   - known: the fields that are allowed in addition to `lease`, `namespace` and `model`.
-    ///   - model: the cluster's only model. Throws if the item names another one.
-    init(_ value: JSONValue, knowing known: [String] = [], model: String) throws(RPCFailure) {
+    ///   - models: the client's models. Throws if the item names another one.
+    init(_ value: JSONValue, knowing known: [String] = [], models: ModelAccess) throws(RPCFailure) {
         let known = ["lease", "namespace", "model"] + known
         let fields = try Fields(value, knowing: known, of: "an item of \"leases\"")
-        self.key = try fields.leaseKey(model: model)
+        self.key = try fields.leaseKey(models: models)
         self.fields = fields
     }
 
@@ -222,13 +221,10 @@ extension Fields {
     }
 
     /// Returns the key of the lease from the fields `lease`, `namespace` and `model`.
-    func leaseKey(model: String) throws(RPCFailure) -> LeaseKey {
+    func leaseKey(models: ModelAccess) throws(RPCFailure) -> LeaseKey {
         let name = try self.requiredText("lease", bytes: LeaseCallLimits.nameBytes)
         let namespace =
             try self.text("namespace", bytes: LeaseCallLimits.nameBytes) ?? LeaseCallLimits.defaultNamespace
-        if let named = try self.text("model", bytes: LeaseCallLimits.nameBytes), named != model {
-            throw .unknownModel(named)
-        }
-        return LeaseKey(namespace: namespace, model: model, name: name)
+        return LeaseKey(namespace: namespace, model: try models.uuid(in: self), name: name)
     }
 }

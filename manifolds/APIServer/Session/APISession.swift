@@ -19,7 +19,6 @@ import Utilities
 final class APISession: RPCHandler {
     private let connection: RPCConnectionInfo
     private let route: APIRoute
-    private let model: String
     private let services: APIServices
     private let registry: FacadeRegistry
     private let state: Locked<StateMachine>
@@ -38,8 +37,6 @@ final class APISession: RPCHandler {
     ) {
         self.connection = connection
         self.route = route
-        // Copy the name, so that the threads of different connections do not contend for the reference count of one string.
-        self.model = String(decoding: Array(services.identity.model.utf8), as: UTF8.self)
         self.services = services
         self.registry = registry
         self.state = Locked(StateMachine(limits: limits, now: .now()))
@@ -66,7 +63,6 @@ final class APISession: RPCHandler {
             let call = FacadeCall(
                 parameters: request.params,
                 client: client,
-                model: self.model,
                 services: self.services,
                 cancellation: self.cancellation,
                 waitCancellation: self.waitCancellation,
@@ -192,15 +188,18 @@ final class APISession: RPCHandler {
                 throw .tryAgain("use a new connection for other credentials", retryAfter: 0)
             }
             let end = { @Sendable (reason: String) in self.end(reason) }
-            guard let client = try accounts.logIn(login, on: self.connection, controller: self.controllerID, end: end)
-            else {
+            let model: String? = if case .model(let name) = self.route { name } else { nil }
+            let result = Result { () throws(RPCFailure) in
+                try accounts.logIn(login, on: self.connection, controller: self.controllerID, model: model, end: end)
+            }
+            if case .failure(let error) = result, isSecondCheck || error != model.map(RPCFailure.unknownModel) {
+                throw error
+            }
+            guard case .success(let client?) = result else {
                 guard !isSecondCheck else { throw accounts.loginFailed() }
+                // This controller may not have applied a new account or model yet.
                 self.connection.eventLoop.scheduleTask(in: delay) { self.logIn(login, isSecondCheck: true, completion) }
                 return
-            }
-            if case .model(let model) = self.route, model != self.model {
-                accounts.connectionClosed(self.connection.id)
-                throw .unknownModel(model)
             }
             self.state.withLock { $0.loggedIn(as: client, now: .now()) }
             self.connection.logIn(client.quota.connections)

@@ -27,7 +27,7 @@ export function update(parent, ...children) {
     if (!(node instanceof Element)) return old.data === node.data || (old.data = node.data)
     for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name)
     for (const { name, value } of node.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value)
-    for (const name of ['onclick', 'onsubmit']) old[name] = node[name]
+    for (const name of ['onclick', 'onsubmit', 'onchange']) old[name] = node[name]
     update(old, ...node.childNodes)
   })
 }

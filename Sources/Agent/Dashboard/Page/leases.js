@@ -4,7 +4,6 @@ import { Failure, pause } from './api.js'
 import { $, button, card, confirm, dateAndTime, duration, facts, failure, h, number, quiet, showDetails, table, update } from './dom.js'
 
 const pageSize = 50
-const keyOf = ({ namespace, lease }) => ({ namespace, lease })
 const note = lease => lease.revoking ? ' (revoked)' : lease.pinned ? ' (pinned)' : ''
 const remaining = lease => (lease.holder == null ? 'not held' : lease.end > Date.now() ? duration(lease.end - Date.now()) : 'no time left') + note(lease)
 const session = lease => lease['session-version'] && lease.namespace !== 'session' ? lease.instance : null
@@ -12,6 +11,11 @@ const withEnd = lease => ({ ...lease, end: Date.now() + lease['expires-in-ms'] }
 
 export function leasesView(connection, signal, parameters) {
   const search = parameters.get('search') ?? ''
+  // Without a model, the calls use the account's default model.
+  const model = parameters.get('model') ?? undefined
+  const keyOf = ({ namespace, lease }) => ({ model, namespace, lease })
+  const open = changes => { location.hash = `#leases/${new URLSearchParams({ ...Object.fromEntries(parameters), ...changes })}` }
+  let models = []
   // The last lease of each page before the current one.
   let previous = []
   let page, error, selected, total, readAt
@@ -35,13 +39,13 @@ export function leasesView(connection, signal, parameters) {
         if (!page) return
         page = { ...page, ...await check(page.leases) }
       } else {
-        const list = await connection.call('Lease', 'List', { search, after: (requested ?? previous).at(-1), limit: pageSize })
+        const list = await connection.call('Lease', 'List', { model, search, after: (requested ?? previous).at(-1), limit: pageSize })
         ;[page, previous] = [{ ...list, leases: list.leases.map(withEnd) }, requested ?? previous]
       }
       const shown = selected
       if (shown) {
-        const [{ leases: [lease] }, { tenures }] = await Promise.all([check([shown]), connection.call('Lease', 'History', keyOf(shown))])
-        if (selected === shown) selected = { ...lease, tenures }
+        const [{ leases: [lease] }, { tenures, incomplete }] = await Promise.all([check([shown]), connection.call('Lease', 'History', keyOf(shown))])
+        if (selected === shown) selected = { ...lease, tenures, incomplete }
       }
       error = null
     }).catch(failed => { error = failed }).then(show)
@@ -49,9 +53,10 @@ export function leasesView(connection, signal, parameters) {
 
   /** Notices when a lease gets or loses a holder. Extensions cause no event; see `isDue`. */
   async function watch() {
+    connection.call('Model', 'List').then(answer => { models = answer.models }, () => {}).then(show)
     await refresh([])
     while (!signal.aborted) {
-      await connection.call('Lease', 'Watch', { after: page?.cursor, limit: 1, 'timeout-ms': 15000 }).then(
+      await connection.call('Lease', 'Watch', { model, after: page?.cursor, limit: 1, 'timeout-ms': 15000 }).then(
         answer => { isChanged ||= answer.gap || answer.changes.length > 0 }, () => { isChanged = true })
       await pause(3000, signal)
     }
@@ -95,8 +100,7 @@ export function leasesView(connection, signal, parameters) {
         Pinned: selected.pinned ? 'yes' : 'no', Candidates: selected.candidates ? number(selected.candidates) : null,
       }),
       connection.isOperator ? actions(selected) : quiet('Pinning and revoking need the role operator.'),
-      h('h3', {}, 'History'),
-      failure(error),
+      h('h3', {}, 'History'), failure(error), selected.incomplete && quiet('Earlier tenures may be missing.'),
       !tenures?.length ? quiet(tenures ? 'No tenure is stored.' : 'Loading…') : table(tenures.toReversed(), {
         Holder: tenure => tenure.holder, Token: tenure => String(tenure.token), Start: tenure => dateAndTime(tenure['start-ms']),
         End: tenure => tenure.reason ? `${dateAndTime(tenure['end-ms'])} (${tenure.reason})` : '–',
@@ -113,13 +117,15 @@ export function leasesView(connection, signal, parameters) {
     event.preventDefault()
     const text = event.target.search.value.trim()
     if (text === search) refresh([])
-    else location.hash = `#leases/${new URLSearchParams({ search: text })}`
+    else open({ search: text })
   }
 
   function show() {
     if (signal.aborted) return
-    update($('#view'), card(total == null ? 'Leases' : `Leases (${number(total)} held)`,
+    update($('#view'), card(total == null || models.some(({ name }) => name !== 'controller') ? 'Leases' : `Leases (${number(total)} held)`,
       h('form', { class: 'row', role: 'search', onsubmit: submit },
+        h('select', { hidden: models.length < 2, 'aria-label': 'Model', onchange: event => open({ model: event.target.value }) },
+          models.map(({ name }) => h('option', { selected: name === model }, name))),
         h('input', { name: 'search', type: 'search', value: search, maxlength: 64, autocapitalize: 'none', 'aria-label': 'Part of a name or holder', placeholder: 'Name or holder' }),
         h('button', { class: 'primary' }, 'Search')),
       failure(error),

@@ -57,7 +57,11 @@ struct TestServices {
             engine: engine,
             faultInjection: faultInjection,
             version: "0.1.0",
-            accounts: AccountDirectory(initial: self.identities[0].accounts, limits: limits),
+            accounts: AccountDirectory(
+                initial: self.identities[0].accounts,
+                firstModel: self.identities[0].model,
+                limits: limits
+            ),
             audit: AuditLog(logger: Logger(label: "audit") { [audited] _ in audited })
         )
     }

@@ -36,6 +36,7 @@ import Utilities
                 version: "",
                 accounts: AccountDirectory(
                     initial: [Account(name: "user-admin", tokenHash: Account.hash(of: "t"))],
+                    firstModel: Self.identity.model,
                     limits: APILimits()
                 ),
                 audit: AuditLog(logger: FuzzTarget.logger)

@@ -1,0 +1,37 @@
+import RPC
+
+/// A set of lease names of its own, to which accounts are granted access.
+struct Model: Sendable, Hashable {
+    /// `AccountTable` stores a model under its name with this prefix.
+    static let prefix = "model-"
+    /// How many models one account can be granted. Their numbers must fit into its record.
+    static let grantLimit = 40
+
+    var name: String
+    /// The model in the keys of its leases.
+    var uuid: String
+    /// Identifies the model in grants. The first model has 0. A number is never used again, so old grants do not apply to a new model.
+    var number: UInt64
+
+    /// The model with which the cluster was created. Juju's clients expect this name.
+    static func first(uuid: String) -> Model { Model(name: "controller", uuid: uuid, number: 0) }
+
+    var record: String { "\(self.number) \(self.uuid)" }
+}
+
+/// The models that one client can use.
+struct ModelAccess: Sendable {
+    /// The UUID for calls that name no model.
+    var defaultUUID: String
+    /// Finds a model by its name or UUID, if the client has access to it.
+    var find: @Sendable (String) -> Model? = { _ in nil }
+
+    /// Returns the UUID for the field `model`. The error is the same for a missing model and for that of another account.
+    func uuid(in fields: Fields) throws(RPCFailure) -> String {
+        guard let name = try fields.text("model", bytes: LeaseCallLimits.nameBytes), name != self.defaultUUID else {
+            return self.defaultUUID
+        }
+        guard let model = self.find(name) else { throw .unknownModel(name) }
+        return model.uuid
+    }
+}

@@ -1,0 +1,127 @@
+import DependencyEngine
+import FoundationEssentials
+import HoldfastResources
+import JSON
+import Leases
+import RPC
+
+extension Facade {
+    /// `Model` version 1. Users list their models, and administrators change models and grants. All calls can be repeated.
+    static let model = Facade(
+        name: "Model",
+        version: 1,
+        audience: .users,
+        role: .user,
+        methods: [
+            "List": .task(.scan) { call async throws(RPCFailure) in
+                _ = try Fields(call.parameters, knowing: [])
+                return .value([
+                    "models": .array(
+                        try await call.currentAccounts().models(of: call.client.account).map { .object($0.json) }
+                    )
+                ])
+            },
+            "Add": .task { call async throws(RPCFailure) in try await call.addModel() },
+            "Remove": .task(.scan) { call async throws(RPCFailure) in try await call.removeModel() },
+            "Grant": .task { call async throws(RPCFailure) in try await call.changeGrant(to: true) },
+            "Revoke": .task { call async throws(RPCFailure) in try await call.changeGrant(to: false) },
+        ]
+    )
+}
+
+extension Model {
+    var json: JSONObject { ["name": .string(self.name), "uuid": .string(self.uuid)] }
+}
+
+extension FacadeCall {
+    /// Returns the parameters and the field `model`. Throws unless the caller is an administrator.
+    private func administratorFields(_ more: [String] = []) throws(RPCFailure) -> (Fields, model: String) {
+        guard self.client.role == .admin else { throw .permissionDenied("this requires the role admin") }
+        let fields = try Fields(self.parameters, knowing: ["model"] + more)
+        return (fields, try fields.requiredText("model", bytes: 1...64))
+    }
+
+    fileprivate func addModel() async throws(RPCFailure) -> RPCResult {
+        let (fields, name) = try self.administratorFields(["uuid"])
+        guard name.allSatisfy(\.isASCII), name.wholeMatch(of: /[a-z0-9][a-z0-9\-]*/) != nil,
+            UUID(uuidString: name) == nil
+        else {
+            throw .notValid(
+                "the name of a model must consist of lower-case letters, digits and dashes, and must not be a UUID"
+            )
+        }
+        let uuid = try fields.text("uuid", bytes: 36...36)?.lowercased()
+        if let uuid, UUID(uuidString: uuid) == nil { throw .notValid("\"uuid\" must be a UUID") }
+        return try await self.changeRecord { accounts throws(RPCFailure) in
+            let old = accounts.modelsByName[name] ?? uuid.flatMap { accounts.modelsByName[$0] }
+            let model =
+                old
+                ?? Model(name: name, uuid: uuid ?? UUID().uuidString.lowercased(), number: accounts.table.version + 1)
+            guard model.name == name, model.uuid == uuid ?? model.uuid else {
+                throw RPCFailure(
+                    code: "already exists",
+                    message: "the model \(model.name) has the UUID \(model.uuid): use both of them or neither"
+                )
+            }
+            let operation = accounts.table.operation(.random(), setting: Model.prefix + name, to: model.record)
+            return RecordChange(
+                operation: old == nil ? operation : nil,
+                action: "add the model \(name)",
+                response: model.json
+            )
+        }
+    }
+
+    fileprivate func removeModel() async throws(RPCFailure) -> RPCResult {
+        let name = try self.administratorFields().model
+        return try await self.changeRecord { accounts throws(RPCFailure) in
+            guard let model = accounts.modelsByName[name] else {
+                return RecordChange(action: "", response: ["name": .string(name)])
+            }
+            guard model != accounts.firstModel else { throw .notValid("the first model cannot be removed") }
+            guard let state = self.services.raft.current?.read({ $0.frozen }) else {
+                throw .tryAgain(Rejection(.tryAgain))
+            }
+            guard state.list(model: model.uuid, limit: 1).isEmpty,
+                state.pinnedKeys(namespace: nil, model: model.uuid, prefix: "", after: nil).isEmpty
+            else {
+                throw RPCFailure(
+                    code: "refused",
+                    message:
+                        "the model \(model.name) has held or pinned leases: end those that 'holdfast lease list --model \(model.name)' shows"
+                )
+            }
+            return RecordChange(
+                operation: accounts.table.operation(.random(), setting: Model.prefix + model.name, to: nil),
+                action: "remove the model \(model.name)",
+                response: model.json
+            )
+        }
+    }
+
+    fileprivate func changeGrant(to isGranted: Bool) async throws(RPCFailure) -> RPCResult {
+        let (fields, name) = try self.administratorFields(["name"])
+        return try await self.changeAccount(isGranted ? "grant \(name) to" : "revoke \(name) from") {
+            accounts throws(RPCFailure) in
+            var account = try fields.account(in: accounts)
+            guard let model = accounts.modelsByName[name] else { throw .unknownModel(name) }
+            guard [.user, .operator].contains(account.role) else {
+                throw .notValid(
+                    "only users and operators have grants: an agent has one model, and an administrator has all"
+                )
+            }
+            guard account.models.contains(model.number) != isGranted else { return (account.name, account) }
+            guard model.number != account.models.first else {
+                throw .notValid("this is the account's default model: remove the account instead")
+            }
+            let others = accounts.models(of: account).map(\.number).filter {
+                $0 != model.number && $0 != account.models.first
+            }
+            account.models = Array(account.models.prefix(1)) + others + (isGranted ? [model.number] : [])
+            guard account.models.count <= Model.grantLimit else {
+                throw .notValid("an account can have \(Model.grantLimit) models: add another account")
+            }
+            return (account.name, account)
+        }
+    }
+}
