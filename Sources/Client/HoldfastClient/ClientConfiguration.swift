@@ -16,14 +16,14 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
     /// The addresses of the controllers as `host:port`. The client tries them in random order, and uses the first one
     /// that answers.
     public var controllers: [String]
-    /// The certificate of the cluster's certificate authority (CA), in PEM format.
+    /// The trusted certificate authorities (CA) in PEM format, or `system` for those of the operating system.
     public var caCertificate: String
     /// The name of the account, such as `user-admin`.
     public var account: String
     /// The secret token of the account.
     public var token: String
-    /// The UUID of the model whose leases the client uses by default. If this is empty, the client uses the cluster's
-    /// only model.
+    /// The name or UUID of the model whose leases the client uses by default. If this is empty, the client uses the account's
+    /// default model.
     public var model: String
 
     enum CodingKeys: String, CodingKey {
@@ -41,8 +41,8 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         self.model = model
     }
 
-    /// Reads and checks a configuration file. Throws if users other than the file's owner have access to it, because it
-    /// contains a secret.
+    /// Reads and checks a configuration file. It contains a secret, so only its owner and its group may read it, unless
+    /// it is mounted read-only.
     ///
     /// - Throws: `LeaseClientError` with the code `configuration`.
     public static func load(path: String) throws(LeaseClientError) -> ClientConfiguration {
@@ -66,14 +66,11 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         return configuration
     }
 
-    /// Replaces the file at `path` with this configuration. Only the file's owner can read it.
+    /// Writes this configuration to `path`. A new file is readable only by its owner.
     package func write(to path: String) throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-        let mask = umask(0o077)
-        defer { umask(mask) }
-        try (encoder.encode(self) + [10]).write(to: URL(filePath: path), options: .atomic)
-        chmod(path, 0o600)
+        try rewriteText(Array(encoder.encode(self)) + [10], at: path, newMode: 0o600)
     }
 
     /// Reads and checks the file that the environment variable `HOLDFAST_CONFIG` names.
@@ -102,7 +99,7 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
             try require(port > 0, "\"\(address)\" in \"controllers\" is not host:port")
         }
         try require(
-            self.caCertificate.contains("-----BEGIN CERTIFICATE-----"),
+            self.caCertificate == "system" || self.caCertificate.contains("-----BEGIN CERTIFICATE-----"),
             "\"ca-certificate\" is not a PEM certificate"
         )
         try require(self.account.contains("-"), "\"account\" must be a tag such as user-admin")
@@ -116,7 +113,10 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         guard status.st_mode & S_IFMT == S_IFREG, status.st_size <= 1 << 20 else {
             throw failure("is not a file of at most 1 MiB")
         }
-        guard status.st_mode & 0o077 == 0 else {
+        // Containers get their secrets as read-only mounts, often with permissions that the user cannot change.
+        var mount = statvfs()
+        guard status.st_mode & 0o037 == 0 || statvfs(path, &mount) == 0 && UInt(mount.f_flag) & UInt(ST_RDONLY) != 0
+        else {
             throw failure("is accessible to other users than its owner: run chmod 600 \(path)")
         }
         do { return try Data(contentsOf: URL(filePath: path)) } catch { throw failure("cannot be read: \(error)") }
@@ -148,15 +148,38 @@ extension ClientConfiguration {
         holder == Contender.defaultHolder ? "\(self.account.trimmingPrefix("user-"))/\(holder)" : holder
     }
 
-    /// Creates TLS settings that accept only certificates that the cluster's CA has issued.
+    private func authorities() throws -> [NIOSSLCertificate] {
+        try NIOSSLCertificate.fromPEMBytes(Array(self.caCertificate.utf8))
+    }
+
+    /// Whether all trusted authorities are the cluster's own. Their certificates are valid under any address.
+    package var trustsOnlyCluster: Bool {
+        (try? self.authorities().allSatisfy { try $0.toDERBytes().contains("Holdfast cluster ".utf8) }) ?? false
+    }
+
+    /// Creates TLS settings that accept only certificates from the trusted authorities.
     package func makeTLSContext() throws(LeaseClientError) -> NIOSSLContext {
         do {
             var tls = TLSConfiguration.makeClientConfiguration()
             tls.minimumTLSVersion = .tlsv12
-            tls.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(self.caCertificate.utf8)))
+            if self.caCertificate != "system" { tls.trustRoots = .certificates(try self.authorities()) }
             return try NIOSSLContext(configuration: tls)
         } catch {
             throw LeaseClientError(.configuration, "\"ca-certificate\" is not a PEM certificate", cause: error)
         }
     }
+}
+
+/// Writes JSON or PEM text into the file itself, so that an existing one keeps its owner, permissions and links.
+package func rewriteText(_ text: [UInt8], at path: String, newMode: Int) throws {
+    let file = open(path, O_WRONLY | O_CLOEXEC | (access(path, F_OK) == 0 ? 0 : O_CREAT | O_EXCL), mode_t(newMode))
+    defer { close(file) }
+    // Only white space is added or removed before and after the main write, so the file stays valid if the disk is full.
+    let size = max(Int(lseek(file, 0, SEEK_END)), 0)
+    let spaces = [UInt8](repeating: UInt8(ascii: " "), count: abs(text.count - size))
+    let padded = text.count < size ? text + spaces : text
+    guard text.count <= size || write(file, spaces, spaces.count) == spaces.count,
+        pwrite(file, padded, padded.count, 0) == padded.count,
+        ftruncate(file, off_t(text.count)) == 0, fsync(file) == 0
+    else { throw CocoaError(.fileWriteUnknown) }
 }

@@ -11,6 +11,8 @@ public final class ControllerConnection: Sendable {
     public let address: String
     /// The controller's version, if it sent one.
     public let serverVersion: String?
+    /// Whether `address` can lead to several controllers, as that of a load balancer does.
+    let isShared: Bool
     private let rpc: RPCClient
     private let globalTime: GlobalTimeEstimate
     /// Called with the largest id of a controller, if the members of the cluster have ever changed.
@@ -21,9 +23,16 @@ public final class ControllerConnection: Sendable {
     private let nextCancellation = Locked(ContinuousClock.now)
     private let hasTimedOut = Locked(false)
 
-    private init(address: String, serverVersion: String?, rpc: RPCClient, connector: ControllerConnector) {
+    private init(
+        address: String,
+        serverVersion: String?,
+        isShared: Bool,
+        rpc: RPCClient,
+        connector: ControllerConnector
+    ) {
         self.address = address
         self.serverVersion = serverVersion
+        self.isShared = isShared
         self.rpc = rpc
         self.globalTime = connector.globalTime
         self.foundLastID = { [weak connector] in connector?.found(lastID: $0, on: $1) }
@@ -50,6 +59,8 @@ public final class ControllerConnection: Sendable {
                 port: endpoint.port,
                 path: settings.configuration.apiPath,
                 tls: settings.tls,
+                serverName: settings.trustsOnlyCluster
+                    ? "juju-apiserver" : endpoint.host.isIPAddress ? nil : endpoint.host,
                 group: MultiThreadedEventLoopGroup.singleton,
                 timeout: .seconds(5)
             )
@@ -61,9 +72,15 @@ public final class ControllerConnection: Sendable {
             let login = try await Self.logIn(rpc, settings.configuration)
             if let time = login["global-time-ms"]?.int { connector.globalTime.update(time) }
             let version = (login["holdfast-version"] ?? login["server-version"])?.string
+            let members = (login["servers"]?.array ?? []).compactMap(\.array?.first).map {
+                HostAndPort(host: $0["value"]?.string ?? "", port: Int($0["port"]?.int ?? 0))
+            }
+            let isShared = !members.contains(endpoint) && members.count > settings.configuration.controllers.count
+            connector.hasSharedAddress.withLock { $0 = isShared }
             let connection = ControllerConnection(
                 address: address,
                 serverVersion: version,
+                isShared: isShared,
                 rpc: rpc,
                 connector: connector
             )
@@ -225,10 +242,12 @@ public final class ControllerConnection: Sendable {
 struct ConnectionSettings: Sendable {
     let configuration: ClientConfiguration
     let tls: NIOSSLContext
+    let trustsOnlyCluster: Bool
 
     init(_ configuration: ClientConfiguration) throws(LeaseClientError) {
         try configuration.validate()
         self.configuration = configuration
+        self.trustsOnlyCluster = configuration.trustsOnlyCluster
         self.tls = try configuration.makeTLSContext()
     }
 }
@@ -247,6 +266,10 @@ actor ControllerConnector {
     /// The attempt to find a controller, if one is in progress. Concurrent callers share it.
     private var search: Task<Void, any Error>?
     private var isClosed = false
+    /// `ControllerConnection.isShared` of the latest connection. Nil before the first one.
+    nonisolated let hasSharedAddress = Locked<Bool?>(nil)
+    /// Limits how often a working connection to a shared address is replaced.
+    private var replacements = TokenBucket(capacity: 4, interval: .seconds(2))
     /// The addresses that the cluster has reported after a change of its members. They are used in addition to the configured ones.
     private var memberAddresses: [String] = []
     /// The largest id of a controller that the client has asked the cluster about.
@@ -284,7 +307,15 @@ actor ControllerConnector {
 
     private func connectToAny() async throws {
         defer { if !Task.isCancelled { self.search = nil } }
-        let connection = try await self.findController(self.addresses, known: self.connections)
+        // Learn the addresses of all names now, because DNS may be down when another controller is needed.
+        Task { [addresses] in await HostResolver.shared.waitForAny(of: addresses) }
+        let connection: ControllerConnection
+        do { connection = try await self.findController(self.addresses, known: self.connections) } catch {
+            // Clients behind a load balancer often cannot reach the members directly, so they try them last.
+            let members = self.memberAddresses.filter { !self.addresses.contains($0) }
+            guard let member = try? await self.findController(members, known: [:]) else { throw error }
+            connection = member
+        }
         try Task.checkCancellation()
         self.connections[connection.address] = connection
         // The members may have changed during the search.
@@ -295,7 +326,11 @@ actor ControllerConnector {
     /// Uses the next controller for new calls, if `connection` is in use and there is another controller. Calls in progress
     /// continue, except for waits and watches.
     func stopUsing(_ connection: ControllerConnection) {
-        guard self.current === connection, self.addresses.count > 1 else { return }
+        guard self.current === connection else { return }
+        // A new connection to a shared address can reach another controller.
+        let isReplaced = connection.isShared && self.replacements.take(now: .sinceBoot())
+        guard isReplaced || self.addresses.count > 1 else { return }
+        if isReplaced { self.connections[connection.address] = nil }
         self.addresses.append(self.addresses.removeFirst())
         if self.current?.isUsable == false { self.connections[self.addresses[0]] = nil }
         connection.cancelPolls()
@@ -312,7 +347,9 @@ actor ControllerConnector {
     }
 
     private func updateAddresses(keepingConnections: Bool) {
-        let all = Set(self.configuration.controllers + self.memberAddresses)
+        let all = Set(
+            self.configuration.controllers + (self.hasSharedAddress.withLock { $0 } == true ? [] : self.memberAddresses)
+        )
         for address in self.connections.keys where !all.contains(address) || !keepingConnections {
             self.connections.removeValue(forKey: address)?.cancelPolls()
         }
@@ -356,7 +393,7 @@ actor ControllerConnector {
 
     /// Tries to connect to the controllers in the given order, and returns the first connection that succeeds. The next
     /// attempt starts when one has failed, and also 500 ms after the start of the previous one. So several attempts can
-    /// be in progress at the same time.
+    /// be in progress at the same time. If an address may be shared, a slow attempt is followed by further ones at the same address.
     private nonisolated func findController(_ addresses: [String], known: [String: ControllerConnection]) async throws
         -> ControllerConnection
     {
@@ -365,16 +402,22 @@ actor ControllerConnector {
             // When there is a connection, cancel the other attempts. If one of them still succeeds, its connection is
             // released, which closes it.
             defer { attempts.cancelAll() }
-            var remaining = addresses[...]
-            var errors: [any Error] = []
+            let isShared = self.hasSharedAddress.withLock { $0 }
+            let (repeats, repeatDelay): (Int, Duration) =
+                isShared == true
+                ? (5, .milliseconds(250)) : (isShared == nil && addresses.count == 1 ? 1 : 0, .seconds(2))
+            var (started, errors) = (0, [any Error]())
             func startNext() {
-                guard let address = remaining.popFirst() else { return }
+                guard !addresses.isEmpty, started < addresses.count + repeats else { return }
+                let address = addresses[started % addresses.count]
+                started += 1
+                let delay = started < addresses.count ? .milliseconds(500) : repeatDelay
                 attempts.addTask {
                     if let connection = known[address], connection.isUsable { return .success(connection) }
                     do { return .success(try await self.connect(to: address)) } catch { return .failure(error) }
                 }
                 attempts.addTask {
-                    try? await Task.sleep(for: .milliseconds(500), clock: .continuous)
+                    try? await Task.sleep(for: delay, clock: .continuous)
                     return nil
                 }
             }
@@ -385,7 +428,7 @@ actor ControllerConnector {
                 case .failure(let error): errors.append(error)
                 case nil: break
                 }
-                if errors.count == addresses.count { break }
+                if errors.count == started, started >= addresses.count { break }
                 startNext()
             }
             return .failure(Self.mostUseful(errors))
@@ -398,7 +441,7 @@ actor ControllerConnector {
         if let error = errors.first(where: { !$0.isTransient && $0.code != .notTrusted }) { return error }
         guard let error = errors.first(where: \.isTransient) ?? errors.first else { return CancellationError() }
         guard error.isTransient, errors.count > 1 else { return error }
-        let problems = errors.map(\.message).sorted().joined(separator: "; ")
+        let problems = Set(errors.map(\.message)).sorted().joined(separator: "; ")
         return LeaseClientError(.unreachable, "no controller answers: \(problems)", cause: error)
     }
 }

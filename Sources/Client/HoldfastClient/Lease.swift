@@ -10,7 +10,7 @@ public struct Lease: Hashable, Sendable, CustomStringConvertible, ExpressibleByS
     public var name: String
     /// The namespace of the name. Leases with the same name in different namespaces are independent.
     public var namespace: String
-    /// The UUID of the model that the lease belongs to, or `nil` for the model in the client's configuration.
+    /// The name or UUID of the model that the lease belongs to, or `nil` for the model in the client's configuration.
     public var model: String?
 
     /// Creates the identifier of a lease. This has no effect on the cluster.

@@ -33,16 +33,34 @@ public struct ControllerStatus: Sendable, Hashable {
     var memberIDs: [String: UInt64] = [:]
     /// Whether the members of the cluster have ever changed.
     var hasChangedMembers = false
+    /// What the controller knows about all members. Older versions report nothing.
+    var reports: [ControllerStatus] = []
+    /// Whether the status has come through a shared address, such as that of a load balancer.
+    package var isBehindBalancer = false
 
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
+
+    /// The status of all members. This controller knows the leader earlier than their reports show it.
+    fileprivate var wholeCluster: [ControllerStatus] {
+        self.reports.map { report in
+            var status = report.id == self.id ? self : report
+            (status.address, status.isBehindBalancer) = (report.address, self.isBehindBalancer)
+            if status.id == self.leaderID {
+                status.role = "leader"
+            } else if status.role == "leader" {
+                status.role = "unknown"
+            }
+            return status
+        }
+    }
 
     fileprivate init(address: String, _ response: JSONValue) {
         func number(_ value: JSONValue?) -> UInt64? {
             value?.int.flatMap { UInt64(exactly: $0) } ?? value?.string.flatMap { UInt64($0) }
         }
         self.address = address
-        self.isReachable = true
+        self.isReachable = response["reachable"] != false
         self.id = number(response["id"])
         self.role = response["role"]?.string ?? "unknown"
         self.term = number(response["term"])
@@ -53,6 +71,9 @@ public struct ControllerStatus: Sendable, Hashable {
         self.clusterID = response["cluster-id"]?.string
         self.hasChangedMembers = response["last-id"] != nil
         self.problem = response["problem"]?.string
+        self.reports = (response["reports"]?.array ?? []).map {
+            ControllerStatus(address: $0["address"]?.string ?? "", $0)
+        }
         self.version = response["version"]?.string
         for member in response["controllers"]?.array ?? [] {
             if let address = member["address"]?.string { self.memberIDs[address] = number(member["id"]) }
@@ -64,8 +85,12 @@ extension LeaseClient {
     /// Requests the status of all controllers at the same time, and returns it in the order of the configuration.
     ///
     /// After a change of the cluster's members, the result contains the current members in the order of their ids instead.
+    /// For controllers that the configuration does not list, it contains what they have last told the others, up to three seconds ago.
     public func controllerStatuses() async -> [ControllerStatus] {
         var statuses = await self.statuses(of: self.configuration.controllers)
+        if let first = statuses.first(where: { $0.isBehindBalancer && !$0.reports.isEmpty }) {
+            return first.wholeCluster
+        }
         if let newest = statuses.filter(\.hasChangedMembers).max(by: { $0.appliedIndex ?? 0 < $1.appliedIndex ?? 0 }) {
             let members = newest.memberIDs
             statuses.removeAll { members[$0.address] == nil && !members.values.contains($0.id ?? 0) }
@@ -81,7 +106,8 @@ extension LeaseClient {
         // If a controller does not answer, take its id from the responses of the other controllers.
         let ids = statuses.reduce(into: [:]) { $0.merge($1.memberIDs) { first, _ in first } }
         for index in statuses.indices { statuses[index].id = statuses[index].id ?? ids[statuses[index].address] }
-        return statuses
+        let reported = statuses.first { $0.reports.count > statuses.count }?.wholeCluster ?? []
+        return statuses + reported.filter { other in !statuses.contains { $0.id == other.id } }
     }
 
     private func statuses(of addresses: [String]) async -> [ControllerStatus] {
@@ -103,7 +129,9 @@ extension LeaseClient {
                 timeout: LeaseClient.defaultTimeout
             )
             await connection.close()
-            return ControllerStatus(address: address, response)
+            var status = ControllerStatus(address: address, response)
+            status.isBehindBalancer = connection.isShared
+            return status
         } catch {
             var status = ControllerStatus(address: address)
             status.problem = "\(error)"
@@ -117,7 +145,7 @@ extension LeaseClient {
     /// - Throws: `LeaseClientError`, with the code `configuration` if no controller with this id was found, or
     ///   `CancellationError`.
     public func controller(_ name: String) async throws -> ControllerConnection {
-        if (try? HostAndPort(name)) != nil { return try await self.connector.connect(to: name) }
+        if (try? HostAndPort(name)) != nil { return try await self.connect(toMember: name) }
         let statuses = await self.controllerStatuses()
         guard let id = UInt64(name), let match = statuses.first(where: { $0.id == id }) else {
             let ids = statuses.compactMap(\.id).map { "\($0)" }.joined(separator: ", ")
@@ -126,7 +154,28 @@ extension LeaseClient {
                 "there is no controller \"\(name)\": use an address or one of these ids: \(ids.isEmpty ? "none" : ids)"
             )
         }
-        return try await self.connector.connect(to: match.address)
+        return try await self.connect(toMember: match.address)
+    }
+
+    /// Connects to the controller with this address. Behind a load balancer, first tries to reach it through that.
+    private func connect(toMember address: String) async throws -> ControllerConnection {
+        let configured = self.configuration.controllers
+        // The connections stay open during the search, so that a balancer that counts them also chooses another controller.
+        var others: [ControllerConnection] = []
+        while others.count < 20, !configured.contains(address),
+            self.connector.hasSharedAddress.withLock({ $0 }) == true,
+            let connection = try? await self.connector.connect(to: configured[others.count % configured.count])
+        {
+            let status = try await connection.call(
+                facade: "Cluster",
+                version: 1,
+                method: "Status",
+                timeout: LeaseClient.defaultTimeout
+            )
+            if status["address"]?.string == address { return connection }
+            others.append(connection)
+        }
+        return try await self.connector.connect(to: address)
     }
 
     /// Opens a separate connection to the leader. Close it when you no longer need it.
@@ -135,7 +184,7 @@ extension LeaseClient {
     public func leader() async throws -> ControllerConnection {
         let statuses = await self.controllerStatuses()
         if let address = statuses.leader?.address ?? statuses.compactMap(\.leaderAddress).first {
-            return try await self.connector.connect(to: address)
+            return try await self.connect(toMember: address)
         }
         let problem = statuses.first { !$0.isReachable }?.problem.map { ": \($0)" } ?? ""
         throw LeaseClientError(.unreachable, "the cluster has no leader at the moment\(problem)")

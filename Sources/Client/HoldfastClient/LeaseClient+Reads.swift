@@ -34,7 +34,7 @@ public struct CheckRequest: Sendable, Hashable {
 public struct ListQuery: Sendable, Hashable {
     /// The namespace, or `nil` for all.
     public var namespace: String?
-    /// The UUID of the model whose leases are selected, or `nil` for the model in the client's configuration.
+    /// The name or UUID of the model whose leases are selected, or `nil` for the model in the client's configuration.
     public var model: String?
     /// Selects leases whose names start with this text.
     public var prefix: String
@@ -119,15 +119,24 @@ extension LeaseClient {
         return (leases, response["more"]?.bool ?? false, response["cursor"]?.string)
     }
 
-    /// Returns the latest tenures of a lease, oldest first. The cluster stores the last 2,000 changes of all leases together.
+    /// Returns the latest tenures of a lease, oldest first. `storedHistory` also says whether some may be missing.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`.
     public func history(_ lease: Lease, timeout: Duration = LeaseClient.defaultTimeout) async throws -> [Tenure] {
+        try await self.storedHistory(lease, timeout: timeout).tenures
+    }
+
+    /// Returns the latest tenures of a lease, oldest first, and whether the cluster may have forgotten earlier ones.
+    ///
+    /// - Throws: `LeaseClientError`, or `CancellationError`.
+    public func storedHistory(_ lease: Lease, timeout: Duration = LeaseClient.defaultTimeout) async throws -> (
+        tenures: [Tenure], isIncomplete: Bool
+    ) {
         let response = try await self.read("History", lease.json(), timeout: timeout)
         guard let tenures = response["tenures"]?.array else {
             throw LeaseClientError.unknownReply("a history has no tenures")
         }
-        return try tenures.map { try Tenure($0) }
+        return (try tenures.map { try Tenure($0) }, response["incomplete"] == true)
     }
 
     /// Waits until a lease is free. Another client can claim it before you do, so be prepared to wait again.

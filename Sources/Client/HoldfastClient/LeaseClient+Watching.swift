@@ -47,6 +47,8 @@ public struct WatchQuery: Sendable, Hashable {
 
     /// The namespace, or `nil` for all.
     public var namespace: String?
+    /// The name or UUID of the model, or `nil` for the model in the client's configuration.
+    public var model: String?
     /// Selects leases whose names start with this text.
     public var prefix: String
     /// Selects only changes after this position. Use the `LeaseChanges.cursor` of an earlier response. `nil` selects
@@ -56,8 +58,15 @@ public struct WatchQuery: Sendable, Hashable {
     public var limit: Int
 
     /// Creates a query. By default, it selects future changes of all leases.
-    public init(namespace: String? = nil, prefix: String = "", after: String? = nil, limit: Int = 1_000) {
+    public init(
+        namespace: String? = nil,
+        model: String? = nil,
+        prefix: String = "",
+        after: String? = nil,
+        limit: Int = 1_000
+    ) {
         self.namespace = namespace
+        self.model = model
         self.prefix = prefix
         self.after = after
         self.limit = limit
@@ -78,6 +87,7 @@ extension LeaseClient {
     private func changes(_ query: WatchQuery, wait: Duration, timeout: Duration) async throws -> LeaseChanges {
         var params: JSONObject = ["prefix": .string(query.prefix), "limit": .int(Int64(query.limit))]
         if let namespace = query.namespace { params.append("namespace", .string(namespace)) }
+        if let model = query.model { params.append("model", .string(model)) }
         if let after = query.after { params.append("after", .string(after)) }
         let response = try await self.retrying(until: .now + timeout) { connection, _ in
             try await connection.poll("Watch", params, wait: wait)
@@ -92,7 +102,7 @@ extension LeaseClient {
             else { throw LeaseClientError.unknownReply("a change is incomplete") }
             return LeaseChange(
                 kind: kind,
-                lease: Lease(name, namespace: namespace),
+                lease: Lease(name, namespace: namespace, model: query.model),
                 holder: holder,
                 token: token,
                 value: entry["value"]?.string,
@@ -133,6 +143,7 @@ extension LeaseClient {
         try await body(status)
         let query = WatchQuery(
             namespace: lease.namespace,
+            model: lease.model,
             prefix: lease.name,
             after: status.cursor ?? WatchQuery.beginning
         )

@@ -112,7 +112,8 @@ public final class LeaseClient: Sendable {
             do {
                 let connection = try await self.connector.connection()
                 used = connection
-                let isShortened = backoff.failures == 0 && self.configuration.controllers.count > 1
+                let isShortened =
+                    backoff.failures == 0 && (connection.isShared || self.configuration.controllers.count > 1)
                 return try await attempt(connection, max(deadline - .now, .zero) / (isShortened ? 3 : 1))
             } catch let error as LeaseClientError where error.isTransient {
                 if let used { await self.connector.stopUsing(used) }

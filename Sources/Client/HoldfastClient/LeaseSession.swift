@@ -361,11 +361,13 @@ extension LeaseClient {
     /// - Parameters:
     ///   - holder: the name under which the leases are held.
     ///   - duration: how long the leases are held if this client stops without ending the session. From 2 s to 24 h.
+    ///   - model: the model that all leases of the session name, if it is not the one in the configuration.
     /// - Throws: the error of `body`, `LeaseClientError` or `CancellationError`. The code is `leaseLost` if the session was
     ///   lost.
     public func withSession<Value: Sendable>(
         holder: String = Contender.defaultHolder,
         for duration: Duration = .seconds(30),
+        model: String? = nil,
         _ body: @escaping @Sendable (LeaseSession) async throws -> Value
     ) async throws -> Value {
         var terms = HoldingTerms(duration: duration)
@@ -373,7 +375,7 @@ extension LeaseClient {
         (terms.claimDuration, terms.claimsDirectly) = (duration, false)
         let instance = newInstance()
         let claim = ClaimRequest(
-            Lease(instance, namespace: "session"),
+            Lease(instance, namespace: "session", model: model),
             holder: holder,
             instance: instance,
             for: duration

@@ -1,0 +1,76 @@
+extension Lease {
+    /// The leases that let `count` holders work at once: this one, `NAME#2`, `NAME#3` and so on. All holders must use the same count.
+    ///
+    /// - Throws: `LeaseClientError` with the code `notValid` unless `count` is from 1 to 64.
+    public func slots(_ count: Int) throws(LeaseClientError) -> [Lease] {
+        guard (1...64).contains(count) else { throw LeaseClientError(.notValid, "the number of slots must be 1 to 64") }
+        return (1...count).map {
+            $0 == 1 ? self : Lease("\(self.name)#\($0)", namespace: self.namespace, model: self.model)
+        }
+    }
+}
+
+extension LeaseClient {
+    /// Holds one of the slots of a lease, like `hold`. `HeldLease.lease` says which one; see `Lease.slots(_:)`.
+    public func hold(
+        _ lease: Lease,
+        slots count: Int,
+        as contender: Contender = Contender(),
+        waiting: Duration? = nil,
+        onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
+    ) async throws -> HeldLease {
+        let (slots, deadline) = (try lease.slots(count), waiting.map { ContinuousClock.now + $0 })
+        // Try one slot at a time. Otherwise, this call would briefly hold several slots, and others would find none.
+        var failure = LeaseClientError(.leaseHeld, "all \(count) slots of \(lease) are held")
+        for slot in slots where failure.code == .leaseHeld {
+            do { return try await self.hold(slot, as: contender, waiting: .zero) } catch let error as LeaseClientError
+                where [.timedOut, .leaseHeld].contains(error.code)
+            {
+                if error.code == .timedOut { failure = error }
+            }
+        }
+        if let deadline, deadline <= .now { throw failure }
+        return try await withThrowingTaskGroup(of: HeldLease.self) { group in
+            for slot in slots {
+                group.addTask {
+                    try await self.hold(slot, as: contender, waiting: deadline.map { max($0 - .now, .zero) }) {
+                        if slot == lease { onWait($0) }
+                    }
+                }
+            }
+            let first = await group.nextResult() ?? .failure(CancellationError())
+            group.cancelAll()
+            while let other = await group.nextResult() { _ = await (try? other.get())?.release() }
+            return try first.get()
+        }
+    }
+
+    /// Claims the slot that the holder already has, or else the first free one. It stays held for its duration, even if this program ends.
+    ///
+    /// The outcome is `held` if there is no such slot. After the outcome `unknown`, find out with `resolve` before you claim again.
+    public func claim(_ request: ClaimRequest, slots count: Int, timeout: Duration = LeaseClient.defaultTimeout)
+        async throws -> LeaseResult
+    {
+        let own = try await self.slot(
+            of: request.lease,
+            count: count,
+            heldBy: request.holder,
+            instance: request.instance
+        )
+        var (request, remaining) = (request, try (own.map { [$0] } ?? []) + request.lease.slots(count))
+        while true {
+            (request.lease, request.operation, request.priority) = (remaining.removeFirst(), OperationID(), nil)
+            let result = try await self.claim(request, timeout: timeout)
+            if result.outcome != .held || remaining.isEmpty { return result }
+        }
+    }
+
+    /// Returns the slot that a holder has, so that it can be extended or revoked. Nil if the holder has none.
+    public func slot(of lease: Lease, count: Int, heldBy holder: String, instance: String? = nil) async throws -> Lease?
+    {
+        let holder = self.configuration.resolving(holder: holder)
+        return try await self.check(lease.slots(count).map { CheckRequest($0) }).first {
+            $0.holder == holder && $0.instance == instance
+        }?.lease
+    }
+}
