@@ -1,6 +1,7 @@
 import ArgumentParser
 import CommandLineSupport
 import FoundationEssentials
+import Glibc
 import HoldfastClient
 import JSON
 import RPC
@@ -24,20 +25,30 @@ struct NewTokenOptions: ParsableArguments {
         help: ArgumentHelp("Write the account and its token to this file, for HOLDFAST_CONFIG.", valueName: "file")
     )
     var save: String?
+    @Option(
+        help: ArgumentHelp(
+            "Use the token in this file, such as the output of 'openssl rand -hex 32'. (default: a random one)",
+            valueName: "file"
+        )
+    )
+    var tokenFile: String?
 
     @OptionGroup var output: OutputOptions
 
     /// Calls a method that gives the account a new token, and prints or saves the token.
     func call(_ method: String, _ parameters: JSONObject = [:]) async throws -> Int32 {
         let own = try ClientConfiguration.loadFromEnvironment()
+        let saved = self.save.flatMap { try? ClientConfiguration.load(path: $0) }
         if let path = self.save, FileManager.default.fileExists(atPath: path) {
-            guard let account = try? ClientConfiguration.load(path: path).account, self.isName(of: account) else {
+            guard let account = saved?.account, self.isName(of: account) else {
                 throw CommandError("\(path) exists and does not belong to this account: choose another file")
             }
         }
         try self.save.map(checkWritable)
         var new = own
-        new.token = (0..<64).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
+        new.token =
+            try self.tokenFile.map(Self.readToken)
+            ?? (0..<64).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
         var parameters = parameters
         parameters["name"] = .string(self.name)
         parameters["token"] = .string(new.token)
@@ -45,43 +56,105 @@ struct NewTokenOptions: ParsableArguments {
         do {
             do {
                 answer = try await callAccounts(method, parameters, as: own)
+            } catch let error as LeaseClientError
+                where error.protocolCode == "already exists" && self.tokenFile == nil
+                && (self.save == nil || saved != nil)
+            {
+                // The command was repeated. It succeeds if the account matches the options and the saved token.
+                new.token = saved?.token ?? ""
+                parameters["token"] = .text(saved?.token)
+                answer = try await callAccounts(method, parameters, as: own)
             } catch let error as LeaseClientError where error.code == .unauthorized && self.isName(of: own.account) {
                 // The new token may have ended this command's own connection. Repeating the call shows whether it works.
                 guard !error.message.hasPrefix("permission denied"),
                     let repeated = try? await callAccounts(method, parameters, as: new)
                 else { throw error }
-                answer = repeated
+                var object = repeated.object ?? [:]
+                object["changed"] = .bool(true)
+                answer = .object(object)
             }
         } catch let error as LeaseClientError where error.isTransient {
-            Terminal.printError("\(error)\nIf the change was applied, the token is \(new.token)")
+            Terminal.printError(
+                "\(error)\n"
+                    + (self.tokenFile == nil
+                        ? "If the change was applied, the token is \(new.token)" : "Repeat the command.")
+            )
             return ExitStatus.unknown
         }
-        new.account = answer["account"]?.string ?? self.name
-        var text = "token: \(new.token)\nThe cluster does not store the token, so it cannot show it again."
-        if let path = self.save {
-            do { try new.write(to: path) } catch {
-                throw CommandError("cannot write \(path): check the free space. The new token is \(new.token)")
-            }
-            text = "wrote its token to \(path)"
-        } else if new.account == own.account {
-            Terminal.printError("your old token no longer works: put the new one into the file in HOLDFAST_CONFIG")
-        }
-        try self.output.print(
-            ["account": .string(new.account), "token": .string(new.token)],
-            text: "account: \(new.account)\n\(text)"
+        try self.report(
+            answer,
+            new,
+            saved: saved,
+            isRotation: method == "Rotate",
+            isOwn: answer["account"]?.string == own.account
         )
         return ExitStatus.success
     }
 
+    /// Prints the result, and saves the account's configuration if it has changed.
+    private func report(
+        _ answer: JSONValue,
+        _ configuration: ClientConfiguration,
+        saved: ClientConfiguration?,
+        isRotation: Bool,
+        isOwn: Bool
+    ) throws {
+        let name = answer["account"]?.string ?? self.name
+        var new = configuration
+        new.account = String(name.prefix { $0 != ":" })
+        let models = answer["models"]?.array ?? []
+        new.model = models.first?["uuid"]?.string ?? new.model
+        // Running clients cannot change their model, and may reach the cluster through another address than this command.
+        if let saved, isRotation || saved.token == new.token {
+            (new.model, new.controllers, new.caCertificate) = (saved.model, saved.controllers, saved.caCertificate)
+        } else if let saved, !new.account.hasPrefix("user-"), saved.model != new.model {
+            throw CommandError(
+                "\(name) was added, but the file belongs to an agent of another model: use 'account rotate' with a new file"
+            )
+        }
+        // A call with a new token has changed the account, even if the client has repeated it after a lost response.
+        let hasNewToken = self.tokenFile == nil && !new.token.isEmpty && new.token != saved?.token
+        let isChanged = hasNewToken || answer["changed"] != false || self.save != nil && new != saved
+        let token = isChanged && self.tokenFile == nil ? new.token : nil
+        var text =
+            token.map { "token: \($0)\nThe cluster does not store the token, so it cannot show it again." }
+            ?? (isChanged ? "changed" : "unchanged")
+        if let path = self.save, new != saved {
+            do { try new.write(to: path) } catch {
+                throw CommandError(
+                    "cannot write \(path): check the free space\(token.map { ". The new token is \($0)" } ?? "")"
+                )
+            }
+            text = "wrote its token to \(path)"
+        } else if isOwn, isChanged {
+            Terminal.printError("your old token no longer works: put the new one into the file in HOLDFAST_CONFIG")
+        }
+        try self.output.print(
+            .members(["account": .string(name), "token": .text(token), "changed": .bool(isChanged)]),
+            text: "account: \(name)\n\(text)"
+        )
+    }
+
+    private static func readToken(_ path: String) throws -> String {
+        guard let file = fopen(path, "re") else { throw CommandError("cannot read \(path)", errno: errno) }
+        defer { fclose(file) }
+        var bytes = [UInt8](repeating: 0, count: 128)
+        let count = fread(&bytes, 1, bytes.count, file)
+        return String(decoding: bytes[..<count], as: UTF8.self).filter { !$0.isWhitespace }
+    }
+
     private func isName(of account: String) -> Bool {
-        ["", "user-", "application-", "unit-"].contains { $0 + self.name.replacing("/", with: "-") == account }
+        ["", "user-", "application-", "unit-"].contains {
+            $0 + String(self.name.prefix { $0 != ":" }).replacing("/", with: "-") == account
+        }
     }
 }
 
 private func callAccounts(_ method: String, _ parameters: JSONObject, as configuration: ClientConfiguration)
     async throws -> JSONValue
 {
-    try await LeaseClient(configuration).call(
+    await HostResolver.shared.waitForAny(of: configuration.controllers)
+    return try await LeaseClient(configuration).call(
         facade: "Account",
         version: 1,
         method: method,
@@ -109,8 +182,17 @@ struct AddAccount: ClusterCommand {
 
     @Option(help: "What the account may do.")
     var role: Role
+    @Option(
+        help:
+            "A model that the account can use. Repeat this for more, beginning with its default model. (default: controller)"
+    )
+    var model: [String] = []
 
-    func execute() async throws -> Int32 { try await self.options.call("Add", ["role": .string(self.role.rawValue)]) }
+    func execute() async throws -> Int32 {
+        var parameters: JSONObject = ["role": .string(self.role.rawValue)]
+        if !self.model.isEmpty { parameters["models"] = .array(self.model.map(JSONValue.string)) }
+        return try await self.options.call("Add", parameters)
+    }
 }
 
 struct RotateToken: ClusterCommand {
@@ -139,8 +221,15 @@ struct RemoveAccount: ClusterCommand {
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        let answer = try await callAccounts("Remove", ["name": .string(self.name)], as: .loadFromEnvironment())
-        try self.output.print(answer, text: "removed \(answer["account"]?.string ?? self.name)")
+        do {
+            let answer = try await callAccounts("Remove", ["name": .string(self.name)], as: .loadFromEnvironment())
+            try self.output.print(answer, text: "removed \(answer["account"]?.string ?? self.name)")
+        } catch let error as LeaseClientError where error.protocolCode == "not found" {
+            try self.output.print(
+                ["account": .string(self.name), "changed": false],
+                text: "unchanged: \(error.message)"
+            )
+        }
         return ExitStatus.success
     }
 }
@@ -153,9 +242,10 @@ struct ListAccounts: ClusterCommand {
     func execute() async throws -> Int32 {
         let answer = try await callAccounts("List", [:], as: .loadFromEnvironment())
         let rows = (answer["accounts"]?.array ?? []).map { account in
-            ["account", "role"].map { account[$0]?.string ?? "" }
+            let models = account["models"]?.array?.compactMap { $0["name"]?.string }.joined(separator: ", ")
+            return [account["account"]?.string ?? "", account["role"]?.string ?? "", models ?? "(all)"]
         }
-        try self.output.print(answer, text: Terminal.table(["ACCOUNT", "ROLE"], rows))
+        try self.output.print(answer, text: Terminal.table(["ACCOUNT", "ROLE", "MODELS"], rows))
         return ExitStatus.success
     }
 }

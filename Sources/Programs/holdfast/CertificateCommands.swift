@@ -57,7 +57,8 @@ struct ShowCertificates: ClusterCommand {
     func execute() async throws -> Int32 {
         try await withClient { client in
             var answers: [JSONValue] = []
-            for address in client.configuration.controllers {
+            let addresses = await client.controllerStatuses().map(\.address)
+            for address in addresses {
                 do {
                     answers.append(try await client.controller(address).certificates("Show"))
                 } catch let error as LeaseClientError where error.code != .unauthorized {
@@ -65,7 +66,7 @@ struct ShowCertificates: ClusterCommand {
                 }
             }
             try self.output.print(certificates: answers)
-            return answers.count == client.configuration.controllers.count ? ExitStatus.success : ExitStatus.failure
+            return answers.count == addresses.count ? ExitStatus.success : ExitStatus.failure
         }
     }
 }
@@ -112,6 +113,11 @@ struct RotateAuthority: ClusterCommand {
 
     func execute() async throws -> Int32 {
         var configuration = try ClientConfiguration.loadFromEnvironment()
+        guard configuration.trustsOnlyCluster else {
+            throw CommandError(
+                "this command changes \"ca-certificate\": use a file that has the cluster's own authority there"
+            )
+        }
         let path = ProcessInfo.processInfo.environment["HOLDFAST_CONFIG"] ?? ""
         for file in [path, self.caFile ?? path] { try checkWritable(file) }
         let answers = try await withClient { client in
@@ -130,7 +136,7 @@ struct RotateAuthority: ClusterCommand {
         do {
             try configuration.write(to: path)
             if let file = self.caFile {
-                try Data(configuration.caCertificate.utf8).write(to: URL(filePath: file), options: .atomic)
+                try rewriteText(Array(configuration.caCertificate.utf8), at: file, newMode: 0o644)
             }
         } catch {
             throw CommandError(

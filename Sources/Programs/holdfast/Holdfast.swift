@@ -16,7 +16,8 @@ struct Holdfast: AsyncParsableCommand {
         discussion: "Set HOLDFAST_CONFIG to the path of the client.json that 'holdfastd bootstrap' has written.",
         version: programVersion,
         subcommands: [
-            LeaseCommand.self, StatusCommand.self, AccountCommand.self, ClusterGroup.self, BackupCommand.self,
+            LeaseCommand.self, StatusCommand.self, AccountCommand.self, ModelCommand.self, ClusterGroup.self,
+            BackupCommand.self,
             EngineCommand<ControllerAddress>.self,
             LogsCommand<ControllerUnit>.self,
         ]
@@ -91,6 +92,8 @@ extension OutputOptions {
 /// The file is read again every two seconds, so that long-running commands use new addresses and tokens.
 func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) async throws -> Value {
     let client = try LeaseClient(.loadFromEnvironment())
+    // Slow DNS must not use up the time limit of the first call.
+    await HostResolver.shared.waitForAny(of: client.configuration.controllers)
     let updates = Task {
         while true {
             try await Task.sleep(for: .seconds(2), clock: .continuous)
@@ -107,5 +110,7 @@ func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) as
 /// Throws unless a file can be created or replaced at `path`. Commands call this before they change the cluster.
 func checkWritable(_ path: String) throws {
     let directory = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
-    guard access(directory, W_OK) == 0 else { throw CommandError("cannot write \(path)", errno: errno) }
+    guard access(access(path, F_OK) == 0 ? path : directory, W_OK) == 0 else {
+        throw CommandError("cannot write \(path)", errno: errno)
+    }
 }

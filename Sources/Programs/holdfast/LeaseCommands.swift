@@ -26,7 +26,7 @@ struct ScopeOptions: ParsableArguments {
     @Option(help: "The namespace of the lease.")
     var namespace = "lease"
 
-    @Option(help: "The UUID of the model. (default: the one in the configuration)")
+    @Option(help: "The name or UUID of the model. (default: the one in the configuration)")
     var model: String?
 
     func lease(_ name: String) -> Lease { Lease(name, namespace: self.namespace, model: self.model) }
@@ -126,6 +126,18 @@ struct InstanceOption: ParsableArguments {
     var instance: String?
 }
 
+struct SlotsOption: ParsableArguments {
+    @Option(help: "How many holders the lease can have at once, from 1 to 64. Use the same number in all commands.")
+    var slots = 1
+
+    /// Returns the slot of a holder. If it has none, returns the first slot, whose result then says so.
+    func lease(_ lease: Lease, holder: String?, instance: String?, _ client: LeaseClient) async throws -> Lease {
+        guard self.slots != 1 else { return lease }
+        guard let holder else { throw LeaseClientError(.notValid, "--slots requires --holder") }
+        return try await client.slot(of: lease, count: self.slots, heldBy: holder, instance: instance) ?? lease
+    }
+}
+
 struct RetryOptions: ParsableArguments {
     @Option(
         name: .customLong("operation-id"),
@@ -152,9 +164,13 @@ struct Claim: ClusterCommand {
     @OptionGroup var claim: ClaimOptions
     @OptionGroup var holding: DurationOption
     @OptionGroup var instance: InstanceOption
+    @OptionGroup var slots: SlotsOption
     @OptionGroup var retry: RetryOptions
 
     func validate() throws {
+        guard self.retry.text == nil || self.slots.slots == 1 else {
+            throw ValidationError("with --operation-id, name the slot of the earlier attempt instead of --slots")
+        }
         guard self.retry.text == nil || self.claim.chosenHolder != nil else {
             throw ValidationError("--operation-id requires the --holder of the earlier attempt")
         }
@@ -171,6 +187,7 @@ struct Claim: ClusterCommand {
         request.value = self.claim.value
         var result = try await withClient { client in
             request.holder = client.configuration.resolving(holder: request.holder)
+            if self.slots.slots != 1 { return try await client.claim(request, slots: self.slots.slots) }
             return try await client.claim(request, timeout: LeaseClient.defaultTimeout)
         }
         // The user needs the name to repeat the claim.
@@ -193,12 +210,13 @@ struct Extend: ClusterCommand {
     @Option(help: "Only extend the lease if it still has this fencing token.")
     var token: UInt64?
 
+    @OptionGroup var slots: SlotsOption
     @OptionGroup var retry: RetryOptions
 
     func execute() async throws -> Int32 {
         let result = try await withClient { client in
             try await client.extend(
-                self.options.lease,
+                self.slots.lease(self.options.lease, holder: self.holder, instance: self.instance.instance, client),
                 holder: self.holder,
                 instance: self.instance.instance,
                 token: self.token,
@@ -233,13 +251,14 @@ struct Revoke: ClusterCommand {
         guard self.instance == nil || self.holder != nil else { throw ValidationError("--instance requires --holder") }
     }
 
+    @OptionGroup var slots: SlotsOption
     @Flag(help: "Free the lease immediately, although its holder may still be using it.")
     var force = false
 
     func execute() async throws -> Int32 {
         let result = try await withClient { client in
             try await client.revoke(
-                self.options.lease,
+                self.slots.lease(self.options.lease, holder: self.holder, instance: self.instance, client),
                 holder: self.holder,
                 instance: self.instance,
                 token: self.token,
@@ -347,7 +366,7 @@ struct List: ClusterCommand {
     @Option(help: "The namespace. (default: all)")
     var namespace: String?
 
-    @Option(help: "The UUID of the model. (default: the one in the configuration)")
+    @Option(help: "The name or UUID of the model. (default: the one in the configuration)")
     var model: String?
 
     @Option(help: "Only include leases whose names start with this text.")
@@ -398,13 +417,13 @@ struct List: ClusterCommand {
 struct History: ClusterCommand {
     static let configuration = CommandConfiguration(
         abstract: "Show who held a lease recently.",
-        discussion: "The cluster stores the last 2,000 changes of all leases together."
+        discussion: "If the history is full, the cluster first forgets the old tenures of busy leases."
     )
 
     @OptionGroup var options: LeaseOptions
 
     func execute() async throws -> Int32 {
-        let tenures = try await withClient { try await $0.history(self.options.lease) }
+        let (tenures, isIncomplete) = try await withClient { try await $0.storedHistory(self.options.lease) }
         func text(_ date: Date?) -> String { date.map { $0.formatted(.iso8601) } ?? "" }
         let json = tenures.map { tenure in
             JSONValue.members([
@@ -417,8 +436,9 @@ struct History: ClusterCommand {
             [tenure.holder, "\(tenure.token)", text(tenure.start), text(tenure.end), tenure.reason?.rawValue ?? "held"]
         }
         try self.options.output.print(
-            ["lease": .string(self.options.name), "tenures": .array(json)],
+            ["lease": .string(self.options.name), "tenures": .array(json), "incomplete": .bool(isIncomplete)],
             text: Terminal.table(["HOLDER", "TOKEN", "START", "END", "STATE"], rows)
+                + (isIncomplete ? "\nthe history is incomplete: earlier tenures may be missing" : "")
         )
         return ExitStatus.success
     }

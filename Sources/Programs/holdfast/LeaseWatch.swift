@@ -27,6 +27,9 @@ struct Watch: ClusterCommand {
     @Option(help: "The namespace. (default: lease if you name a lease, otherwise all)")
     var namespace: String?
 
+    @Option(help: "The name or UUID of the model. (default: the one in the configuration)")
+    var model: String?
+
     @Option(help: "Only include leases whose names start with this text.")
     var prefix = ""
 
@@ -35,7 +38,7 @@ struct Watch: ClusterCommand {
 
     @OptionGroup var output: OutputOptions
 
-    private var lease: Lease? { self.name.map { Lease($0, namespace: self.namespace ?? "lease") } }
+    private var lease: Lease? { self.name.map { Lease($0, namespace: self.namespace ?? "lease", model: self.model) } }
 
     func validate() throws {
         guard self.name == nil || self.prefix.isEmpty else { throw ValidationError("use either a name or --prefix") }
@@ -45,6 +48,7 @@ struct Watch: ClusterCommand {
         try await withClient { client in
             var query = WatchQuery(
                 namespace: self.lease?.namespace ?? self.namespace,
+                model: self.model,
                 prefix: self.name ?? self.prefix,
                 after: self.after
             )
@@ -101,7 +105,7 @@ struct Watch: ClusterCommand {
             let status = try await client.check(lease)
             return ([status], status.cursor)
         }
-        var query = ListQuery(namespace: self.namespace, prefix: self.prefix, limit: 10_000)
+        var query = ListQuery(namespace: self.namespace, model: self.model, prefix: self.prefix, limit: 10_000)
         var all = try await client.list(query)
         while all.more {
             query.after = all.leases.last?.lease

@@ -252,7 +252,8 @@ extension LeaseClient {
         let statuses = await self.controllerStatuses()
         let path = ProcessInfo.processInfo.environment["HOLDFAST_CONFIG"] ?? ""
         var configuration = self.configuration
-        guard Set(configuration.controllers) != Set(statuses.map(\.address)) else { return statuses }
+        guard statuses.first?.isBehindBalancer != true, Set(configuration.controllers) != Set(statuses.map(\.address))
+        else { return statuses }
         configuration.controllers = statuses.map(\.address)
         let isSaved = (try? configuration.write(to: path)) != nil
         Terminal.printError(

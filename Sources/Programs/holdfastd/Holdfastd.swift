@@ -65,6 +65,7 @@ struct CheckCommand: AsyncParsableCommand {
     @concurrent func run() async throws {
         do {
             var configuration = try AgentConfiguration.load(path: self.config)
+            try configuration.tls.check()
             if self.data { print(try configuration.checkData()) }
             guard configuration.pluginDirectory != nil else { return }
             configuration.requiresPlugins = true
@@ -184,7 +185,7 @@ struct AdoptCommand: ParsableCommand {
 }
 
 struct NewClusterOptions: ParsableArguments {
-    @Option(help: "The directory to write to. It must not contain a cluster yet.")
+    @Option(help: "The directory to write to. It must not contain another cluster.")
     var directory: String
 
     @Option(
@@ -222,7 +223,11 @@ struct NewClusterOptions: ParsableArguments {
         )
         bootstrap.backup = backup
         do {
-            try bootstrap.write()
+            if bootstrap.isWritten {
+                Terminal.printError("unchanged: \(self.directory) already contains this cluster")
+            } else {
+                try bootstrap.write()
+            }
         } catch {
             Terminal.printError("\(error)")
             throw ExitCode(1)

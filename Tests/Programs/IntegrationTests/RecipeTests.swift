@@ -24,6 +24,7 @@ func runScheduler(client: LeaseClient, address: String) async throws {
     @Test("the cron job runs once and prints nothing, even if one host is late")
     func cron() async throws {
         try await Shell.with { shell in
+            _ = try await shell.run("holdfast account add app --role user --save app.json >/dev/null")
             try shell.addProgram("send-report", "echo sent")
             let crontab = try shell.codeBlock("A cron job on three hosts", in: "recipes")
             try shell.addProgram("host", "set -a\n" + crontab.replacingOccurrences(of: "0 * * * * ", with: ""))
@@ -44,7 +45,10 @@ func runScheduler(client: LeaseClient, address: String) async throws {
             tee /etc/systemd/system/{a,b}.service <<'END'
             \(try Project.codeBlock("A systemd service with one active instance", in: "recipes"))
             END
-            install -D -m 600 client.json /etc/holdfast/client.json
+            mkdir -p /etc/holdfast
+            holdfast account add app --role user --save /etc/holdfast/app.json
+            override b DynamicUser=yes ReadWritePaths=/starts
+            install -m 666 /dev/null /starts
             printf '#!/bin/sh\\necho $HOLDFAST_TOKEN >>/starts; sleep 300' | install /dev/stdin /usr/local/bin/scheduler
             systemctl start a
             await [ -s /starts ]

@@ -178,11 +178,6 @@ struct LeaseRun: ClusterCommand {
 
     // MARK: Holding the leases
 
-    /// The leases to claim. The first slot is the lease itself, and the others are called `NAME#2`, `NAME#3` and so on.
-    private var leases: [Lease] {
-        (self.names + (1...self.slots).dropFirst().map { "\(self.names[0])#\($0)" }).map(self.scope.lease)
-    }
-
     /// Throws an error only if the command was not started.
     private func run(
         _ client: LeaseClient,
@@ -199,8 +194,9 @@ struct LeaseRun: ClusterCommand {
         )
         let deadline = self.noWait ? .now : self.timeout.map { ContinuousClock.now + $0.duration }
         let claims = RunClaims(client: client, contender: contender, deadline: deadline, isQuiet: self.quiet)
-        let held = try await self.slots == 1 ? claims.holdAll(self.leases) : [claims.holdAny(self.leases)]
-        let slot = 1 + (self.leases.firstIndex(of: held[0].lease) ?? 0)
+        let leases = try self.names.flatMap { try self.scope.lease($0).slots(self.slots) }
+        let held = try await self.slots == 1 ? claims.holdAll(leases) : [claims.holdAny(leases)]
+        let slot = 1 + (leases.firstIndex(of: held[0].lease) ?? 0)
         var status = RunStatus(state: .held, leases: held.map { RunStatus.Grant($0, slot: slot) })
         self.report(status)
 

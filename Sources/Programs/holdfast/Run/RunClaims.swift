@@ -19,7 +19,14 @@ struct RunClaims: Sendable {
             do {
                 // All runs claim their leases in the same order, so two runs never wait for each other.
                 for lease in leases.sorted(by: { $0.name < $1.name }) {
-                    held.append(try await self.hold(lease, waitingFor: "the lease \(lease)"))
+                    held.append(
+                        try await self.client.hold(
+                            lease,
+                            as: self.contender,
+                            waiting: self.waiting,
+                            onWait: self.reporter(lease, "the lease \(lease)")
+                        )
+                    )
                 }
             } catch {
                 await held.release()
@@ -35,35 +42,21 @@ struct RunClaims: Sendable {
 
     /// Waits until this process holds one of the leases in `slots`, and returns it.
     func holdAny(_ slots: [Lease]) async throws -> HeldLease {
-        // Try one slot at a time. Otherwise, this run would briefly hold several slots, and others would find none.
-        let description = "one of the \(slots.count) slots of \(slots[0])"
-        var failure: any Error = LeaseClientError(.leaseHeld, "all \(slots.count) slots of \(slots[0]) are held")
-        for slot in slots {
-            do {
-                return try await self.client.hold(slot, as: self.contender, waiting: .zero)
-            } catch let error as LeaseClientError where error.code == .timedOut {
-                failure = error
-                break
-            } catch let error as LeaseClientError where error.code == .leaseHeld {
-                continue
-            }
-        }
-        if let deadline = self.deadline, deadline <= .now { throw failure }
-        return try await withThrowingTaskGroup(of: HeldLease.self) { group in
-            for slot in slots {
-                group.addTask { try await self.hold(slot, waitingFor: slot == slots[0] ? description : nil) }
-            }
-            let first = await group.nextResult() ?? .failure(CancellationError())
-            group.cancelAll()
-            while let other = await group.nextResult() { _ = await (try? other.get())?.release() }
-            return try first.get()
-        }
+        try await self.client.hold(
+            slots[0],
+            slots: slots.count,
+            as: self.contender,
+            waiting: self.waiting,
+            onWait: self.reporter(slots[0], "one of the \(slots.count) slots of \(slots[0])")
+        )
     }
 
-    private func hold(_ lease: Lease, waitingFor description: String?) async throws -> HeldLease {
-        let waiting = self.deadline.map { max($0 - .now, .zero) }
-        return try await self.client.hold(lease, as: self.contender, waiting: waiting) { reason in
-            guard let description, !self.isQuiet, waiting != .zero else { return }
+    private var waiting: Duration? { self.deadline.map { max($0 - .now, .zero) } }
+
+    /// Returns a function that tells the user why the run waits.
+    private func reporter(_ lease: Lease, _ description: String) -> @Sendable (WaitReason) -> Void {
+        { [waiting] reason in
+            guard !self.isQuiet, waiting != .zero else { return }
             // Print only the first problem of an outage, because each controller can report a different one.
             let previous = self.lastReason.withLock { exchange(&$0, with: reason) }
             if case (.unavailable?, .unavailable) = (previous, reason) { return }

@@ -1,0 +1,113 @@
+import ClusterIdentity
+import Foundation
+import Testing
+
+/// Tests what `docs/network.md` describes.
+@Suite(.serialized, .timeLimit(.minutes(10))) struct NetworkTests {
+    @Test(
+        "behind one address, status shows all controllers, and a frozen one ends no lease",
+        .enabled(if: canCreateNamespaces),
+        arguments: ["HAProxy", "nginx", "DNS"]
+    )
+    func sharedAddress(kind: String) async throws {
+        let configuration = kind == "DNS" ? "" : try Project.codeBlock(kind, in: "network")
+        try await Container.run(
+            #"""
+            dpkg -i holdfast.deb
+            cd /var/lib/holdfast
+            holdfastd bootstrap --directory . $(for n in 1 2 3; do echo --controller $n=127.0.1.$n:17070; done)
+            sed -i 's/}$/, "trusted-proxies": ["127.0.0.1"]}/' */holdfastd.json
+            systemctl start holdfastd@{1..3}
+            await holdfast status
+            sed 's/10\.0\.0\./127.0.1./; s|/etc/|/var/lib/|' >balancer <<'END'
+            \#(configuration)
+            END
+            case \#(kind) in
+                HAProxy) haproxy -D -f balancer ;;
+                nginx) echo 'events {}' >>balancer; nginx -c $PWD/balancer -g 'load_module /usr/lib/nginx/modules/ngx_stream_module.so;' ;;
+            esac
+            echo 'multi on' >/etc/host.conf
+            printf '127.0.1.%s leases.test\n' \#(kind == "DNS" ? "1 2 3" : "9") >>/etc/hosts
+            sed -i 's/"controllers": .*/"controllers": ["leases.test:17070"],/' client.json
+            await '[ $(holdfast status | grep -c "leader\|follower") = 3 ]'
+            curl -sk --interface 127.0.0.77 --user nobody:wrong -d {} https://leases.test:17070/lease/check
+            logged 'from 127.0.0.77 failed'
+            await holdfast cluster transfer 1
+
+            for n in {1..6}; do
+                holdfast lease run job$n --for 10s -- sh -c "touch held$n; while [ -e held$n ]; do sleep 0.2; done" & runs+=($!)
+                await [ -e held$n ]
+            done
+            kill -STOP $(show MainPID holdfastd@2)
+            # The holders must have extended their leases by the time this one ends.
+            await holdfast lease claim timer --holder a --for 10s
+            holdfast lease wait timer
+            rm held*
+            for run in "${runs[@]}"; do wait $run; done
+            kill -KILL $(show MainPID holdfastd@2)
+            """#
+        )
+    }
+
+    @Test("controllers elect a leader after a restart without DNS", .enabled(if: canCreateNamespaces))
+    func absentDNS() async throws {
+        try await Container.run(
+            #"""
+            dpkg -i holdfast.deb
+            cd /var/lib/holdfast
+            holdfastd bootstrap --directory . $(for n in 1 2 3; do echo --controller $n=host$n.test:1707$n; done)
+            echo 127.0.0.1 host{1..3}.test >>/etc/hosts
+            systemctl start holdfastd@{1..3}
+            await '[ $(cat */data/addresses.json | grep -o host | wc -l) -ge 3 ]'
+            : >/etc/hosts
+            holdfast lease list 2>&1 | grep DNS
+            systemctl restart holdfastd@{1..3}
+            sed -i 's/host.\.test/127.0.0.1/g' client.json
+            await holdfast status
+            """#
+        )
+    }
+
+    @Test(
+        "a company's certificate is used and replaced while other clients continue, and an invalid one changes nothing"
+    )
+    func certificates() async throws {
+        try await Shell.with { shell in
+            let port = shell.cluster.controllers[0].address.split(separator: ":")[1]
+            let functions = #"""
+                new() { openssl req -x509 -newkey rsa:2048 -nodes -keyout $1.key -out $1.pem -subj /CN=$1 "${@:2}" 2>/dev/null; }
+                issue() { new server -CA middle.pem -CAkey middle.key -addext subjectAltName=DNS:$1; cat middle.pem >>server.pem; }
+                get() { curl -sf --cacert $1 --resolve $2:\#(port):127.0.0.1 https://$2:\#(port)/health; }
+                """#
+            try shell.cluster.configure(1, ["tls-names": ["leases.test"]])
+            shell.cluster.reload(1)
+            try await shell.expect(
+                "\(functions)\nawait get authority/ca.pem leases.test; new company; new middle -CA company.pem -CAkey company.key; issue localhost"
+            )
+            try shell.cluster.configure(1, ["tls-certificate": "../server.pem", "tls-key": "../server.key"])
+            shell.cluster.reload(1)
+            try await shell.expect(
+                #"""
+                \#(functions)
+                await get company.pem localhost
+                holdfast lease list
+                cp client.json company.json
+                sed -i "s/127.0.0.1/localhost/; s|-----BEGIN.*|$(sed 's/$/\\\\n/' company.pem | tr -d '\n')\"|" company.json
+                export HOLDFAST_CONFIG=company.json
+                holdfast lease run db -- work a &
+                await [ -e a ]
+                : >server.key
+                await 'grep "identity-invalid.*tls-key\|tls-key.*identity-invalid" 1/log'
+                fails holdfastd check --config 1/holdfastd.json
+                holdfast lease list
+                issue other.test
+                await get company.pem other.test
+                holdfast lease list 2>&1 | grep 'for another host'
+                rm a
+                wait $!
+                [ -z "$(HOLDFAST_CONFIG=client.json holdfast lease list | grep db)" ]
+                """#
+            )
+        }
+    }
+}

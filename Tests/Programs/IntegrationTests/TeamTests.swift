@@ -1,0 +1,173 @@
+import ClusterIdentity
+import Foundation
+import HoldfastClient
+import JSON
+import Testing
+
+@testable import APIServerManifold
+
+@Suite(.serialized, .timeLimit(.minutes(10))) struct TeamTests {
+    @Test("no method shows or changes anything of a model for an account of another one")
+    func isolation() async throws {
+        try await Shell.with { shell in
+            let uuid = "11111111-1111-4111-8111-111111111111"
+            try await shell.expect(
+                """
+                holdfast model add secret --uuid \(uuid)
+                holdfast model add blue
+                for role in user operator; do holdfast account add $role --role $role --model blue --save $role.json; done
+                holdfast account add mysql/0 --role agent --model secret
+                holdfast account add mysql/0 --role agent --model blue --save agent.json
+                for namespace in lease session application-leadership; do
+                    for lease in mysql secret-name; do
+                        holdfast lease claim $lease --model secret --namespace $namespace --holder user/secret --value secret --for 1h
+                        [ $namespace = session ] || holdfast lease pin $lease --model secret --namespace $namespace --entity secret
+                    done
+                done
+                """
+            )
+            func state() async throws -> [String] {
+                try await shell.client.list(ListQuery(model: uuid)).leases.map {
+                    "\($0.lease) \($0.holder ?? "") \($0.token ?? 0) \($0.isPinned)"
+                }
+            }
+            let before = try await state()
+            for role in ["user", "operator", "agent"] {
+                var configuration = try ClientConfiguration.load(path: shell.path("\(role).json"))
+                let responses = try await self.callEverything(as: configuration, naming: uuid)
+                #expect(!responses.contains { $0.contains("secret") }, "\(responses.filter { $0.contains("secret") })")
+                #expect(
+                    role == "agent"
+                        || responses.contains { $0.contains("\"applied\"") }
+                            && responses.contains { $0.contains("model not found") }
+                )
+                configuration.model = uuid
+                await #expect(throws: LeaseClientError.self) { try await LeaseClient(configuration).connection() }
+            }
+            try await shell.expect(
+                "export HOLDFAST_CONFIG=operator.json; fails holdfast engine park raft; fails holdfast lease claim x --holder user"
+            )
+            #expect(try await state() == before && before.count == 6)
+            #expect(
+                try await shell.holder(Lease("mysql", namespace: "application-leadership", model: "blue")) == "mysql/0"
+            )
+        }
+    }
+
+    /// Calls each method with each form of parameters, and returns the responses and errors.
+    private func callEverything(as configuration: ClientConfiguration, naming uuid: String) async throws -> [String] {
+        var forms: [JSONValue] = [
+            [:], ["entities": [["tag": .string("model-\(uuid)")]]], ["Name": "mysql"],
+            ["model": .string(uuid), "name": "user"],
+            ["params": [["application-tag": "application-mysql", "unit-tag": "unit-mysql-0", "duration": 300]]],
+        ]
+        for model in [JSONValue.string(uuid), .null] {
+            let key: JSONValue = ["lease": "mysql", "model": model]
+            let items: JSONValue = [
+                key, ["lease": "mysql", "model": model, "force": true],
+                ["lease": "new", "model": model, "holder": .string(configuration.account), "duration-ms": 600_000],
+            ]
+            forms += [
+                key, ["model": model], ["model": model, "after": "1.0"], ["after": key],
+                ["leases": items, "timeout-ms": 500],
+            ]
+        }
+        let client = try LeaseClient(configuration)
+        let connection = try await client.connection(timeout: .seconds(60))
+        return await withTaskGroup(of: String.self) { group in
+            for facade in FacadeRegistry.all.list {
+                for method in facade.methods.keys {
+                    for form in forms {
+                        group.addTask {
+                            do {
+                                return try await connection.call(
+                                    facade: facade.name,
+                                    version: facade.version,
+                                    method: method,
+                                    params: form,
+                                    timeout: .seconds(6)
+                                ).description
+                            } catch { return "\(error)" }
+                        }
+                    }
+                }
+            }
+            return await group.reduce(into: []) { $0.append($1) }
+        }
+    }
+
+    @Test("grants can change, a model with leases stays, and a new model with the same name has no grants")
+    func lifeCycle() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                \(try shell.codeBlock("Models", in: "operations"))
+                holdfast lease claim db --model red --holder a --for 1h
+                fails holdfast model revoke red backup
+                                grep -m 1 db < <(timeout 60 holdfast lease watch --model red)
+                                kill $!
+                                holdfast model remove red 2>&1 | grep 'has held or pinned leases'
+                holdfast lease revoke db --model red --holder a
+                uuid=$(holdfast model list | awk '/^red/ { print $2 }')
+                holdfast model remove red
+                holdfast model add red --uuid $uuid
+                HOLDFAST_CONFIG=backup.json fails holdfast lease list
+                holdfast model grant red backup
+                HOLDFAST_CONFIG=backup.json holdfast lease list
+                fails holdfast model remove controller
+                                holdfast account add mysql/0 --role agent --model red
+                                fails holdfast account remove mysql/0
+                                holdfast account remove mysql/0:red | grep removed
+                holdfast model add $(printf %064d 0)
+                fails holdfast model add $(printf %065d 0)
+                holdfast account add many --role user $(printf -- '--model red %.0s' {1..40})
+                fails holdfast account add more --role user $(printf -- '--model red %.0s' {1..41})
+                """
+            )
+        }
+    }
+
+    @Test("declarations can be repeated, and a rewritten file keeps its permissions and links")
+    func automation() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                twice() { for changed in true false; do holdfast "$@" --format json | grep '"changed":'$changed; done; }
+                openssl rand -hex 32 >token
+                twice model add red
+                twice account add a --role user --token-file token
+                twice account add b --role user
+                twice account add c --role user --save c.json
+                twice model grant red c
+                twice account remove a
+                fails holdfast account add b --role operator
+                chmod 640 c.json; ln c.json hard; ln -s c.json soft
+                twice account rotate c --token-file token --save soft
+                grep -f token hard
+                [ "$(stat -c %a c.json) $(readlink soft)" = '640 c.json' ]
+                HOLDFAST_CONFIG=soft holdfast lease list
+                holdfastd bootstrap --directory . --controller 1=\(shell.cluster.controllers[0].address) 2>&1 | grep unchanged
+                fails holdfastd bootstrap --directory . --controller 1=other:1
+                """
+            )
+        }
+    }
+
+    @Test("a slot outlasts its process, and its holder never gets a second one")
+    func slots() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                slot() { holdfast lease $1 reboot --slots 2 --holder "${@:2}"; }
+                for holder in a b; do slot claim $holder --for 1h; done
+                [ $(slot claim c >&2 || echo $?) = 3 ]
+                slot revoke a
+                for command in claim extend; do slot $command b | grep 'reboot#2'; done
+                slot claim c
+                holdfast lease claim other --slots 64
+                fails holdfast lease claim other --slots 65
+                """
+            )
+        }
+    }
+}
