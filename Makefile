@@ -136,7 +136,7 @@ bench: setup
 # short test.
 bench-juju: setup
 	$(SWIFT_RELEASE) --product benchmarks
-	.build/release/benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick --output run/juju/quick.html)
+	ulimit -n $$(ulimit -Hn) && .build/release/benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick --output run/juju/quick.html)
 
 # Compares Holdfast with etcd, in RUNS alternations of about two minutes each.
 bench-peers: setup

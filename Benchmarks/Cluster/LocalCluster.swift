@@ -239,7 +239,8 @@ actor LocalCluster {
         defer { Task { await client.close() } }
         let deadline = ContinuousClock.now + .seconds(30)
         while true {
-            let statuses = await client.controllerStatuses()
+            let running = self.running.keys
+            let statuses = await client.controllerStatuses().filter { $0.id.map { running.contains(Int($0)) } ?? true }
             let applied = statuses.map { $0.appliedIndex ?? 0 }
             if let leader = statuses.first(where: { $0.role == "leader" })?.id,
                 statuses.allSatisfy({ $0.isReachable && $0.leaderID == leader }),

@@ -19,6 +19,8 @@ struct JujuCommand: AsyncParsableCommand {
 
     @Flag(help: "Run for three minutes with a tenth of the load, to test the experiments themselves.")
     var quick = false
+    @Flag(help: "Run only the experiments with many models, which take about eight more minutes.")
+    var onlyModels = false
 
     @Option(name: .shortAndLong, help: "The HTML file to write.")
     var output = "docs/juju-experiments.html"
@@ -40,8 +42,13 @@ struct JujuCommand: AsyncParsableCommand {
                 """
         )
         try await ChildProcesses.with { children in
-            for experiment in JujuExperiment.allCases { page.sections.append(await self.run(experiment, children)) }
-            for overload in JujuOverload.allCases { page.sections.append(await self.run(overload, children)) }
+            for experiment in JujuExperiment.allCases where !self.onlyModels {
+                page.sections.append(await self.run(experiment, children))
+            }
+            for overload in JujuOverload.allCases where !self.onlyModels {
+                page.sections.append(await self.run(overload, children))
+            }
+            page.sections.append(await self.runInstallations(children))
             try Data(page.html.utf8).write(creatingDirectoryOf: self.output)
         }
         print("the page is \(self.output)")
@@ -101,6 +108,19 @@ struct JujuCommand: AsyncParsableCommand {
         }
         if !results.isEmpty { blocks += [.table(results.countsTable), .charts(results)] }
         return Page.Section(overload.title, blocks)
+    }
+
+    private func runInstallations(_ children: ChildProcesses) async -> Page.Section {
+        let installation = JujuInstallation(children: children, divisor: self.quick ? 10 : 1)
+        let results = [
+            await self.attempt("Juju's production installation", children) { try await installation.rollingRestart() },
+            await self.attempt("Many models", children) { try await installation.manyModels() },
+        ]
+        let blocks = results.map { result -> Page.Block in
+            do { return try result.get() } catch { return .verdict("failed: \(error)", isGood: false) }
+        }
+        for case .verdict(let text, _) in blocks { print("  \(text)") }
+        return Page.Section("Many models", blocks)
     }
 
     /// Runs `body`, and returns its result or its error. It does not throw the error, so that the other experiments can

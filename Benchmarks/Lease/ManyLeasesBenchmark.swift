@@ -86,13 +86,18 @@ struct ManyLeasesBenchmark {
         for client in clients { await client.close() }
     }
 
-    private static func call(
+    static func call(
         _ operation: (LeaseClient, [ClaimRequest]) async throws -> [LeaseResult],
         for leases: Range<Int>,
+        in model: String? = nil,
         through client: LeaseClient
     ) async throws {
         var open = leases.map { number in
-            ClaimRequest(Lease("many-\(number)"), holder: "bench/\(number % Self.bulk)/0", for: .seconds(3_600))
+            ClaimRequest(
+                Lease("many-\(number)", model: model),
+                holder: "bench/\(number % Self.bulk)/0",
+                for: .seconds(3_600)
+            )
         }
         // Repeat the operations that were not applied, because of overload or because the controllers store the maximum number of results.
         // In the second case, an operation needs a new id, and there is space again within 35 s.

@@ -1,0 +1,196 @@
+import HoldfastClient
+import JSON
+import LoadReport
+import NIOPosix
+import NIOSSL
+import RPC
+import Utilities
+
+/// The large installations that Juju's authors describe.
+struct JujuInstallation {
+    let children: ChildProcesses
+    /// Divides the numbers of models, applications and units.
+    var divisor = 1
+
+    /// Runs 362 models, 2,184 applications and 6,875 units with default settings, and restarts each controller in turn.
+    func rollingRestart() async throws -> Page.Block {
+        try await LocalCluster.with(self.children, ClusterSettings(hasDefaultQuotas: true)) { cluster in
+            let (models, applications) = (362 / self.divisor, 2_184 / self.divisor)
+            let admin = try LeaseClient(cluster.configuration)
+            try await Self.addModels(models, admin)
+            let units = (0..<6_875 / self.divisor).map {
+                Unit(
+                    model: "m\($0 % applications % models)",
+                    application: "app\($0 % applications / models)",
+                    number: $0 / applications
+                )
+            }
+            for unit in units {
+                _ = try await admin.call(
+                    facade: "Account",
+                    version: 1,
+                    method: "Add",
+                    params: [
+                        "name": .string(unit.tag), "role": "agent", "token": .string(unit.token),
+                        "models": [.string(unit.model)],
+                    ]
+                )
+            }
+            let (connected, tls) = (Locked(0), try cluster.configuration.makeTLSContext())
+            return try await withThrowingTaskGroup(of: Void.self) { group in
+                defer { group.cancelAll() }
+                for unit in units {
+                    group.addTask { try await unit.run(cluster.configuration.controllers, tls, connected) }
+                    try await Task.sleep(for: .milliseconds(4))
+                }
+                try await Self.wait(for: units.count, connected)
+                let before = try await Self.tokens(models, admin)
+                var seconds: [Int] = []
+                for id in 1...3 {
+                    let start = ContinuousClock.now
+                    await cluster.stopController(id)
+                    try await cluster.startController(id)
+                    try await Self.wait(for: units.count, connected)
+                    _ = try await cluster.leader()
+                    seconds.append(Int((.now - start).inSeconds))
+                }
+                // A leadership that was not renewed ends within this time.
+                try await Task.sleep(for: .seconds(60))
+                let changed = before.subtracting(try await Self.tokens(models, admin)).count
+                let text = """
+                    \(models) models, \(applications) applications and \(units.count) units, each with its own account and connection: a rolling restart changed \
+                    \(changed) of \(before.count) leaders. Seconds until all units were back: \(seconds). Megabytes: \(try await Self.memory(cluster)).
+                    """
+                return .verdict(text, isGood: changed == 0 && before.count == applications)
+            }
+        }
+    }
+
+    /// Compares the memory for 200 models of 3,000 leases with that for the same leases in one model.
+    func manyModels() async throws -> Page.Block {
+        let count = 200 / self.divisor
+        var memory: [[Int]] = []
+        for models in [count, 1] {
+            let megabytes = try await LocalCluster.with(self.children) { cluster in
+                let admin = try LeaseClient(cluster.configuration)
+                try await Self.addModels(models, admin)
+                for first in stride(from: 0, to: 3_000 * count, by: 1_000) {
+                    try await ManyLeasesBenchmark.call(
+                        { try await $0.claim($1, timeout: .seconds(20)) },
+                        for: first..<first + 1_000,
+                        in: "m\(first / 3_000 % models)",
+                        through: admin
+                    )
+                }
+                return try await Self.memory(cluster)
+            }
+            memory.append(megabytes)
+        }
+        return .verdict(
+            "Megabytes of each controller for \(count) models of 3000 leases: \(memory[0]). For the same leases in one model: \(memory[1]).",
+            isGood: true
+        )
+    }
+
+    private static func addModels(_ count: Int, _ admin: LeaseClient) async throws {
+        for model in 0..<count {
+            _ = try await admin.call(
+                facade: "Model",
+                version: 1,
+                method: "Add",
+                params: ["model": .string("m\(model)")]
+            )
+        }
+    }
+
+    private static func memory(_ cluster: LocalCluster) async throws -> [Int] {
+        try await cluster.usage().values.map { Int($0.residentBytes) / 1_000_000 }.sorted()
+    }
+
+    /// The fencing tokens of all leaders. A new leader would have a new one.
+    private static func tokens(_ models: Int, _ admin: LeaseClient) async throws -> Set<UInt64> {
+        var tokens: Set<UInt64> = []
+        for model in 0..<models {
+            tokens.formUnion(try await admin.list(ListQuery(model: "m\(model)")).leases.compactMap(\.token))
+        }
+        return tokens
+    }
+
+    private static func wait(for count: Int, _ connected: Locked<Int>) async throws {
+        for _ in 0..<180 {
+            try await Task.sleep(for: .seconds(1))
+            if connected.withLock({ $0 }) == count { return }
+        }
+        throw BenchmarkError("only \(connected.withLock { $0 }) of \(count) units have connected")
+    }
+}
+
+/// Claims the leadership for a minute, and renews it after half of that time. While another unit leads, waits for its release.
+private struct Unit: Sendable {
+    let model: String
+    let application: String
+    let number: Int
+    let token = (0..<64).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
+
+    var tag: String { "unit-\(self.application)-\(self.number)" }
+
+    func run(_ controllers: [String], _ tls: NIOSSLContext, _ connected: Locked<Int>) async throws {
+        while true {
+            let address = try HostAndPort(controllers.randomElement() ?? "")
+            if let client = try? await RPCClient.connect(
+                host: address.host,
+                port: address.port,
+                path: "/model/\(self.model)/api",
+                tls: tls,
+                group: MultiThreadedEventLoopGroup.singleton
+            ) {
+                try? await self.work(client, connected)
+                await client.close()
+            }
+            try await Task.sleep(for: .seconds(Double.random(in: 1...5)))
+        }
+    }
+
+    private func work(_ client: RPCClient, _ connected: Locked<Int>) async throws {
+        _ = try await client.call(
+            facade: "Admin",
+            version: 3,
+            method: "Login",
+            params: ["auth-tag": .string(self.tag), "credentials": .string(self.token)]
+        )
+        connected.withLock { $0 += 1 }
+        defer { connected.withLock { $0 -= 1 } }
+        async let _ = self.ping(client)
+        let claim: JSONValue = [
+            "application-tag": .string("application-\(self.application)"), "unit-tag": .string(self.tag),
+            "duration": 60,
+        ]
+        while true {
+            let answer = try await client.call(
+                facade: "LeadershipService",
+                version: 2,
+                method: "ClaimLeadership",
+                params: ["params": [claim]]
+            )
+            switch answer["results"]?.array?.first?["error"]?["code"]?.string {
+            case nil: for _ in 0..<15 where client.isOpen { try await Task.sleep(for: .seconds(2)) }
+            case "leadership claim denied":
+                _ = try await client.call(
+                    facade: "LeadershipService",
+                    version: 2,
+                    method: "BlockUntilLeadershipReleased",
+                    params: ["Name": .string(self.application)],
+                    timeout: .seconds(3_600)
+                )
+            default: try await Task.sleep(for: .seconds(1))
+            }
+        }
+    }
+
+    private func ping(_ client: RPCClient) async throws {
+        while true {
+            try await Task.sleep(for: .seconds(60))
+            _ = try await client.call(facade: "Pinger", version: 1, method: "Ping")
+        }
+    }
+}
