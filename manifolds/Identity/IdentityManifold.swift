@@ -85,7 +85,7 @@ struct IdentityWorker: Worker {
         }
     }
 
-    /// Keeps the IP addresses of the other controllers in a file, so that a restart does not need DNS.
+    /// Keeps the IP addresses of all controllers in a file, so that a restart does not need DNS.
     private func saveAddresses(_ context: WorkerContext) async throws {
         var saved: [String: [String]] = [:]
         while true {

@@ -58,7 +58,7 @@ import Testing
             holdfastd bootstrap --directory . $(for n in 1 2 3; do echo --controller $n=host$n.test:1707$n; done)
             echo 127.0.0.1 host{1..3}.test >>/etc/hosts
             systemctl start holdfastd@{1..3}
-            await '[ $(cat */data/addresses.json | grep -o host | wc -l) -ge 3 ]'
+            await '[ $(cat */data/addresses.json | grep -o host | wc -l) -ge 6 ]'
             : >/etc/hosts
             holdfast lease list 2>&1 | grep DNS
             systemctl restart holdfastd@{1..3}
@@ -105,7 +105,7 @@ import Testing
                 holdfast lease list 2>&1 | grep 'for another host'
                 rm a
                 wait $!
-                [ -z "$(HOLDFAST_CONFIG=client.json holdfast lease list | grep db)" ]
+                HOLDFAST_CONFIG=client.json holdfast lease list | fails grep db
                 """#
             )
         }

@@ -49,7 +49,8 @@ package final class HostResolver: Sendable {
         _ = await results.prefix(names.count).contains(true)
     }
 
-    /// Returns the IP addresses of a host, or none. Each call begins with another one, because they can be different controllers.
+    /// Returns the IP addresses of a host, or none. With `takesTurn`, each call begins with another one, because they can be
+    /// different controllers. Otherwise they have the order that the system prefers.
     func addresses(of name: String, on loop: any EventLoop, takesTurn: Bool = true) -> EventLoopFuture<[String]> {
         guard !name.isIPAddress else { return loop.makeSucceededFuture([name]) }
         let answered = loop.makePromise(of: Void.self)
@@ -66,7 +67,9 @@ package final class HostResolver: Sendable {
         host.lookup?.cascade(to: answered)
         return answered.futureResult.map {
             limit.cancel()
-            let addresses = self.hosts.withLock { $0[name]?.addresses ?? [] }
+            var addresses = self.hosts.withLock { $0[name]?.addresses ?? [] }
+            guard takesTurn else { return addresses }
+            addresses.sort()
             return addresses.indices.map { addresses[($0 + host.turn) % addresses.count] }
         }
     }
@@ -76,7 +79,7 @@ package final class HostResolver: Sendable {
             let addresses = self.ask(name)
             self.hosts.withLock { hosts in
                 hosts[name]?.lookup = nil
-                if !addresses.isEmpty { hosts[name]?.addresses = addresses.sorted() }
+                if !addresses.isEmpty { hosts[name]?.addresses = addresses }
             }
         }
     }
