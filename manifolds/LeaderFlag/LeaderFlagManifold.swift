@@ -31,6 +31,7 @@ struct LeaderFlagWorker: Worker {
 
     private func watch(_ context: WorkerContext) async throws {
         var isReady = false
+        context.waits(for: "this controller to become the leader")
         for await status in self.raft.statusChanges() {
             let isServing = status.role == .leader && status.isServing
             if !isReady, isServing {

@@ -9,7 +9,7 @@ extension Input where Self == Resource<Leadership> {
     /// With `.leadership.deferred`, the manifold runs on all controllers, and its worker can watch the leadership. When
     /// the leadership is lost, the worker is asked to stop. Until it has stopped, another controller can already be the
     /// leader. If this is not acceptable, hold a lease and use its fencing token.
-    public static var leadership: Self { .init("plugin-leadership") }
+    public static var leadership: Self { .init("leadership") }
 }
 
 extension Input where Self == Resource<any LeaseAccess> {

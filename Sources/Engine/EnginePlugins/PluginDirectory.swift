@@ -15,7 +15,7 @@ public struct PluginDirectory: Sendable, Hashable {
     }
 
     /// The maximum number of plugins in a directory.
-    public static let largestCount = 64
+    public static let largestCount = 256
 
     /// Returns the file names of the plugins, sorted. The files themselves are not examined.
     public func plugins() throws(PluginDirectoryError) -> [String] {

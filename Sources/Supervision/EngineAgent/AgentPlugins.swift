@@ -128,7 +128,7 @@ public struct AgentPlugins: Sendable {
                 ProgramPlugin.manifold(
                     file,
                     in: directory,
-                    workers: owners.keys + files.compactMap(ProgramPlugin.worker)
+                    workers: Set(owners.keys + files.compactMap(ProgramPlugin.worker)).sorted()
                 )
             ]) : self.load(file, names: owners)
         // An unchanged program was still checked, because the permissions of its files may have changed.

@@ -92,7 +92,7 @@ import Testing
             echo "stuck despite $WATCHDOG_USEC"
             sleep 999 & wait
             END
-            echo '{"command": ["sh", "job.sh"], "needs": ["audit"], "notify": true, "watchdog-seconds": 2}' >/plugins/job.program.json
+            echo '{"command": ["sh", "job.sh"], "needs": ["audit", "leadership"], "notify": true, "watchdog-seconds": 2}' >/plugins/job.program.json
             systemctl reload holdfastd@1
             for line in 'job ready' 'stuck despite 2000000' 'no heartbeat' saved; do logged "$line" WORKER=job; done
             rm /plugins/job.*
