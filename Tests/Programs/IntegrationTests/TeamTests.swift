@@ -104,20 +104,24 @@ import Testing
                 \(try shell.codeBlock("Models", in: "operations"))
                 holdfast lease claim db --model red --holder a --for 1h
                 fails holdfast model revoke red backup
-                                grep -m 1 db < <(timeout 60 holdfast lease watch --model red)
-                                kill $!
-                                holdfast model remove red 2>&1 | grep 'has held or pinned leases'
+                holdfast lease watch --model red >changes &
+                await grep db changes
+                kill $!
+                holdfast model remove red 2>&1 | grep 'has held or pinned leases'
                 holdfast lease revoke db --model red --holder a
                 uuid=$(holdfast model list | awk '/^red/ { print $2 }')
+                holdfast model grant controller backup
+                holdfast model remove red 2>&1 | grep 'also uses others'
+                holdfast model revoke controller backup
                 holdfast model remove red
                 holdfast model add red --uuid $uuid
                 HOLDFAST_CONFIG=backup.json fails holdfast lease list
                 holdfast model grant red backup
                 HOLDFAST_CONFIG=backup.json holdfast lease list
                 fails holdfast model remove controller
-                                holdfast account add mysql/0 --role agent --model red
-                                fails holdfast account remove mysql/0
-                                holdfast account remove mysql/0:red | grep removed
+                holdfast account add mysql/0 --role agent --model red
+                fails holdfast account remove mysql/0
+                holdfast account remove mysql/0:red | grep removed
                 holdfast model add $(printf %064d 0)
                 fails holdfast model add $(printf %065d 0)
                 holdfast account add many --role user $(printf -- '--model red %.0s' {1..40})

@@ -91,6 +91,17 @@ extension FacadeCall {
                         "the model \(model.name) has held or pinned leases: end those that 'holdfast lease list --model \(model.name)' shows"
                 )
             }
+            // Such an account would also lose the access to its other models.
+            let shared = accounts.byName.values.first {
+                $0.models.first == model.number && accounts.models(of: $0).count > 1
+            }
+            if let shared {
+                throw RPCFailure(
+                    code: "refused",
+                    message:
+                        "\(model.name) is the default model of \(shared.name), which also uses others: remove that account first"
+                )
+            }
             return RecordChange(
                 operation: accounts.table.operation(.random(), setting: Model.prefix + model.name, to: nil),
                 action: "remove the model \(model.name)",
