@@ -15,9 +15,9 @@ package struct ProcessMetrics: Sendable {
     /// The start of the process, in seconds since 1970.
     private let startTime = Self.startedAt()
 
-package init() {}
+    package init() {}
 
-package     var families: [MetricFamily] {
+    package var families: [MetricFamily] {
         let memory = Self.memory()
         let build = FamilyBuilder(prefix: "process_", statistics: ())
         return [

@@ -40,7 +40,7 @@ struct ClientConfigurationTests {
 
     @Test(
         "a file that other users can access is rejected, and the error has the command that fixes it",
-        arguments: [0o640, 0o604, 0o666]
+        arguments: [0o660, 0o604, 0o666]
     )
     func permissions(mode: Int) throws {
         let text = try self.text()

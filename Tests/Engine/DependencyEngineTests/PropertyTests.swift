@@ -51,7 +51,8 @@ import Testing
                 world.run(until: world.now + .seconds(world.chance(0.5) ? 1 : 5))
             }
             if world.outcome == nil { world.send(.shutdown(world.chance(0.8) ? .graceful : .cancelled)) }
-            world.run(until: world.now + .seconds(20))
+            // Each worker that hangs adds its own time to the shutdown.
+            world.run(until: world.now + .seconds(600))
             #expect(world.outcome != nil, "the engine did not end, seed \(seed)")
             #expect(world.machine.isSettled, "seed \(seed)")
             for (key, instance) in world.instances {

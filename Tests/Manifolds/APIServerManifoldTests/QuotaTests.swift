@@ -182,7 +182,9 @@ import Testing
         _ = await leases.waits.first { _ in true }
         agent.setAccount("user-admin", newRole)
         #expect(await waiting == .cancelled)
-        #expect(await revoked.closed.first { _ in true } == "the token was revoked")
+        #expect(
+            await revoked.closed.first { _ in true } == "the token was revoked, or the account's models have changed"
+        )
         #expect(await failure { try await revoked.lease("Check", self.items(1)) } == .notLoggedIn)
         #expect(await failure { try await agent.loggedIn().call("Pinger", 1, "Ping") } == .wrongCredentials)
         _ = try await other.lease("Check", self.items(1))

@@ -32,7 +32,7 @@ import Testing
     }
 
     private static let forUsers = [
-        "Lease", "Overview", "ModelManager", "Controller", "ModelConfig", "Client", "AllWatcher",
+        "Lease", "Model", "Overview", "ModelManager", "Controller", "ModelConfig", "Client", "AllWatcher",
     ]
 
     @Test(

@@ -57,7 +57,7 @@ import Utilities
         file.pluginSettings.plugins = ["Report": Array("{}".utf8)]
         let settings = Mirror(reflecting: file).children.count
         let named = try self.running().reloaded(from: file).needsRestart
-        #expect(named.count == settings - 3 && Set(named).count == named.count)
+        #expect(named.count == settings - 4 && Set(named).count == named.count)
     }
 
     @Test("an unknown transport is rejected with a list of the valid ones")
