@@ -240,7 +240,7 @@ let package = Package(
             path: "Sources/Agent/Dashboard",
             resources: [
                 "index.html", "style.css", "icon.svg", "operations.md", "app.js", "api.js", "dom.js", "cluster.js",
-                "leases.js", "workers.js",
+                "leases.js", "workers.js", "openapi.yaml",
             ].map { .embedInCode("Page/\($0)") },
             swiftSettings: settings
         ),

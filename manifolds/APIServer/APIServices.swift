@@ -87,10 +87,10 @@ extension APIServices {
         }
     }
 
-    /// Calls `completion` with true when a lease is free, or when `condition` is met. If the lease manager is not
+    /// Calls `completion` when a lease is free, or when `condition` is met. If the lease manager is not
     /// running, waits until it has started.
     ///
-    /// - Parameter deadline: when to stop waiting. `completion` then receives false, or an error if the lease manager
+    /// - Parameter deadline: when to stop waiting. `completion` then receives `timedOut`, or an error if the lease manager
     ///   was not available. If `deadline` is `nil`, there is no time limit.
     func whenFree(
         _ key: LeaseKey,
@@ -98,7 +98,7 @@ extension APIServices {
         deadline: ContinuousClock.Instant?,
         cancellation: CancellationToken,
         backoff: ExponentialBackoff = ExponentialBackoff(first: .milliseconds(100), longest: .seconds(1)),
-        _ completion: @escaping @Sendable (Result<Bool, RPCFailure>) -> Void
+        _ completion: @escaping @Sendable (Result<WaitOutcome, RPCFailure>) -> Void
     ) {
         let retry = { @Sendable (rejection: Rejection) -> Void in
             if cancellation.isCancelled { return completion(.failure(.cancelled)) }
@@ -122,7 +122,7 @@ extension APIServices {
         let timeout = deadline.map { $0 - .now }
         leases.whenFree(key, or: condition, timeout: timeout, cancellation: cancellation) { result in
             switch result {
-            case .success(let isFree): completion(.success(isFree))
+            case .success(let outcome): completion(.success(outcome))
             case .failure(let error) where [.stopping, .tryAgain].contains(error.rejection.reason):
                 retry(error.rejection)
             case .failure(let error):

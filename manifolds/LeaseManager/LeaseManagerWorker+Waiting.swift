@@ -18,7 +18,7 @@ extension LeaseManagerWorker {
         or condition: WaitCondition,
         timeout: Duration?,
         cancellation: CancellationToken?,
-        _ completion: @escaping @Sendable (Result<Bool, LeaseServiceError>) -> Void
+        _ completion: @escaping @Sendable (Result<WaitOutcome, LeaseServiceError>) -> Void
     ) {
         // Add the waiter before looking up the lease. Otherwise a release between these two steps would not be noticed.
         guard

@@ -6,14 +6,14 @@ import Utilities
 
 /// Clients that wait for leases (*waiters*). Each of them waits until the lease is free, or until its condition is met.
 struct WaitQueue: Sendable {
-    typealias Completion = @Sendable (Result<Bool, LeaseServiceError>) -> Void
+    typealias Completion = @Sendable (Result<WaitOutcome, LeaseServiceError>) -> Void
 
     /// The maximum number of waiting clients, for all leases together.
     static let limit = 1_000_000
     /// A result for a client. `LeaseWaiters` delivers it after releasing its lock.
     struct Delivery: Sendable {
         var completion: Completion
-        var result: Result<Bool, LeaseServiceError>
+        var result: Result<WaitOutcome, LeaseServiceError>
     }
 
     private struct Waiter: Sendable {
@@ -124,22 +124,24 @@ struct WaitQueue: Sendable {
     /// - Parameter number: the number of the last client that may be woken. Later ones began to wait after the lease was found
     ///   to be free. Another client may have claimed it since then.
     mutating func leaseIsFree(_ key: LeaseKey, confirmedUpTo number: UInt64) -> [Delivery] {
-        self.wake(key) { $0.number <= number }
+        self.wake(key, .free) { $0.number <= number }
     }
 
     /// Records that a lease is held. Wakes the clients whose condition is met.
     mutating func leaseIsHeld(_ key: LeaseKey, by grant: Grant) -> [Delivery] {
-        self.wake(key) { $0.condition.isMet(by: grant, of: key) }
+        self.wake(key, .conditionMet) { $0.condition.isMet(by: grant, of: key) }
     }
 
-    private mutating func wake(_ key: LeaseKey, where shouldWake: (Waiter) -> Bool) -> [Delivery] {
+    private mutating func wake(_ key: LeaseKey, _ outcome: WaitOutcome, where shouldWake: (Waiter) -> Bool)
+        -> [Delivery]
+    {
         var deliveries: [Delivery] = []
         for waiter in self.queues[key]?.waiters ?? [] where shouldWake(waiter) {
             guard let index = self.queues[key]?.index(of: waiter.number), let completion = self.remove(key, at: index)
             else { continue }
             let isCancelled = waiter.cancellation?.isCancelled == true
             deliveries.append(
-                Delivery(completion: completion, result: isCancelled ? .failure(.abandoned) : .success(true))
+                Delivery(completion: completion, result: isCancelled ? .failure(.abandoned) : .success(outcome))
             )
             if !isCancelled { self.wakeUps += 1 }
         }
@@ -151,8 +153,7 @@ struct WaitQueue: Sendable {
     /// The next time at which a deadline passes.
     var nextInstant: Uptime? { self.deadlines.min?.instant }
 
-    /// Removes the clients whose deadline has passed. Their result is false, which means that they were not woken in
-    /// time.
+    /// Removes the clients whose deadline has passed.
     mutating func expire(now: Uptime) -> [Delivery] {
         var deliveries: [Delivery] = []
         while let deadline = self.deadlines.min, deadline.instant <= now {
@@ -160,7 +161,7 @@ struct WaitQueue: Sendable {
             if let index = self.queues[deadline.key]?.index(of: deadline.number),
                 let completion = self.remove(deadline.key, at: index)
             {
-                deliveries.append(Delivery(completion: completion, result: .success(false)))
+                deliveries.append(Delivery(completion: completion, result: .success(.timedOut)))
             }
         }
         return deliveries

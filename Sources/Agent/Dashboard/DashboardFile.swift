@@ -24,6 +24,7 @@ package struct DashboardFile: Sendable {
         // Browsers request this path for the guide, which is not HTML.
         "/favicon.ico": .init(type: "image/svg+xml", bytes: PackageResources.icon_svg),
         "/operations.txt": .init(type: "text/plain", bytes: PackageResources.operations_md),
+        "/openapi.yaml": .init(type: "application/yaml", bytes: PackageResources.openapi_yaml),
         "/app.js": .init(type: "text/javascript", bytes: PackageResources.app_js),
         "/api.js": .init(type: "text/javascript", bytes: PackageResources.api_js),
         "/dom.js": .init(type: "text/javascript", bytes: PackageResources.dom_js),

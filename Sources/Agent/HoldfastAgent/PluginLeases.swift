@@ -137,7 +137,7 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
             self.service.whenFree(key, or: condition, timeout: timeout, cancellation: cancellation, completion)
         }
         switch result {
-        case .success(let isFree): return isFree
+        case .success(let outcome): return outcome != .timedOut
         case .failure(let error): throw LeaseClientError(.unreachable, error.description)
         }
     }

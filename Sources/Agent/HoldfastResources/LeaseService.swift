@@ -61,6 +61,11 @@ package enum WaitCondition: Sendable, Hashable {
     }
 }
 
+/// Why a wait has ended.
+package enum WaitOutcome: Sendable, Hashable {
+    case free, conditionMet, timedOut
+}
+
 /// The error of the methods `check`, `list`, `whenFree` and `watch` of `LeaseService`.
 package struct LeaseServiceError: Error, Sendable, Hashable, CustomStringConvertible {
     package var rejection: Rejection
@@ -91,15 +96,13 @@ package protocol LeaseService: Sendable {
     /// - Parameters:
     ///   - timeout: how long to wait. `nil` waits as long as the client is connected.
     ///   - cancellation: this token is cancelled when the client disconnects.
-    ///   - completion: called exactly once, from any thread, possibly before this method returns. The result is true
-    ///     when the lease is free or `condition` is met, false after the time-out, and an error if the wait ends for another
-    ///     reason.
+    ///   - completion: called exactly once, from any thread, possibly before this method returns.
     func whenFree(
         _ key: LeaseKey,
         or condition: WaitCondition,
         timeout: Duration?,
         cancellation: CancellationToken?,
-        _ completion: @escaping @Sendable (Result<Bool, LeaseServiceError>) -> Void
+        _ completion: @escaping @Sendable (Result<WaitOutcome, LeaseServiceError>) -> Void
     )
     /// Returns the changes of lease holders after the position `query.after`, in order. If there are none yet, waits
     /// for the first change, but not longer than `timeout`.

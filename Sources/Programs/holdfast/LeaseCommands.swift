@@ -62,7 +62,10 @@ struct LeaseOptions: ParsableArguments {
             // A claim that is repeated with the same operation id gets its original grant, even if the lease has ended since then.
             // Tell the user that this grant has no time left.
             let time = result.token != nil && result.expiresIn == .zero ? ", no time left" : remaining
-            text = done + (result.holder.map { " \($0)" } ?? "") + token + time
+            let note =
+                result.reason == "value-unchanged"
+                ? "; the value has not changed, because only the first claim sets it" : ""
+            text = done + (result.holder.map { " \($0)" } ?? "") + token + time + note
             status = ExitStatus.success
         case .held:
             text = "held by \(result.holder ?? "another holder")\(token)\(remaining)"

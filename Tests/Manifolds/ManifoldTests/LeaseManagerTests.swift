@@ -239,7 +239,7 @@ import Utilities
     func stopping() async throws {
         let test = try await ManagerUnderTest(leader: 1)
         let sent = test.performing(claim("db"), id: 1)
-        let waits = Locked<[Result<Bool, LeaseServiceError>]>([])
+        let waits = Locked<[Result<WaitOutcome, LeaseServiceError>]>([])
         let wait = { @Sendable () -> Void in
             test.manager.whenFree(key("db"), or: .free, timeout: nil, cancellation: nil) { result in
                 waits.withLock { $0.append(result) }

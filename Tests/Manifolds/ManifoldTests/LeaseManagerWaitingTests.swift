@@ -23,8 +23,8 @@ import Utilities
         var numbers: [Int] { self.box.withLock { $0.map(\.number) } }
         var all: [Bool?] { self.box.withLock { $0.map(\.isFree) } }
 
-        func append(_ number: Int, _ result: Result<Bool, LeaseServiceError>) {
-            self.box.withLock { $0.append((number, try? result.get())) }
+        func append(_ number: Int, _ result: Result<WaitOutcome, LeaseServiceError>) {
+            self.box.withLock { $0.append((number, try? result.get() != .timedOut)) }
         }
     }
 
@@ -226,7 +226,7 @@ import Utilities
         try await test.stop()
     }
 
-    @Test("each wait returns false at its own timeout")
+    @Test("each wait ends at its own timeout")
     func timeout() async throws {
         let test = try await self.withHeldLease()
         let ends = Ends()
@@ -275,7 +275,7 @@ import Utilities
                 let timeout = Duration.milliseconds(Int.random(in: 0..<2_000, using: &random))
                 let deadline = Int.random(in: 0..<3, using: &random) == 0 ? now + timeout : nil
                 _ = queue.add(name, condition: .free, deadline: deadline, cancellation: nil) { result in
-                    let isWoken = (try? result.get()) == true
+                    let isWoken = (try? result.get()) == .free
                     results.withLock { $0[isWoken ? lease : -1, default: []].append(number) }
                 }
             case 3: queue.leaseIsFree(name, confirmedUpTo: queue.lastNumber).deliver()

@@ -15,7 +15,7 @@ import Testing
             try await shell.expect(
                 """
                 holdfast account add alice --role user --save alice.json | fails grep token:
-                holdfast account add mysql/0 --role agent --format json | grep '^{"account":"unit-mysql-0","token":"[0-9a-f]*"}$'
+                holdfast account add mysql/0 --role agent --format json | grep '"account":"unit-mysql-0".*"token":"[0-9a-f]*"'
                 fails holdfast account add alice --role admin
                 fails holdfast account add bob --role user --save alice.json
                 fails holdfast account remove admin
@@ -138,6 +138,7 @@ import Testing
                 status 400 claim '['
                 status 405 check '{}' -X GET
                 TOKEN=wrong status 401 check '{"lease": "db"}'
+                holdfast lease claim taken --holder other --value new | grep 'the value has not changed'
                 holdfast lease pin free
                 holdfast lease check free | grep 'free, pinned'
                 holdfast lease list | grep 'free .*pinned'

@@ -50,12 +50,13 @@ final class AccountDirectory: Sendable {
     ///   - end: ends the client's calls and its connection. Called on any thread if its token is revoked.
     func logIn(
         _ login: Login,
+        as tag: String,
         on connection: RPCConnectionInfo,
         controller: UInt64?,
         model name: String?,
         end: @escaping @Sendable (_ reason: String) -> Void
     ) throws(RPCFailure) -> APIClient? {
-        guard let tag = EntityTag(login.tag) else { return nil }
+        guard let tag = EntityTag(tag) else { return nil }
         return try self.state.withLock { state throws(RPCFailure) -> APIClient? in
             var (account, quota): (APIAccount?, AccountQuota) = (nil, self.controllers)
             if tag.kind == .controller {

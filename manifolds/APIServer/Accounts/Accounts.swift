@@ -122,6 +122,12 @@ struct Accounts: Sendable {
     /// Returns the accounts with this token. The time of the search depends only on the hash, which reveals nothing about tokens.
     func accounts(token: String) -> [APIAccount] { self.byHash[Account.hash(of: token)] ?? [] }
 
+    /// Returns the tag of the account with this token, or `nil` unless exactly one account has it.
+    func tag(ofToken token: String) -> String? {
+        let accounts = self.accounts(token: token)
+        return accounts.count == 1 ? accounts[0].tag : nil
+    }
+
     /// Returns the operation that sets an account, or removes it if `account` is `nil`.
     func operation(setting name: String, to account: APIAccount?) -> LeaseOperation {
         let record = account?.record ?? (self.byName[name]?.role == .admin ? Self.removed : nil)

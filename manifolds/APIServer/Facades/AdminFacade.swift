@@ -18,7 +18,8 @@ extension Facade {
 
 /// The log-in request. It is the only request that is accepted from a client that has not logged in.
 struct Login: Sendable {
-    let tag: String
+    /// `nil` for a bearer token, whose account the server must find.
+    private(set) var tag: String?
     let token: String
     /// See `APIClient.wantsBriefResults`.
     private(set) var wantsBriefResults = false
@@ -39,9 +40,13 @@ struct Login: Sendable {
         self.wantsBriefResults = try fields.flag("brief-results") ?? false
     }
 
-    /// Reads the value of an HTTP header `Authorization` with the scheme `Basic`. The prefix `user-` of the name is optional.
+    /// Reads the value of an HTTP header `Authorization` with the scheme `Basic` or `Bearer`. The prefix `user-` of a name is optional.
     init?(authorization: String) {
         let words = authorization.split(separator: " ")
+        if words.count == 2, words[0].lowercased() == "bearer" {
+            self.token = String(words[1])
+            return
+        }
         guard words.count == 2, words[0].lowercased() == "basic", let data = Data(base64Encoded: String(words[1]))
         else { return nil }
         let parts = String(decoding: data, as: UTF8.self).split(separator: ":", maxSplits: 1).map(String.init)

@@ -36,7 +36,8 @@ extension Facade {
             "Unpin": .operations(knowing: ["entity", "force"]) { item, call throws(RPCFailure) in
                 // With `force`, remove all pins of the lease, not only the pin of one entity.
                 let isForced = try item.fields.flag("force") ?? false
-                return .unpin(item.key, entity: isForced ? nil : try item.entity(of: call.client))
+                let entity = try item.entity(of: call.client)
+                return .unpin(item.key, entity: isForced ? nil : entity)
             },
             "Resolve": .operations(knowing: [], isQuery: true) { item, _ throws(RPCFailure) in
                 .resolve(item.key, try item.queriedOperation(), notAfter: try item.queriedNotAfter())

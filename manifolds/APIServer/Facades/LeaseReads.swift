@@ -213,12 +213,17 @@ enum LeaseReads {
         }
         call.whenFree(waits, timeout: bulk.timeout) { result in
             switch result {
-            case .success(let isFree):
+            case .success(let outcomes):
                 let globalTime = call.services.globalTime
                 reply.succeed {
-                    $0.writeResults(zip(waits, isFree), invalid, globalTime: globalTime) { text, item in
+                    $0.writeResults(zip(waits, outcomes), invalid, globalTime: globalTime) { text, item in
                         text.writeMember("{\"lease\":", item.0.key.name)
-                        text.writeMember(",\"outcome\":", item.1 ? "free" : "held")
+                        // Clients before version 0.5 expect `free` for every event.
+                        text.writeMember(",\"outcome\":", item.1 == .timedOut ? "held" : "free")
+                        if item.1 == .conditionMet {
+                            let event = if case .held = item.0.condition { "granted" } else { "changed" }
+                            text.writeMember(",\"event\":", event)
+                        }
                         text.writeStaticString("}")
                     }
                 }
@@ -231,20 +236,19 @@ enum LeaseReads {
 extension FacadeCall {
     /// Waits until each of the leases has been free at least once, or has met its condition, or until the time-out.
     ///
-    /// - Parameter completion: called exactly once, from any thread. The result contains false for each lease whose
-    ///   wait ended with the time-out, and true for the others.
+    /// - Parameter completion: called exactly once, from any thread.
     func whenFree(
         _ waits: [(key: LeaseKey, condition: WaitCondition)],
         timeout: Duration?,
-        _ completion: @escaping @Sendable (Result<[Bool], RPCFailure>) -> Void
+        _ completion: @escaping @Sendable (Result<[WaitOutcome], RPCFailure>) -> Void
     ) {
         struct State: Sendable {
-            var isFree: [Bool]
+            var outcomes: [WaitOutcome]
             var openCount: Int
             var failure: RPCFailure?
         }
         guard !waits.isEmpty else { return completion(.success([])) }
-        let state = Locked(State(isFree: waits.map { _ in false }, openCount: waits.count))
+        let state = Locked(State(outcomes: waits.map { _ in .timedOut }, openCount: waits.count))
         let deadline = timeout.map { ContinuousClock.now + $0 }
         for (index, wait) in waits.enumerated() {
             self.services.whenFree(
@@ -253,14 +257,14 @@ extension FacadeCall {
                 deadline: deadline,
                 cancellation: self.waitCancellation
             ) { result in
-                let end = state.withLock { state -> Result<[Bool], RPCFailure>? in
+                let end = state.withLock { state -> Result<[WaitOutcome], RPCFailure>? in
                     switch result {
-                    case .success(let isFree): state.isFree[index] = isFree
+                    case .success(let outcome): state.outcomes[index] = outcome
                     case .failure(let failure): state.failure = failure
                     }
                     state.openCount -= 1
                     guard state.openCount == 0 else { return nil }
-                    return state.failure.map { .failure($0) } ?? .success(state.isFree)
+                    return state.failure.map { .failure($0) } ?? .success(state.outcomes)
                 }
                 if let end { completion(end) }
             }

@@ -124,7 +124,7 @@ extension JSONWriter {
         of operation: LeaseOperation,
         isBrief: Bool = false
     ) {
-        guard isBrief, case .applied(.granted(let grant), _) = outcome else {
+        guard isBrief, case .applied(.granted(let grant), _) = outcome, !grant.ignoresValue(of: operation) else {
             return self.writeCompleteOutcome(outcome, of: operation)
         }
         self.writeStaticString("{\"outcome\":\"applied\"")
@@ -177,6 +177,7 @@ extension JSONWriter {
         case .granted(let grant):
             self.writeStaticString(",\"outcome\":\"applied\"")
             self.writeGrant(grant)
+            if grant.ignoresValue(of: operation) { self.writeMember(",\"reason\":", "value-unchanged") }
             if operation.needsRenewal { self.writeNextRenewal(of: grant) }
         case .held(let grant):
             self.writeStaticString(",\"outcome\":\"held\"")
@@ -223,5 +224,13 @@ extension JSONWriter {
         case .resolved(.forgotten):
             self.writeStaticString(",\"outcome\":\"unknown\",\"reason\":\"forgotten\"")
         }
+    }
+}
+
+extension Grant {
+    /// Whether a claim has named another value than the one with which this tenure began.
+    fileprivate func ignoresValue(of operation: LeaseOperation) -> Bool {
+        guard operation.kind == .claim, let claimed = operation.holder else { return false }
+        return claimed.text != self.holder.text && claimed.parts.value != nil
     }
 }

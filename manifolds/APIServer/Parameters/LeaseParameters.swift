@@ -107,7 +107,7 @@ struct LeaseItem: Sendable {
     /// With `holder`, a wait also ends when this holder has the lease. With `token`, it also ends when the lease has a
     /// larger token, or is a session with a larger version.
     func waitCondition() throws(RPCFailure) -> WaitCondition {
-        let hasHolder = self.fields.raw("holder") != nil
+        let hasHolder = self.fields.raw("holder") != nil || self.fields.raw("instance") != nil
         guard let token = try self.fields.token() else { return hasHolder ? .held(by: try self.holder()) : .free }
         guard !hasHolder else { throw .notValid("use either \"holder\" or \"token\"") }
         return .changed(since: token.rawValue)

@@ -105,8 +105,9 @@ final class APISession: RPCHandler {
         if isForMetrics, self.services.hasPublicMetrics || self.controllerID != nil {
             return self.sendMetrics(request, send)
         }
-        guard isForMetrics || request.method == .POST else {
-            return send(HTTPResponse(.methodNotAllowed, "use POST", headers: ["allow": "POST"]))
+        let allowed = request.path == "/status" ? "GET" : "POST"
+        guard isForMetrics || request.method.rawValue == allowed else {
+            return send(HTTPResponse(.methodNotAllowed, "use \(allowed)", headers: ["allow": allowed]))
         }
         guard let login = request.headers.first(name: "authorization").flatMap(Login.init(authorization:)) else {
             return send(HTTPResponse(.missingCredentials))
@@ -177,7 +178,8 @@ final class APISession: RPCHandler {
             ($0.client, $0.isClosed, $0.limits.failedLoginDelay)
         }
         guard !isClosed else { return completion(.failure(.cancelled)) }
-        if let client, client.tag.description == login.tag, client.account?.tokenHash == Account.hash(of: login.token) {
+        let tag = login.tag ?? self.services.accounts.current.tag(ofToken: login.token) ?? ""
+        if let client, client.tag.description == tag, client.account?.tokenHash == Account.hash(of: login.token) {
             return completion(.success(client))
         }
         let (accounts, address) = (self.services.accounts, self.connection.address)
@@ -185,12 +187,20 @@ final class APISession: RPCHandler {
             if client != nil {
                 // An HTTP client uses this connection for another account. The connection belongs to the first one.
                 self.connection.close("")
+                if accounts.current.accounts(token: login.token).isEmpty { throw accounts.loginFailed() }
                 throw .tryAgain("use a new connection for other credentials", retryAfter: 0)
             }
             let end = { @Sendable (reason: String) in self.end(reason) }
             let model: String? = if case .model(let name) = self.route { name } else { nil }
             let result = Result { () throws(RPCFailure) in
-                try accounts.logIn(login, on: self.connection, controller: self.controllerID, model: model, end: end)
+                try accounts.logIn(
+                    login,
+                    as: tag,
+                    on: self.connection,
+                    controller: self.controllerID,
+                    model: model,
+                    end: end
+                )
             }
             if case .failure(let error) = result, isSecondCheck || error != model.map(RPCFailure.unknownModel) {
                 throw error
@@ -210,9 +220,9 @@ final class APISession: RPCHandler {
             completion(.success(client))
         } catch {
             // Do not log unknown names of users, because a client may have sent its token in the wrong field.
-            let account = accounts.current.byName[login.tag]?.name
+            let account = accounts.current.byName[tag]?.name
             let name =
-                account ?? EntityTag(login.tag).flatMap { $0.isAgent ? $0.description : nil } ?? "an unknown user"
+                account ?? EntityTag(tag).flatMap { $0.isAgent ? $0.description : nil } ?? "an unknown user"
             self.services.audit.record(
                 .loginFailed,
                 account: account,

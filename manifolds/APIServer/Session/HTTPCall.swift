@@ -3,13 +3,15 @@ import NIOCore
 import NIOHTTP1
 import RPC
 
-/// A call of the `Lease` facade for one lease, as a plain HTTP request. The body contains the fields of one item.
+/// A call of a facade's method as a plain HTTP request. docs/openapi.yaml describes these calls.
 struct HTTPCall: Sendable {
+    /// The methods with a list of items. The body of the request contains the fields of one item.
+    private static let bulkMethods = ["Claim", "Extend", "Revoke", "Check", "Wait", "Resolve", "Pin", "Unpin"]
     /// The method for each path.
     static let methods = Dictionary(
-        uniqueKeysWithValues: ["Claim", "Extend", "Revoke", "Check", "Wait", "Resolve", "Pin", "Unpin"].map {
+        uniqueKeysWithValues: (Self.bulkMethods + ["List", "Watch", "History"]).map {
             ("/lease/\($0.lowercased())", $0)
-        }
+        } + [("/status", "Status")]
     )
 
     let request: RPCRequest
@@ -22,7 +24,9 @@ struct HTTPCall: Sendable {
             throw .permissionDenied("requests from web pages are not accepted")
         }
         let body: JSONValue
-        do { body = try JSONValue.parse(http.body) } catch { throw .notValid(error.description) }
+        do { body = http.method == .GET ? [:] : try JSONValue.parse(http.body) } catch {
+            throw .notValid(error.description)
+        }
         guard var item = body.object, let method = Self.methods[http.path] else {
             throw .notValid("the body must be a JSON object")
         }
@@ -30,12 +34,13 @@ struct HTTPCall: Sendable {
         parameters["timeout-ms"] = item["timeout-ms"]
         item["timeout-ms"] = nil
         parameters["leases"] = [.object(item)]
+        let facade = method == "Status" ? Facade.cluster : .lease
         self.request = RPCRequest(
             id: 1,
-            facade: Facade.lease.name,
-            version: Facade.lease.version,
+            facade: facade.name,
+            version: facade.version,
             method: method,
-            params: .object(parameters)
+            params: Self.bulkMethods.contains(method) ? .object(parameters) : body
         )
         self.isPlainCheck = method == "Check" && ["holder", "instance", "token"].allSatisfy { item[$0] == nil }
     }
@@ -43,15 +48,21 @@ struct HTTPCall: Sendable {
     /// Returns the item's result, with a status that says whether the client has got what it asked for.
     func response(_ result: Result<RPCResult, RPCFailure>) -> HTTPResponse {
         if case .failure(let failure) = result { return HTTPResponse(failure) }
+        if case .success(let answer) = result, !Self.bulkMethods.contains(self.request.method) {
+            return HTTPResponse(.ok, contentType: "application/json", body: answer.text)
+        }
         guard let answer = try? result.get().value, var item = answer["results"]?.array?.first?.object else {
             return HTTPResponse(.internalServerError, "the call has no result")
         }
         item["global-time-ms"] = answer["global-time-ms"]
+        item["cursor"] = answer["cursor"]
+        if let event = item["event"] { (item["outcome"], item["event"]) = (event, nil) }
         let status: HTTPResponseStatus =
             switch (item["outcome"]?.string, item["reason"]?.string) {
+            case (nil, _) where item["error"]?["code"] == "model not found": .notFound
             case (nil, _), (_, "invalid"): .badRequest
             case _ where self.request.method == "Check": self.isPlainCheck || item["matches"] == true ? .ok : .conflict
-            case ("applied", _), ("free", _): .ok
+            case ("applied", _), ("free", _), ("granted", _), ("changed", _): .ok
             case ("held", _), (_, "not-held"), (_, "no-session"), (_, "revoking"), (_, "not-applied"): .conflict
             case ("refused", _): .tooManyRequests
             case ("unknown", _): .gatewayTimeout
@@ -68,12 +79,15 @@ extension HTTPResponse {
             case _ where failure == .wrongCredentials || failure == .missingCredentials: .unauthorized
             case RPCFailure.permissionDenied.code: .forbidden
             case "not valid": .badRequest
+            case "model not found": .notFound
             case RPCFailure.quotaCode: .tooManyRequests
             default: .serviceUnavailable
             }
         self.init(status, json: failure.asItem, retryAfter: failure.info?["retry-after-ms"]?.int)
         if status == .unauthorized {
-            self.headers = ["www-authenticate": "Basic realm=\"holdfast\"", "connection": "close"]
+            self.headers = [
+                "www-authenticate": "Basic realm=\"holdfast\", Bearer realm=\"holdfast\"", "connection": "close",
+            ]
         }
     }
 
@@ -91,6 +105,6 @@ extension HTTPResponse {
 extension RPCFailure {
     static let missingCredentials = RPCFailure(
         code: "unauthorized access",
-        message: "send an account and its token with basic authentication, as in: curl --user NAME:TOKEN"
+        message: "send the token of an account, as in: curl --oauth2-bearer TOKEN, or curl --user NAME:TOKEN"
     )
 }

@@ -40,7 +40,7 @@ final class FakeLeases: LeaseService {
         var watched: [WatchQuery] = []
         var callers: [CancellationToken] = []
         /// The `reply` closures that `whenFree` stores here and never calls.
-        var kept: [@Sendable (Result<Bool, LeaseServiceError>) -> Void] = []
+        var kept: [@Sendable (Result<WaitOutcome, LeaseServiceError>) -> Void] = []
     }
 
     private let state: Locked<State>
@@ -97,7 +97,7 @@ final class FakeLeases: LeaseService {
         or condition: WaitCondition,
         timeout: Duration?,
         cancellation: CancellationToken?,
-        _ reply: @escaping @Sendable (Result<Bool, LeaseServiceError>) -> Void
+        _ reply: @escaping @Sendable (Result<WaitOutcome, LeaseServiceError>) -> Void
     ) {
         let script = self.state.withLock { state in
             if let cancellation { state.callers.append(cancellation) }
@@ -107,7 +107,7 @@ final class FakeLeases: LeaseService {
         if let failure = script.failure {
             reply(.failure(failure))
         } else if let isFree = script.isFree {
-            reply(.success(isFree))
+            reply(.success(isFree ? .free : .timedOut))
         } else {
             self.state.withLock { $0.kept.append(reply) }
         }

@@ -123,8 +123,8 @@ import Utilities
             or condition: WaitCondition,
             timeout: Duration?,
             cancellation: CancellationToken?,
-            _ completion: @escaping @Sendable (Result<Bool, LeaseServiceError>) -> Void
-        ) { completion(.success(true)) }
+            _ completion: @escaping @Sendable (Result<WaitOutcome, LeaseServiceError>) -> Void
+        ) { completion(.success(.free)) }
 
         func watch(_ query: WatchQuery, timeout: Duration) -> WatchAnswer {
             WatchAnswer(changes: [], cursor: query.after ?? WatchCursor(index: 0, offset: 0), gap: false)
