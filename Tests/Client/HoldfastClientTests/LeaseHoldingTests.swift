@@ -1,186 +1,109 @@
+import Foundation
 import Holding
 import Testing
 
 @Suite("When a client claims, extends and revokes")
 struct LeaseHoldingTests {
-    /// A `LeaseHolding` with a virtual clock. It stores all actions.
-    private struct Client {
-        var holding: LeaseHolding
-        var now = Duration.zero
-        var actions: [LeaseHolding.Action] = []
-
-        init(seconds: Int, waiting: Duration? = nil, expectsOtherHolder: Bool = true) {
-            var terms = HoldingTerms(duration: .seconds(seconds))
-            terms.expectsOtherHolder = expectsOtherHolder
-            self.holding = LeaseHolding(
-                terms: terms,
-                waiting: waiting,
-                seed: 1,
-                now: .zero
-            )
-            self.handle(.timer)
-        }
-
-        static func holding(seconds: Int) -> Client {
-            var client = Client(seconds: seconds)
-            client.grant(seconds: 4)
-            client.grant(seconds: seconds)
-            client.advance(toSecond: 0.1)
-            client.actions = []
-            return client
-        }
-
-        var attempts: [LeaseHolding.Attempt] {
-            self.actions.compactMap { if case .send(let attempt) = $0 { attempt } else { nil } }
-        }
-        var mayUseLease: Bool { self.actions.contains { if case .hold = $0 { true } else { false } } }
-
-        mutating func handle(_ event: LeaseHolding.Event) { self.actions += self.holding.handle(event, now: self.now) }
-
-        mutating func answer(_ answer: LeaseHolding.Answer) {
-            if let attempt = self.attempts.last { self.handle(.answered(attempt, answer)) }
-        }
-
-        mutating func grant(seconds: Int) {
-            self.answer(.granted(token: 7, remaining: .seconds(seconds), sessionVersion: 0))
-        }
-
-        mutating func advance(toSecond second: Double) {
-            while let deadline = self.holding.deadline, deadline <= .seconds(second) {
-                self.now = deadline
-                self.handle(.timer)
-            }
-            self.now = .seconds(second)
+    /// The scenarios that all clients run. docs/writing-a-client.md describes their format.
+    static func scenarios() throws -> [String] {
+        let folder = URL(filePath: #filePath).appending(path: "../../../../Clients/scenarios").standardized
+        return try FileManager.default.contentsOfDirectory(at: folder, includingPropertiesForKeys: nil).flatMap {
+            try String(contentsOf: $0, encoding: .utf8).components(separatedBy: "\n\n")
         }
     }
 
-    @Test("a candidate claims a long lease for four seconds, and uses it after its first extension")
-    func shortClaim() {
-        var client = Client(seconds: 600)
-        client.grant(seconds: 4)
-        #expect(client.attempts.map(\.request) == [.claim(.seconds(4), asCandidate: true), .extend(token: 7)])
-        #expect(!client.mayUseLease)
-        client.grant(seconds: 600)
-        #expect(client.mayUseLease)
+    @Test("guarantee 2: each event of a shared scenario has the expected actions", arguments: try Self.scenarios())
+    func scenario(text: String) throws {
+        let lines = text.split(separator: "\n").filter { !$0.hasPrefix("#") }
+        let pairs = lines[0].split(separator: " ").map { $0.split(separator: "=") }
+        let options = try Dictionary(uniqueKeysWithValues: pairs.map { ($0[0], try duration($0[1])) })
+        var terms = HoldingTerms(duration: try #require(options["duration"]))
+        terms.claimsDirectly = options["priority"] == nil
+        var holding = LeaseHolding(terms: terms, waiting: options["waiting"], seed: 1, now: .zero)
+        var (attempts, wait) = ([String: LeaseHolding.Attempt](), LeaseHolding.Wait.granted)
+        for line in lines.dropFirst() {
+            let words = line.split(separator: " ").prefix { $0 != "->" }
+            let deadline = try #require(holding.deadline)
+            let now = words[1] == "timer" ? deadline : try duration(words[0])
+            try #require(now <= deadline && milliseconds(now) == Int(words[0]), "\(line)")
+            let event: LeaseHolding.Event =
+                switch words[1] {
+                case "answer": .answered(try #require(attempts[String(words[2])]), try answer(Array(words[3...])))
+                case "wait-ended": .waitEnded(wait, hasHappened: words[2] == "happened")
+                case "release": .release
+                default: .timer
+                }
+            let actions = holding.handle(event, now: now)
+            for case .send(let attempt) in actions { attempts["\(attempt.number)"] = attempt }
+            for case .wait(let latest) in actions { wait = latest }
+            try #require(actions.map { " \($0.text)" }.joined(separator: ",") == line.components(separatedBy: "->")[1])
+        }
     }
 
     @Test("only an extension with enough time left may wait for others", arguments: [(3, false), (10, true)])
     func mayWait(seconds: Int, expected: Bool) {
-        var client = Client(seconds: seconds)
-        client.grant(seconds: min(seconds, 4))
-        #expect(client.attempts.allSatisfy { !$0.mayWait })
-        client = Client.holding(seconds: seconds)
-        client.advance(toSecond: Double(seconds) * 0.8)
-        #expect(client.attempts.first?.mayWait == expected && client.attempts.last?.mayWait == false)
-    }
-
-    @Test("the whole duration is claimed if three short claims have expired before their extension")
-    func slowCluster() {
-        var client = Client(seconds: 600)
-        for second in 1...3 {
-            client.grant(seconds: 4)
-            client.answer(.notHeld)
-            client.advance(toSecond: Double(second))
+        var holding = LeaseHolding(terms: HoldingTerms(duration: .seconds(seconds)), waiting: nil, seed: 1, now: .zero)
+        var mayWait: [Bool] = []
+        while let now = holding.deadline, now <= .seconds(seconds) * 0.8 {
+            for case .send(let attempt) in holding.handle(.timer, now: now) {
+                mayWait.append(attempt.mayWait)
+                guard attempt.number == 1 else { continue }
+                _ = holding.handle(
+                    .answered(attempt, .granted(token: 7, remaining: .seconds(seconds), sessionVersion: 0)),
+                    now: now
+                )
+            }
         }
-        #expect(client.attempts.last?.request == .claim(.seconds(600), asCandidate: true))
+        #expect(mayWait.starts(with: [false, expected]) && mayWait.last == false)
     }
 
-    @Test("a lease of five seconds has time for attempts at other controllers, and a late answer is accepted")
-    func overdueAnswers() {
-        var client = Client.holding(seconds: 5)
-        client.advance(toSecond: 4)
-        #expect(client.attempts.map(\.needsAnotherController) == [false, true, true, true])
-        client.handle(.answered(client.attempts[0], .granted(token: 7, remaining: .seconds(5), sessionVersion: 0)))
-        let safeUntil = client.attempts[0].sent + safeTime(ofGranted: .seconds(5))
-        #expect(client.actions.contains(.hold(token: 7, safeUntil: safeUntil, sessionVersion: 0)))
+    @Test("the first claim is a candidacy if another holder is expected")
+    func expectedHolder() {
+        var terms = HoldingTerms(duration: .seconds(30))
+        terms.expectsOtherHolder = true
+        var holding = LeaseHolding(terms: terms, waiting: nil, seed: 1, now: .zero)
+        #expect(holding.handle(.timer, now: .zero).map(\.text) == ["send 1 candidate 4000"])
     }
+}
 
-    @Test("guarantee 2: a failed extension is repeated in time, even if the controller asks for a longer pause")
-    func retryAfter() {
-        var client = Client.holding(seconds: 30)
-        client.advance(toSecond: 15)
-        client.answer(.failed("overloaded", retryAfter: .seconds(1)))
-        #expect(client.holding.deadline == .seconds(16))
-        client.advance(toSecond: 16)
-        client.answer(.failed("overloaded", retryAfter: .seconds(60)))
-        client.advance(toSecond: 19)
-        #expect(client.attempts.count == 3)
+private func duration(_ text: Substring) throws -> Duration { .milliseconds(try #require(Int(text))) }
+
+private func milliseconds(_ time: Duration) -> Int { Int((time / .milliseconds(1)).rounded()) }
+
+private func answer(_ words: [Substring]) throws -> LeaseHolding.Answer {
+    switch words[0] {
+    case "granted":
+        .granted(token: try #require(UInt64(words[1])), remaining: try duration(words[2]), sessionVersion: 0)
+    case "held": .held(by: "other", token: 1)
+    case "not-held": .notHeld
+    case "revoking": .revoking
+    default: .failed("", retryAfter: try duration(words[1]), mayBeApplied: words[0] == "unknown")
     }
+}
 
-    @Test("a lease that was granted for longer is extended later")
-    func longerGrant() {
-        var client = Client.holding(seconds: 30)
-        client.advance(toSecond: 15)
-        client.grant(seconds: 60)
-        #expect(client.holding.deadline == .seconds(45))
+extension LeaseHolding.Action {
+    fileprivate var text: String {
+        switch self {
+        case .send(let attempt):
+            "send \(attempt.number) \(attempt.request.text)\(attempt.needsAnotherController ? " elsewhere" : "")"
+        case .wait(.granted): "wait granted"
+        case .wait(.changed(let token)): "wait changed \(token)"
+        case .hold(let token, let safeUntil, _): "hold \(token) \(milliseconds(safeUntil))"
+        case .reportRevoking: "report-revoking"
+        case .lose: "lose"
+        case .giveUp: "give-up"
+        case .end: "end"
+        }
     }
+}
 
-    @Test("a reported change is checked immediately, and only the leader's answer ends the tenure")
-    func forcedRevoke() {
-        var client = Client.holding(seconds: 600)
-        client.handle(.waitEnded(.changed(since: 7), hasHappened: true))
-        #expect(client.actions.count == 1 && client.attempts.map(\.request) == [.extend(token: 7)])
-        client.answer(.notHeld)
-        #expect(client.actions.contains(.lose(reason: "it was revoked")))
-    }
-
-    @Test("a cancelled claim is revoked after its answer, and the revoke is repeated until it succeeds")
-    func cancelledClaim() {
-        var client = Client(seconds: 600)
-        client.handle(.release)
-        #expect(client.attempts.count == 1)
-        client.grant(seconds: 4)
-        client.advance(toSecond: 1)
-        #expect(client.attempts.dropFirst().map(\.request) == [.revoke, .revoke])
-        client.answer(.notHeld)
-        #expect(!client.mayUseLease && client.actions.last == .end(isFree: true))
-    }
-
-    @Test("a candidate withdraws when its time limit has passed")
-    func timeLimit() {
-        var client = Client(seconds: 30, waiting: .seconds(1))
-        client.answer(.held(by: "b", token: 1))
-        client.advance(toSecond: 0.99)
-        #expect(!client.actions.contains(.giveUp))
-        client.advance(toSecond: 1)
-        #expect(client.actions.contains(.giveUp) && client.attempts.last?.request == .revoke)
-    }
-
-    @Test("a free lease needs only a claim and a revoke")
-    func freeLease() {
-        var client = Client(seconds: 30, expectsOtherHolder: false)
-        client.grant(seconds: 30)
-        client.handle(.release)
-        #expect(client.attempts.map(\.request) == [.claim(.seconds(30), asCandidate: false), .revoke])
-        #expect(client.mayUseLease && !client.actions.contains(.wait(.changed(since: 7))))
-    }
-
-    @Test("the client becomes a candidate for a held lease, and claims the whole duration when it is its turn")
-    func heldLease() {
-        var client = Client(seconds: 30, expectsOtherHolder: false)
-        for _ in 1...2 { client.answer(.held(by: "b", token: 1)) }
-        client.handle(.waitEnded(.granted, hasHappened: true))
-        let direct = LeaseHolding.Request.claim(.seconds(30), asCandidate: false)
-        #expect(client.attempts.map(\.request) == [direct, .claim(.seconds(4), asCandidate: true), direct])
-    }
-
-    @Test("a cancelled claim of the whole duration that has no answer is resolved before the revoke")
-    func unansweredClaim() {
-        var client = Client(seconds: 600, expectsOtherHolder: false)
-        client.handle(.release)
-        client.advance(toSecond: 1)
-        client.answer(.notHeld)
-        #expect(client.attempts.dropFirst().map(\.request) == [.resolve(attempt: 1), .revoke])
-    }
-
-    @Test("after a tenure, the revoke does not wait for an unanswered claim, but is repeated when that is resolved")
-    func revokeFirst() {
-        var client = Client(seconds: 600, expectsOtherHolder: false)
-        client.advance(toSecond: 1)
-        for seconds in [4, 600] { client.grant(seconds: seconds) }
-        client.handle(.release)
-        for _ in 1...3 { client.answer(.notHeld) }
-        #expect(client.attempts.suffix(3).map(\.request) == [.revoke, .resolve(attempt: 1), .revoke])
-        #expect(client.actions.last == .end(isFree: true))
+extension LeaseHolding.Request {
+    fileprivate var text: String {
+        switch self {
+        case .claim(let duration, let isCandidate): "\(isCandidate ? "candidate" : "claim") \(milliseconds(duration))"
+        case .extend(let token): "extend \(token)"
+        case .resolve(let attempt): "resolve \(attempt)"
+        case .revoke: "revoke"
+        }
     }
 }
