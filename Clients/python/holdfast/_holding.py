@@ -1,0 +1,282 @@
+"""Decides when to claim, extend and revoke one lease. Has no side effects. All times are in seconds.
+
+This is the same state machine as `LeaseHolding` in the Swift client, without sessions. Both run Clients/scenarios.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from math import inf
+from typing import Literal
+
+# The time between two attempts to claim or revoke the lease, and between two equal waits.
+INTERVAL = 1.0
+# Tenures that are shorter than this need no wait for a forced revoke.
+WATCH_DELAY = 0.1
+# How long a client that does not wait for other holders tries to reach the cluster.
+ANSWER_TIMEOUT = 5.0
+
+Request = Literal["claim", "candidate", "extend", "resolve", "revoke"]
+
+
+def safe_time(granted: float) -> float:
+    """Returns how long after its request a holder can rely on a grant."""
+    return granted * 0.99 - 0.25
+
+
+class Terms:
+    """The times at which a client claims and extends a lease."""
+
+    def __init__(self, duration: float, grace: float | None = None, claims_directly: bool = True) -> None:
+        self.duration = duration
+        self.claims_directly = claims_directly
+        self.claim_duration = min(duration, 4)
+        self.grace = min(duration / 10, 5) if grace is None else grace
+        self.renew_after = duration / 3 if duration < 10 else duration / 2
+        # Four attempts to extend the lease fit into the time until the program must stop.
+        self.attempt_interval = min(max((safe_time(duration) - self.grace - self.renew_after) / 4, 0.1), 2)
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """Send this request. To resolve is to ensure that the attempt `unresolved_claim` is not applied later."""
+
+    number: int
+    request: Request
+    duration: float
+    token: int
+    unresolved_claim: int
+    needs_another_controller: bool
+    sent: float
+    timeout: float
+
+
+@dataclass(frozen=True)
+class Wait:
+    """Wait until the tenure with `token` ends. Without a token, wait until the lease is free or granted."""
+
+    token: int | None
+
+
+@dataclass(frozen=True)
+class Hold:
+    """The program may use the lease until `safe_until`."""
+
+    token: int
+    safe_until: float
+
+
+@dataclass(frozen=True)
+class Answer:
+    """The result of an attempt. A successful revoke or resolve has the outcome `not-held`."""
+
+    attempt: Attempt
+    outcome: Literal["granted", "held", "not-held", "revoking", "refused", "unknown"]
+    token: int = 0
+    remaining: float = 0
+    retry_after: float = 0
+
+
+@dataclass(frozen=True)
+class WaitEnded:
+    wait: Wait
+    has_happened: bool
+
+
+Event = Answer | WaitEnded | Literal["timer", "release"]
+Action = Attempt | Wait | Hold | Literal["report-revoking", "lose", "give-up", "end"]
+
+
+class Holding:
+    def __init__(self, terms: Terms, waiting: float, now: float, random: Callable[[], float]) -> None:
+        self.terms, self.waiting, self.start, self.random = terms, waiting, now, random
+        # In the phase `granted`, the client must extend the lease before the program can use it.
+        self.phase: Literal["claiming", "granted", "holding", "releasing", "ended"] = "claiming"
+        self.next_attempt = now
+        self.token = self.attempts = self.failures = self.expired_grants = 0
+        self.held_since = self.safe_until = self.release_limit = self.next_equal_wait = 0.0
+        self.last_wait: Wait | None = None
+        self.is_held_by_other = self.is_candidate = self.is_waiting = False
+        # Whether the latest attempt has failed or has no answer yet.
+        self.lacks_answer = False
+        # Whether the lease may be free or belong to this client, so that no candidacy is needed.
+        self.may_be_available = True
+        # Whether the cluster may have granted the lease for its whole duration.
+        self.may_have_duration = False
+        # The number of claims that have made this client the holder or a candidate, or may still do so.
+        self.effective_claims = 0
+        # The attempt with a direct claim that the cluster may still apply, or 0.
+        self.unresolved_claim = 0
+        # Revokes up to this attempt may have been applied before a direct claim.
+        self.last_early_revoke = 0
+
+    @property
+    def deadline(self) -> float:
+        """When the caller must pass the next event `timer`."""
+        return min(self.next_attempt, self._time_limit(), self._next_wait_time())
+
+    def handle(self, event: Event, now: float) -> list[Action]:
+        actions: list[Action] = []
+        match event:
+            case _ if self.phase == "ended":
+                return []
+            case Answer():
+                actions = self._receive(event, now)
+            case "release":
+                actions = self._release(now)
+            case WaitEnded(wait, has_happened) if wait == self.last_wait:
+                self.is_waiting = False
+                # The controller's replica may be outdated. The next claim or extension returns the current state.
+                if has_happened and wait == self._needed_wait():
+                    self.may_be_available = True
+                    self._continue(now)
+        if self._time_limit() <= now:
+            actions += self._end() if self.phase == "releasing" else ["give-up", *self._release(now)]
+        if self.next_attempt <= now:
+            actions.append(self._make_attempt(now))
+        if (needed := self._needed_wait()) and self._next_wait_time() <= now:
+            self.last_wait, self.is_waiting, self.next_equal_wait = needed, True, now + INTERVAL
+            actions.append(needed)
+        return actions
+
+    def _continue(self, now: float) -> None:
+        """Makes the next attempt now, with the same controller."""
+        self.next_attempt, self.lacks_answer = now, False
+
+    def _make_attempt(self, now: float) -> Attempt:
+        self.attempts += 1
+        duration, interval, timeout = self.terms.duration, INTERVAL, ANSWER_TIMEOUT
+        request: Request = "extend"
+        match self.phase:
+            case "claiming" if self.terms.claims_directly and self.may_be_available and not self.unresolved_claim:
+                request, self.unresolved_claim = "claim", self.attempts
+                self.effective_claims += 1
+            case "claiming":
+                request = "candidate" if self.waiting else "claim"
+                # If the cluster is too slow for short claims, request the whole duration.
+                if self.expired_grants < 3:
+                    duration = self.terms.claim_duration
+                self.effective_claims += 1
+                self.may_have_duration |= duration == self.terms.duration
+            case "granted":
+                self.may_have_duration = True
+            case "holding":
+                interval, timeout = self.terms.attempt_interval, self.terms.attempt_interval * 4
+            case _ if not self.unresolved_claim:
+                request = "revoke"
+            case _ if self.safe_until and not self.last_early_revoke:
+                # After a tenure, revoke first, because an overloaded cluster may refuse to resolve.
+                request, self.last_early_revoke = "revoke", self.attempts
+            case _:
+                request = "resolve"
+        has_failed, self.lacks_answer, self.next_attempt = self.lacks_answer, True, now + interval
+        return Attempt(self.attempts, request, duration, self.token, self.unresolved_claim, has_failed, now, timeout)
+
+    def _needed_wait(self) -> Wait | None:
+        if self.phase == "claiming" and self.is_held_by_other and self.is_candidate:
+            return Wait(None)
+        return Wait(self.token) if self.phase == "holding" else None
+
+    def _next_wait_time(self) -> float:
+        if not (wait := self._needed_wait()):
+            return inf
+        if wait == self.last_wait:
+            return inf if self.is_waiting else self.next_equal_wait
+        return self.held_since + WATCH_DELAY if wait.token else self.start
+
+    def _receive(self, answer: Answer, now: float) -> list[Action]:
+        attempt, outcome = answer.attempt, answer.outcome
+        if (attempt.request, outcome) in [("claim", "held"), ("claim", "refused"), ("candidate", "refused")]:
+            self.effective_claims -= 1
+        is_answered = attempt.number == self.unresolved_claim and outcome != "unknown"
+        if is_answered or (self.unresolved_claim and (attempt.request, outcome) == ("resolve", "not-held")):
+            self.unresolved_claim = 0
+            self.may_have_duration |= outcome == "granted"
+            if self.phase == "releasing":
+                self._continue(now)
+                return [] if self.effective_claims else self._end()
+        match self.phase, attempt.request:
+            case _ if outcome in ("refused", "unknown"):
+                if attempt.number == self.attempts and self.lacks_answer:
+                    self._pause(answer.retry_after, now)
+            case "claiming", "claim" | "candidate":
+                return self._accept(answer, now)
+            case "granted" | "holding", "extend" if attempt.token == self.token:
+                return self._accept(answer, now)
+            case "releasing", "revoke" if attempt.number > self.last_early_revoke:
+                return self._end()
+            case "releasing", _ if attempt.number == self.attempts:
+                self._continue(now)
+        return []
+
+    def _accept(self, answer: Answer, now: float) -> list[Action]:
+        self.lacks_answer, self.failures = False, 0
+        match answer.outcome, self.phase:
+            case "granted", _:
+                return self._granted(answer, now)
+            case "revoking", "holding":
+                self.next_attempt = max(self.safe_until, now + INTERVAL)
+                return ["report-revoking"]
+            case _, "holding":
+                return ["lose", *self._end()]
+            case "held", _:
+                self.is_held_by_other, self.may_be_available = True, False
+                self.is_candidate = answer.attempt.request == "candidate"
+                # Become a candidate now, or repeat the claim before the candidacy ends.
+                self.next_attempt = answer.attempt.sent + self.terms.claim_duration * 0.4 if self.is_candidate else now
+            case "not-held", _:
+                self.expired_grants += 1
+        self.phase = "claiming"
+        return []
+
+    def _granted(self, answer: Answer, now: float) -> list[Action]:
+        safe_until = answer.attempt.sent + safe_time(answer.remaining)
+        if self.phase != "holding":
+            self.token = answer.token
+            if answer.attempt.duration < self.terms.duration or safe_until - self.terms.grace <= now:
+                self.phase, self.next_attempt, self.is_held_by_other = "granted", now, False
+                return []
+            self.phase, self.held_since = "holding", now
+        self.safe_until = max(self.safe_until, safe_until)
+        # An overloaded cluster grants more time than requested, so that holders extend their leases less often.
+        self.next_attempt = answer.attempt.sent + self.terms.renew_after * answer.remaining / self.terms.duration
+        return [Hold(self.token, self.safe_until)]
+
+    def _pause(self, requested: float, now: float) -> None:
+        """Delays the next attempt. Shortens `requested` if the lease could end before several more attempts."""
+        if self.phase == "holding":
+            requested = min(requested, (self.safe_until - self.terms.grace - now) / 4)
+        elif self.phase != "claiming":
+            requested = min(requested, INTERVAL)
+        backoff = min(0.05 * 2 ** min(self.failures, 20), self.terms.attempt_interval, INTERVAL)
+        self.failures += 1
+        self.next_attempt = now + max(requested, backoff * (1 + self.random()) / 2)
+
+    def _time_limit(self) -> float:
+        """When the client stops waiting for the lease, or stops trying to revoke it."""
+        match self.phase:
+            case "claiming" if self.is_held_by_other:
+                return self.start + self.waiting
+            case "claiming":
+                return self.start + (max(self.waiting, INTERVAL) if self.waiting else ANSWER_TIMEOUT)
+            case "granted":
+                return self.start + max(self.waiting, ANSWER_TIMEOUT) + ANSWER_TIMEOUT
+        return self.release_limit if self.phase == "releasing" else inf
+
+    def _release(self, now: float) -> list[Action]:
+        if self.phase == "releasing":
+            return []
+        if not self.effective_claims:
+            return self._end()
+        if self.phase == "claiming" and self.lacks_answer:
+            # Wait briefly for the answer to the claim. Otherwise, the revoke could be applied before the claim.
+            self.next_attempt = min(self.next_attempt, now + INTERVAL)
+        else:
+            self._continue(now)
+        # A short claim ends soon without a revoke. No lease expires while the cluster has no leader.
+        is_long = self.may_have_duration or self.unresolved_claim
+        self.phase, self.release_limit = "releasing", now + (self.terms.duration + 60 if is_long else 2)
+        return []
+
+    def _end(self) -> list[Action]:
+        self.phase, self.next_attempt = "ended", inf
+        return ["end"]
