@@ -23,8 +23,11 @@ FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 # Debian's own Python, which has the package python3-selenium.
 BROWSER_PYTHON := /usr/bin/python3 -B
 
+# Runs a command with the Python client and its tools.
+WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin:$(CURDIR)/.build/debug:$$PATH"
+
 NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
-	test test-all build-tests test-logic test-modules test-cluster test-processes test-browser test-simulations test-consumer \
+	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-simulations test-consumer \
 	test-debian test-upgrade bench bench-juju bench-api bench-blocked bench-members bench-peers bench-dashboard
 
 .PHONY: setup clean-run lint format $(NEED_SETUP)
@@ -78,16 +81,18 @@ simulate: setup
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60 --programs
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 30 --members
 
-# Runs `holdfast lease run` with random faults, and checks that no two commands overlap. Then tests faulty disks and slow links.
+# Runs `holdfast lease run` and Python holders with random faults, and checks that no two overlap. Then tests faulty disks and slow links.
 faults: build
 	Scripts/lease-run-faults --rounds $(ROUNDS)
+	@Scripts/install-python-client
+	$(WITH_PYTHON) Scripts/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
 	Scripts/disk-faults
 
 test: setup
 	@Scripts/steps lint build-tests test-logic test-modules test-cluster
 
 test-all: setup
-	@Scripts/steps test test-processes test-browser test-simulations simulate docs examples test-consumer
+	@Scripts/steps test test-processes test-python test-browser test-simulations simulate docs examples test-consumer
 
 build-tests: setup
 	swift build --build-tests
@@ -107,6 +112,11 @@ test-processes: build-tests
 	@Scripts/test-alerts
 	@Scripts/install-juju-clients
 	swift test --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)'
+
+test-python: build-tests
+	@Scripts/install-python-client
+	cd Clients/python && export $(WITH_PYTHON) && ruff format --no-cache --check && ruff check --no-cache \
+		&& mypy --strict --cache-dir /dev/null holdfast && pytest -p no:cacheprovider
 
 test-browser: build-tests
 	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Agent/Dashboard

@@ -1,0 +1,150 @@
+import asyncio
+import contextlib
+import json
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from local_cluster import wait_for
+
+import holdfast
+
+
+def test_threads_take_turns_with_growing_tokens(client, name):
+    tokens = []
+
+    def work(_):
+        with client.lease(name) as lease:
+            tokens.append(lease.token)
+            tokens.append(client.status(name).token)
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(work, range(20)))
+    assert tokens == sorted(list(set(tokens)) * 2) and len(tokens) == 40
+
+
+def test_an_election_continues_after_a_loss_and_ends_with_an_error_of_its_work(cluster, client, name):
+    tokens = []
+
+    def lead(lease):
+        tokens.append(lease.token)
+        if len(tokens) == 2:
+            raise KeyError
+        cluster.admin("lease", "revoke", name, "--force")
+        lease.lost.wait()
+        raise TimeoutError
+
+    with pytest.raises(KeyError):
+        client.elect(name, lead)
+    assert tokens[0] < tokens[1] and client.status(name).holder is None
+
+
+def test_a_forced_revoke_cancels_only_the_work_of_an_asyncio_election(cluster, client, name):
+    tokens = []
+
+    async def lead(lease):
+        tokens.append(lease.token)
+        if len(tokens) == 1:
+            async with holdfast.AsyncClient().lease("inner"):
+                cluster.admin("lease", "revoke", name, "--force")
+                await asyncio.Future()
+        return asyncio.current_task().cancelling()
+
+    assert asyncio.run(holdfast.AsyncClient().elect(name, lead, duration=86400)) == 0
+    assert len(tokens) == 2
+
+
+def test_a_follower_sees_each_holder_even_after_an_outage(client, network, name):
+    statuses = holdfast.Client(network.file).follow(name)
+    assert next(statuses).holder is None
+    with ThreadPoolExecutor() as pool:
+        network.set("reset")
+        status = pool.submit(next, statuses)
+        with client.lease(name, value="host:80") as lease:
+            network.set("up")
+            assert status.result() == holdfast.LeaseStatus(lease.holder, lease.token, "host:80")
+            status = pool.submit(next, statuses)
+        assert status.result().holder is None
+
+
+def test_closing_ends_waits_but_releases_a_lease_only_after_its_block(client, name):
+    other = holdfast.Client()
+    with ThreadPoolExecutor() as pool, pytest.raises(holdfast.LeaseLostError), client.lease(name) as lease:
+        waits = [pool.submit(client.elect, name, print), pool.submit(list, client.follow(name))]
+        client.close()
+        assert all(isinstance(each.exception(), holdfast.ClosedError) for each in waits)
+        assert lease.lost.wait() and other.status(name).token == lease.token
+    assert other.status(name).holder is None
+
+
+def test_a_holder_reads_its_new_token(cluster, name, tmp_path):
+    cluster.admin("account", "add", "rotated", "--role", "user", "--save", tmp_path / "file")
+    client = holdfast.Client(tmp_path / "file")
+    with client.lease(name):
+        old = client._state.controllers.current
+        cluster.admin("account", "rotate", "rotated", "--save", tmp_path / "file")
+        wait_for("the client reconnects", lambda: client._state.controllers.current is not old)
+    assert client.status(name).holder is None
+
+
+def test_the_client_reconnects_while_dns_fails(cluster, name, monkeypatch):
+    def fail(*_):
+        raise socket.gaierror
+
+    file = cluster.file_with({"controllers": [f"localhost:{cluster.ports[0]}"]})
+    client = holdfast.Client(file)
+    client.status(name)
+    monkeypatch.setattr(socket, "getaddrinfo", fail)
+    client._state._loop.call_soon_threadsafe(client._state.controllers.disconnect)
+    client.status(name)
+    with pytest.raises(holdfast.UnavailableError, match="DNS"):
+        holdfast.Client(file).status(name, timeout=1)
+
+
+@pytest.mark.parametrize("changes", [{"token": "0" * 64}, {"model": "other"}, {"ca-certificate": "system"}])
+def test_a_rejected_first_log_in_ends_an_election(cluster, name, changes):
+    with pytest.raises(holdfast.LoginError):
+        holdfast.Client(cluster.file_with(changes)).elect(name, print)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"duration": 1.9},
+        {"duration": "5"},
+        {"duration": 86401},
+        {"grace": 8},
+        {"timeout": -1},
+        {"holder": "bob"},
+        {"priority": 101},
+        {"value": "x" * 512},
+        {"value": b"x"},
+        {"namespace": "x" * 513},
+    ],
+)
+def test_invalid_options_are_rejected(client, options):
+    with pytest.raises(holdfast.RequestError):
+        client.elect("invalid", print, **options)
+
+
+def test_the_longest_name_is_accepted(client):
+    assert client.elect("x" * 512, lambda lease: lease.is_safe)
+
+
+@pytest.mark.parametrize(
+    "changes", [{"controllers": []}, {"controllers": ["host"]}, {"ca-certificate": ""}, {"token": 1}]
+)
+def test_an_invalid_configuration_names_its_key(cluster, changes):
+    with pytest.raises(holdfast.ConfigurationError, match=min(changes)):
+        holdfast.Client(cluster.file_with(changes))
+
+
+@pytest.mark.parametrize(
+    "size, mode, problem", [(1 << 20, 0o640, None), ((1 << 20) + 1, 0o600, "MiB"), (0, 0o644, "chmod")]
+)
+def test_a_configuration_must_be_small_and_private(cluster, size, mode, problem):
+    file = cluster.file_with({})
+    file.write_text(json.dumps(cluster.user).ljust(size))
+    file.chmod(mode)
+    with pytest.raises(holdfast.ConfigurationError, match=problem) if problem else contextlib.nullcontext():
+        holdfast.Client(file)

@@ -1,0 +1,199 @@
+"""Mistakes with which a lock library lets two holders work at once, or loses a lock needlessly."""
+
+import asyncio
+import contextlib
+import ctypes
+import logging
+import signal
+import threading
+import time
+
+import pytest
+from local_cluster import wait_for
+
+import holdfast
+
+
+def wait_for_extension(lease):
+    before = lease._safe_until
+    wait_for("the lease is extended", lambda: lease.check() or lease._safe_until > before)
+
+
+def test_work_is_cancelled_within_the_safe_time_if_the_network_hangs(network, name):
+    async def run():
+        async with holdfast.AsyncClient(network.file).lease(name, duration=4, grace=1) as lease:
+            network.set("silent")
+            try:
+                await asyncio.Future()
+            finally:
+                assert lease.remaining > 0
+
+    with pytest.raises(holdfast.LeaseLostError, match="could not be extended"):
+        asyncio.run(run())
+
+
+def test_a_late_release_does_not_end_the_tenure_of_a_successor_with_the_same_name(client, network, name):
+    late = holdfast.Client(network.file)
+    with late.lease(name, duration=3, holder="app"):
+        network.set("silent")
+    with client.lease(name, holder="app") as successor:
+        network.set("up")
+        wait_for("the release is answered", lambda: not late._state._runners)
+        assert client.status(name).token == successor.token
+
+
+def test_a_cancelled_election_ends_its_work_before_the_release(client, name):
+    async def run():
+        async def lead(lease):
+            election.cancel()
+            try:
+                await asyncio.Future()
+            finally:
+                await asyncio.to_thread(wait_for_extension, lease)
+
+        election = asyncio.create_task(holdfast.AsyncClient().elect(name, lead, duration=5))
+        await asyncio.wait([election])
+        assert election.cancelled() and len(asyncio.all_tasks()) == 1
+
+    asyncio.run(run())
+    assert client.status(name).holder is None
+
+
+def test_work_stops_after_an_unexpected_error_in_the_client(client, name, monkeypatch):
+    with pytest.raises(holdfast.LeaseLostError), client.lease(name, duration=3) as lease:
+        monkeypatch.setattr("holdfast._runner.Runner._call", None)
+        lease.lost.wait()
+        monkeypatch.undo()
+
+
+@pytest.mark.parametrize("jump", [-86400, 86400])
+def test_the_wall_clock_and_the_time_zone_do_not_matter(client, name, monkeypatch, jump):
+    read = time.clock_gettime
+    with client.lease(name, duration=5) as lease:
+        monkeypatch.setattr(time, "clock_gettime", lambda clock: read(clock) + jump * (clock == time.CLOCK_REALTIME))
+        monkeypatch.setattr(time, "time", lambda: time.clock_gettime(time.CLOCK_REALTIME))
+        monkeypatch.setenv("TZ", "EAST-14")
+        time.tzset()
+        assert 0 < lease.remaining < 5
+        wait_for_extension(lease)
+
+
+@pytest.mark.parametrize("timeout", [0, 1.5])
+def test_a_block_never_runs_without_the_lease(client, name, timeout):
+    async def run():
+        async with holdfast.AsyncClient().lease(name, timeout=timeout):
+            pytest.fail("the block has run")
+
+    with client.lease(name, holder="app/first"):
+        with pytest.raises(holdfast.LeaseHeldError, match="app/first"), client.lease(name, timeout=timeout):
+            pytest.fail("the block has run")
+        with pytest.raises(holdfast.LeaseHeldError):
+            asyncio.run(run())
+    assert client.status(name).holder is None
+
+
+def test_a_holder_that_keeps_the_interpreter_busy_keeps_its_lease(client, name):
+    with client.lease(name, duration=5) as lease:
+        # PyDLL keeps the global interpreter lock during the call. The first extension becomes due in this time.
+        ctypes.PyDLL(None).sleep(2)
+        first_end = lease._safe_until
+        while lease._safe_until < first_end + 3:
+            lease.check()
+
+
+@pytest.mark.parametrize("mode", ["silent", "reset"])
+def test_a_time_out_raises_an_error_of_this_package(network, name, mode):
+    network.set(mode)
+    with holdfast.Client(network.file) as client:
+        with pytest.raises(holdfast.UnavailableError), client.lease(name, timeout=1):
+            pytest.fail("the block has run")
+        with pytest.raises(holdfast.UnavailableError):
+            client.status(name, timeout=0.2)
+
+
+def test_a_forced_revoke_reaches_the_event_the_callback_and_the_check(cluster, client, name):
+    called = threading.Event()
+    with pytest.raises(holdfast.LeaseLostError, match="revoked"), client.lease(name, duration=86400) as lease:
+        lease.on_lost(called.set)
+        cluster.admin("lease", "revoke", name, "--force")
+        assert lease.lost.wait() and called.wait() and not lease.is_safe and lease.remaining == 0
+
+
+def test_a_sleeping_task_is_cancelled_before_it_wakes_after_a_long_pause(client, python):
+    process = python("""
+        import asyncio, holdfast, os, signal
+        async def run():
+            async with holdfast.AsyncClient().lease("paused", duration=3):
+                print("held")
+                asyncio.get_running_loop().call_soon(os.kill, os.getpid(), signal.SIGSTOP)
+                await asyncio.sleep(0.5)
+                print("worked")
+        asyncio.run(run())
+        """)
+    assert process.stdout.readline() == "held\n"
+    with client.lease("paused"):
+        process.send_signal(signal.SIGCONT)
+        assert process.stdout.read() == ""
+
+
+@pytest.mark.parametrize("index", range(3))
+def test_one_frozen_controller_ends_no_lease_of_five_seconds(cluster, cleanup, name, index):
+    # Use several clients, so that some are probably connected to the frozen controller.
+    clients = [holdfast.Client(cluster.user_file) for _ in range(6)]
+    leases = [cleanup.enter_context(each.lease(f"{name}-{id(each)}", duration=5)) for each in clients]
+    cluster.controllers[index].send_signal(signal.SIGSTOP)
+    cleanup.callback(cluster.controllers[index].send_signal, signal.SIGCONT)
+    end = leases[-1]._safe_until + 3
+    wait_for("all leases are extended", lambda: all(each.check() or each._safe_until > end for each in leases))
+
+
+def test_a_forked_child_neither_releases_nor_renews_the_lease_of_its_parent(client, python):
+    process = python("""
+        import holdfast, os, sys
+        with holdfast.Client() as client, client.lease("parent", duration=5) as lease:
+            if os.fork() == 0:
+                with client.lease("child"):
+                    sys.exit(lease.is_safe or not lease.lost.is_set())
+            status = os.wait()[1]
+            if os.fork():
+                print(status, client.status("parent").token == lease.token)
+            else:
+                client.status("parent")
+            sys.stdin.read()
+        """)
+    assert process.stdout.readline() == "0 True\n"
+    process.kill()
+    with client.lease("parent", timeout=60):
+        pass
+
+
+def test_a_log_handler_that_blocks_delays_no_extension(client, name, caplog):
+    caplog.set_level(logging.INFO, "holdfast")
+    with caplog.handler.lock, client.lease(name, duration=5) as lease:
+        wait_for_extension(lease)
+
+
+def test_a_lease_is_lost_when_the_task_that_entered_its_block_ends(client, name):
+    async def run():
+        async with contextlib.AsyncExitStack() as stack:
+            lease = await asyncio.create_task(stack.enter_async_context(holdfast.AsyncClient().lease(name)))
+            await asyncio.to_thread(lease.lost.wait)
+
+    with pytest.raises(holdfast.LeaseLostError, match="same task"):
+        asyncio.run(run())
+
+
+def test_a_connection_stays_in_use_if_no_new_one_is_possible(network, name):
+    client = holdfast.Client(network.file)
+    with client.lease(name, duration=5) as lease:
+        network.file.write_text(network.file.read_text().replace('"token": "', '"token": "wrong'))
+        controllers = client._state.controllers
+        client._state._loop.call_soon_threadsafe(controllers.replace, controllers.current, True)
+        wait_for_extension(lease)
+
+
+def test_calls_that_would_not_protect_a_coroutine_are_rejected(client, name):
+    with pytest.raises(TypeError):
+        client.lease(name)(asyncio.sleep)
+    with pytest.raises(TypeError), client.lease(name) as lease:
+        lease.on_lost(asyncio.sleep)
