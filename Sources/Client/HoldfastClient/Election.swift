@@ -48,6 +48,7 @@ public struct Election: Sendable {
     /// ends by itself or the task is cancelled, the program gives up the leadership and this method ends. Outages of the
     /// cluster do not end it. Neither does a rejected token, because `LeaseClient.update` can replace the token.
     ///
+    /// - Parameter lead: the leader's work.
     /// - Parameter onEvent: called on any thread, and must not block. Events of the kind `leader` come from a separate task,
     ///   so they can be late.
     /// - Throws: the error of `lead`, `CancellationError`, or `LeaseClientError` if the request is not valid, the first log-in

@@ -101,6 +101,8 @@ extension LeaseClient {
     /// time, even with the same contender. If the call throws an error, the client withdraws its claim.
     ///
     /// - Parameters:
+    ///   - lease: the lease to hold.
+    ///   - contender: the name, duration and priority of the claim.
     ///   - waiting: how long to wait for the lease. `nil` means no limit. With zero, the call does not wait for another
     ///     holder, and tries for 5 s to reach the cluster.
     ///   - onWait: called on any thread when the reason for waiting has changed. It must not block.

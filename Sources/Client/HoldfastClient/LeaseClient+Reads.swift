@@ -142,9 +142,8 @@ extension LeaseClient {
     /// Waits until a lease is free. Another client can claim it before you do, so be prepared to wait again.
     ///
     /// If you are a candidate for the lease (see `ClaimRequest.priority`), pass your `holder` and `instance`. Then the wait
-    /// also ends when you have got the lease.
+    /// also ends when you have got the lease. Without `timeout`, it has no limit.
     ///
-    /// - Parameter timeout: `nil` to wait without a limit.
     /// - Returns: true if the lease is free. False if no controller has reported this before `timeout` has passed.
     /// - Throws: `LeaseClientError` for errors that waiting cannot fix, or `CancellationError`.
     public func wait(

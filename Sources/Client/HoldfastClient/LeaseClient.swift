@@ -32,6 +32,7 @@ public final class LeaseClient: Sendable {
     /// Creates a client without connecting.
     ///
     /// - Parameters:
+    ///   - configuration: the controllers and the account.
     ///   - logger: receives lost leases as warnings, and changes of the controller as information. `nil` logs nothing.
     ///   - metrics: receives the metrics whose names begin with `holdfast_client_`.
     /// - Throws: `LeaseClientError` with the code `configuration`.

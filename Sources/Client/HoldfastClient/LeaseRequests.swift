@@ -26,7 +26,8 @@ public struct ClaimRequest: Sendable, Hashable {
     /// and keeps it until the granted time has passed. Requires a priority of at least 1. Extensions ignore this value.
     public var requestsHandover = false
     /// A text that other clients can read during the tenure, for example the holder's address. Only the claim that begins
-    /// the tenure sets it. Holder, instance and value can have 510 bytes together, and no control characters.
+    /// the tenure sets it. A later claim with another value is granted with the reason `value-unchanged`.
+    /// Holder, instance and value can have 510 bytes together, and no control characters.
     public var value: String?
     /// Whether the lease lasts as long as the session of `instance`. `duration` is then the duration of the session.
     var isInSession = false

@@ -362,6 +362,7 @@ extension LeaseClient {
     ///   - holder: the name under which the leases are held.
     ///   - duration: how long the leases are held if this client stops without ending the session. From 2 s to 24 h.
     ///   - model: the model that all leases of the session name, if it is not the one in the configuration.
+    ///   - body: claims and uses the leases.
     /// - Throws: the error of `body`, `LeaseClientError` or `CancellationError`. The code is `leaseLost` if the session was
     ///   lost.
     public func withSession<Value: Sendable>(
