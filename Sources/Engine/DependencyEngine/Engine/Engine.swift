@@ -29,7 +29,7 @@ public actor Engine: Service {
     }
 
     /// The version of the engine. Plugins that were built for another version are rejected.
-    public static var version: String { "0.4.0" }
+    public static var version: String { "0.5.0" }
 
     let logger: Logger
     private(set) var metrics: EngineMetrics?
