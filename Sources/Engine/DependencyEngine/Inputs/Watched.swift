@@ -11,7 +11,8 @@ public struct Watched<Value: Sendable>: Sendable {
     /// Changes the value of a `Watched`. A setter can be used from any task.
     public struct Setter: Sendable {
         fileprivate let cell: OutputCell
-        private let lock = Locked(())
+        /// Its value is unused; see `EngineLog.recorderLock`.
+        private let lock = Locked(false)
 
         fileprivate init(cell: OutputCell) {
             self.cell = cell

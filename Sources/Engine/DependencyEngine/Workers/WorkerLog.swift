@@ -12,7 +12,8 @@ final class EngineLog: Sendable {
     /// For a nested engine, its path and a slash. Otherwise empty.
     let pathPrefix: String
     /// Protects the flight recorders (recent log lines) of all workers. One lock is enough, because it is held only for a moment.
-    let recorderLock = Locked(())
+    /// Its value is unused. With `Void`, ThreadSanitizer reports a false race; see `findings/thread-sanitizer-empty-property.sh`.
+    let recorderLock = Locked(false)
 
     init(_ logger: Logger, _ configuration: EngineConfiguration, clock: EngineClock, pathPrefix: String = "") {
         self.pathPrefix = pathPrefix
