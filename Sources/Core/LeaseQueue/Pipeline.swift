@@ -11,7 +11,7 @@ package struct Pipeline: Sendable {
         package let submissions: [Submission]
     }
 
-    private static let mostEntries = 16
+    package static let mostEntries = 16
     /// For each entry in flight, the leader collects operations for this long, because each entry costs messages and a write.
     private static let spacing = Duration.milliseconds(4)
 

@@ -24,7 +24,8 @@ extension Simulation {
         }
         // Choose a random controller for the next attempt.
         self.clients[index].current?.target = self.randomMember()
-        self.sleep(index, self.random.pick(300...1500))
+        // If the cluster is always slow, wait longer. Otherwise, the client gives up before any answer can arrive.
+        self.sleep(index, self.random.pick(300...1500) + 4 * self.options.slowness.commitTime)
     }
 
     private func begin(_ index: Int) {

@@ -45,6 +45,9 @@ package struct Slowness: Sendable {
     var link: UInt64
 
     package init(write: UInt64 = 0, link: UInt64 = 0) { (self.write, self.link) = (write, link) }
+
+    /// The shortest time from a proposal to its commit.
+    var commitTime: UInt64 { self.write + 2 * self.link }
 }
 
 extension Simulation {

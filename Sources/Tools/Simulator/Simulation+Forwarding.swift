@@ -20,8 +20,7 @@ extension Simulation {
     func request(_ controller: SimulatedController, _ sent: SimulatedController.ClientOperation) throws(Violation) {
         // The programs share one account, and the other clients three.
         let account = AccountID(sent.client < self.clients.count ? sent.client % 3 + 1 : 4)
-        let commitTime = self.slowness.write + 2 * self.slowness.link
-        let timeout = Duration.milliseconds(self.random.pick(50...1_500) + 4 * commitTime)
+        let timeout = Duration.milliseconds(self.random.pick(50...1_500) + 4 * self.slowness.commitTime)
         let call = LeaseCall(operations: [sent.operation], account: account, timeout: timeout) {
             [deliveries = controller.deliveries] _, outcomes in
             deliveries.withLock { $0.append(.toClient(sent, outcomes[0])) }

@@ -63,8 +63,9 @@ extension Simulation {
             let state = controller.node?.machine.state, self.leader === controller
         else { return }
         let lag = state.globalTime.milliseconds(until: clock.globalTime(at: self.reading(controller)))
-        let commitTime = self.options.slowness.write + 2 * self.options.slowness.link
-        let slowCommits = 10 * commitTime
+        // If Raft sends only a few entries at a time, a full pipeline takes additional commits.
+        let commits = 10 + Pipeline.mostEntries / self.nodeOptions.core.inFlightEntries
+        let slowCommits = UInt64(commits) * self.options.slowness.commitTime
         guard lag <= 2 * self.tickInterval + 500 + slowCommits else {
             throw Violation("the lease clock lags by \(lag) ms")
         }
