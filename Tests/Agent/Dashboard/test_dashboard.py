@@ -114,6 +114,7 @@ class DashboardTests(unittest.TestCase):
         self.page.click("Leases")
         self.page.expect("red-job")
         self.page.expect("blue", "select")
+        self.page.expect("red", "option:checked")
         self.page.expect("green", is_shown=False)
         self.page.find("option:last-child").click()
         self.page.expect("blue-job")

@@ -124,7 +124,8 @@ export function leasesView(connection, signal, parameters) {
     if (signal.aborted) return
     update($('#view'), card(total == null || models.some(({ name }) => name !== 'controller') ? 'Leases' : `Leases (${number(total)} held)`,
       h('form', { class: 'row', role: 'search', onsubmit: submit },
-        h('select', { hidden: models.length < 2, 'aria-label': 'Model', onchange: event => open({ model: event.target.value }) },
+        // The key makes `update` replace the element. If it moved the options, the browser would select the last one.
+        h('select', { 'data-key': models.length, hidden: models.length < 2, 'aria-label': 'Model', onchange: event => open({ model: event.target.value }) },
           models.map(({ name }) => h('option', { selected: name === model }, name))),
         h('input', { name: 'search', type: 'search', value: search, maxlength: 64, autocapitalize: 'none', 'aria-label': 'Part of a name or holder', placeholder: 'Name or holder' }),
         h('button', { class: 'primary' }, 'Search')),
