@@ -339,10 +339,12 @@ struct Check: ClusterCommand {
     @Option(help: "The expected fencing token.")
     var token: UInt64?
 
+    @OptionGroup var slots: SlotsOption
+
     func execute() async throws -> Int32 {
         let status = try await withClient { client in
             try await client.check(
-                self.options.lease,
+                self.slots.lease(self.options.lease, holder: self.holder, instance: self.instance, client),
                 holder: self.holder,
                 instance: self.instance,
                 token: self.token

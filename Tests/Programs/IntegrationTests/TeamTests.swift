@@ -166,7 +166,8 @@ import Testing
                 for holder in a b; do slot claim $holder --for 1h; done
                 [ $(slot claim c >&2 || echo $?) = 3 ]
                 slot revoke a
-                for command in claim extend; do slot $command b | grep 'reboot#2'; done
+                [ $(slot check a >&2 || echo $?) = 3 ]
+                for command in claim extend check; do slot $command b | grep 'reboot#2'; done
                 slot claim c
                 holdfast lease claim other --slots 64
                 fails holdfast lease claim other --slots 65
