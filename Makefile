@@ -17,6 +17,9 @@ COMPUTING := ^(ConsensusTests|LeasesTests|LeaseQueueTests|LogStoreTests|Simulati
 PROCESSES := ^IntegrationTests[.]
 # The tests with real processes that `make test` runs. `make test-all` also runs the others.
 CLUSTER := $(PROCESSES)(CommandTests|ElectionTests|FailoverTests|PluginServicesTests|SessionTests|TransportTests)
+# The suites that run systemd in every test. They run separately, because Linux can give each of their services as much processor
+# time as all other tests get together (see "The autogroup feature" in sched(7)). The other tests would then lose leases.
+SYSTEMD := $(PROCESSES)(AgentTests|PackageTests|PackagedPluginTests|SystemdLibraryTests)
 LONG_SIMULATIONS := ^SimulationTests[.](LibraftWorkaroundTests|SabotageTests|ClusterTests/coverage)
 # Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
@@ -111,7 +114,8 @@ test-processes: build-tests
 	swift build --product generate-manual
 	@Scripts/test-alerts
 	@Scripts/install-juju-clients
-	swift test --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)'
+	swift test --skip-build --filter '$(SYSTEMD)'
+	$(FEW_AT_ONCE) swift test --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)' --skip '$(SYSTEMD)'
 
 test-python: build-tests
 	@Scripts/install-python-client

@@ -73,7 +73,10 @@ extension TestCluster {
             }
         }
         defer { session.cancel() }
-        var held = try #require(await granted.first { _ in true })
+        guard var held = await granted.first(where: { _ in true }) else {
+            print("the log of controller 1 ends with:", self.log(1).suffix(3_000))
+            return try await session.value
+        }
         for number in 0..<singles { held.append(try await client.hold(Lease("single-\(number)"))) }
         let claims = Task {
             var (last, longest) = (ContinuousClock.now, Duration.zero)
