@@ -5,6 +5,7 @@ struct RecordedEvent: Codable, Sendable, Hashable {
     enum Kind: String, Codable, Sendable, Hashable {
         case run, timers, drain, shutdown, cancel, update, fail, ended, waits, warns
         case bounce, park, resume, uninstall
+        case settingsChanged = "settings-changed"
         case startReturned = "start-returned"
         case signalledReady = "signalled-ready"
         case finishedDraining = "finished-draining"
@@ -53,6 +54,7 @@ extension RecordedEvent {
             self.kind =
                 switch request {
                 case .bounce: .bounce
+                case .settingsChanged: .settingsChanged
                 case .park: .park
                 case .resume: .resume
                 case .uninstall: .uninstall

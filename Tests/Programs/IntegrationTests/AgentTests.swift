@@ -27,6 +27,7 @@ import Testing
             echo '{"greeting": "hi"}' >/etc/shop.json
             systemctl reload shop
             logged 'greeting with hi' WORKER=tenants/web
+            logged 'its settings changed' EVENT=bounced WORKER=tenants/web
             shop engine report | grep 'database  *ready  *1 '
             echo '{"greeting": 1}' >/etc/shop.json
             fails systemctl reload shop

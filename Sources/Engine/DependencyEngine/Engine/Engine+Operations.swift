@@ -146,7 +146,7 @@ extension Engine {
                 self.machine.nodes[id].manifold != nil,
                 self.machine.nodes[id].generation == generation, self.machine.nodes[id].hold != .parkedOnRequest
             else { return nil }
-            self.process(.request(self.machine.nodes[id].isRunning ? .bounce : .resume, id))
+            self.process(.request(self.machine.nodes[id].isRunning ? .settingsChanged : .resume, id))
             return self.workerLog.pathPrefix + name
         }
     }

@@ -63,7 +63,7 @@ public struct EngineEvent: Sendable, Hashable {
     public var retryIn: Duration?
     /// The state of the engine when the event occurred. For an event of the engine, this is the new state.
     public var engineState: EngineState
-    /// Whether the worker has stopped because of `Engine.bounce` or a changed input.
+    /// Whether the worker has stopped because of `Engine.bounce`, changed settings or a changed input.
     var isBounce = false
 }
 

@@ -72,6 +72,7 @@ extension EngineMachine {
 
         // Requests change whether the manifold may start. All except `resume` also move it from `running` to `stopping`.
         case (_, .request(.bounce)): self.bounce(id)
+        case (_, .request(.settingsChanged)): self.requestStop(id, .settingsChanged)
         case (_, .request(.park)): self.park(id)
         case (_, .request(.resume)): self.resume(id)
         case (_, .request(.uninstall)): self.uninstall(id)

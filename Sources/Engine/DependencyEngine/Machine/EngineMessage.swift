@@ -39,6 +39,7 @@ package enum WorkerMessage: Sendable {
 /// A request to change the state of one manifold. The methods of `Engine` with the same names send these requests.
 package enum OperatorRequest: String, Sendable, Codable {
     case bounce, park, resume, uninstall
+    case settingsChanged = "settings-changed"
 }
 
 package enum ShutdownKind: Sendable, Hashable {

@@ -145,6 +145,7 @@ struct FailureRecord: Sendable {
 enum StopReason: Sendable, Hashable {
     case bounceRequested
     case bounceRequestedByWorker
+    case settingsChanged
     case inputStopped(ManifoldID)
     case optionalInputsChanged
     case failed
