@@ -247,4 +247,13 @@ import Testing
         rig.advance(.seconds(100))
         #expect(rig.outcome == .fatal(rig.id("c"), "broken"))
     }
+
+    @Test("a fatal error that a caller reports for a stopping worker ends the engine")
+    func reportedWhileStopping() throws {
+        var rig = try self.chain()
+        rig.send(.request(.bounce, rig.id("c")))
+        rig.send(.fail(rig.id("c"), MachineFailure(Verdict.fatal(Broken()))))
+        rig.advance(.seconds(100))
+        #expect(rig.outcome == .fatal(rig.id("c"), "broken"))
+    }
 }

@@ -78,6 +78,7 @@ extension EngineMachine {
         case (_, .request(.uninstall)): self.uninstall(id)
 
         // The state stays the same.
+        case (.stopping, .fail(let failure)): self.endIfFatal(id, failure)
         case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
         case (_, .worker(.warns(let problem))): self.report(.warning, id, reason: problem)
         case (_, .worker), (_, .fail), (.running(.ready), .timeout): break
