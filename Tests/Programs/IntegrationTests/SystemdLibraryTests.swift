@@ -110,7 +110,9 @@ import Testing
             dropped=$(send flood)
             kill -CONT $journald
             [ $dropped -le $((20000 - 8192)) ]
-            logged "^$dropped log lines were dropped"
+            # If the writer's thread wakes up late, it reports the dropped lines in two parts.
+            reported() { journalctl -o cat | awk '/log lines were dropped/ { sum += $1 } END { print sum + 0 }'; }
+            await '[ $(reported) = $dropped ]'
             await '[ $(journalctl -o cat MESSAGE=flood | wc -l) = $((20000 - dropped)) ]'
             rm /run/systemd/journal/socket
             echo 'MESSAGE=libsystemd reports success' | logger --journald
