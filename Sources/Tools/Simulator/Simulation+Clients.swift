@@ -122,6 +122,8 @@ extension Simulation {
             self.sleep(index, self.random.pick(20...400))
         case .never:
             self.clients[index].current?.rejections += 1
+            // Half of the clients rely on the first rejection, so the operation must not be applied later.
+            if index % 2 == 1, current.attempts == 1 { return try self.giveUp(index) }
             self.sleep(index, self.random.pick(20...150))
         case .unknown: self.sleep(index, self.random.pick(20...150))
         }

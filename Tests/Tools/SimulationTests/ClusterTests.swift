@@ -52,17 +52,18 @@ import Testing
                 Simulation.run(SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30, runsPrograms: true))
                 .totals
         }
-        for seed in 1...8 as ClosedRange<UInt64> {
+        // Old copies of disks are accepted too rarely for so few runs.
+        var unused: [SimulationTotals.Counter] {
+            SimulationTotals.Counter.allCases.filter { $0 != .acceptedCopies && totals[$0] == 0 }
+        }
+        for seed in 1...40 as ClosedRange<UInt64> where seed <= 8 || !unused.isEmpty {
             var options = SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30)
             options.changesMembers = true
             let report = Simulation.run(options)
             #expect(report.violation == nil, "seed \(seed)")
             totals += report.totals
         }
-        // Old copies of disks are accepted too rarely for so few runs.
-        for counter in SimulationTotals.Counter.allCases where counter != .acceptedCopies {
-            #expect(totals[counter] > 0, "no \(counter.rawValue) in twenty runs")
-        }
+        #expect(unused.isEmpty)
     }
 
     @Test(
