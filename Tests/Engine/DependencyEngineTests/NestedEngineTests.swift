@@ -267,3 +267,17 @@ private func counting(_ resource: Resource<String>) -> Manifold {
         #expect(hasty.take() == ["retract a", "stop a", "cancel a"])
     }
 }
+
+@Test("a wait for a path includes each engine on that path", .timeLimit(.minutes(1)))
+func waitForEachLevel() async throws {
+    try await withEngine([]) { engine, _ in
+        try await engine.install([.nested("tenants") {}])
+        let tenants = try await engine.value(of: Resource<Engine>("tenants"))
+        try await tenants.install([.nested("shop", until: ["database"]) {}])
+        try await tenants.settled()
+        let error = await #expect(throws: EngineError.self) {
+            try await engine.ready(["tenants/shop/database"], within: .zero)
+        }
+        guard case .notReady(manifold: "shop", _) = error else { throw try #require(error) }
+    }
+}

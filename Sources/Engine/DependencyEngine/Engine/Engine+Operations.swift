@@ -74,6 +74,7 @@ extension Engine {
     public func resume<Value>(_ resource: Resource<Value>) throws(EngineError) { try self.resume(resource.name) }
 
     /// Treats a running manifold as if its worker had thrown `error`. Does nothing if the manifold does not run.
+    /// If the worker is already stopping, only a fatal error has an effect.
     ///
     /// The error is classified like an error of the worker (see `Manifold.classifying(_:)`), which may take some time.
     /// If the manifold restarts in the meantime, the new worker is not affected.
@@ -232,7 +233,9 @@ extension Engine {
         let own = names.map { self.split($0).map { self.machine.nodes[$0.parent].name } ?? $0 }
         try await self.wait(for: .ready(own), within: limit, failsEarly: true)
         for (path, parent) in zip(names, own) where path != parent {
-            let (engine, name, _) = self.resolve(path)
+            // Descend only one level, because a deeper engine may not have installed its manifolds yet.
+            let inner = self.split(path).flatMap { parent, rest in self.nested[parent].map { ($0, rest) } }
+            let (engine, name) = inner ?? (self, path)
             try await engine.ready([name], within: limit.map { $0 - (self.clock.elapsed - start) })
         }
     }
