@@ -89,7 +89,8 @@ extension RandomWorld {
     mutating func sendRandomRequest() throws {
         let id = Int.random(in: self.machine.nodes.indices, using: &self.random)
         switch Int.random(in: 0..<10, using: &self.random) {
-        case 0, 1: self.send(.request(.bounce, id))
+        case 0: self.send(.request(.bounce, id))
+        case 1: self.send(.request(.settingsChanged, id))
         case 2: self.send(.request(.park, id))
         case 3, 4: self.send(.request(.resume, id))
         case 5: self.injectFailure(id)
