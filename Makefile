@@ -123,7 +123,7 @@ test-python: build-tests
 		&& mypy --strict --cache-dir /dev/null holdfast && pytest -p no:cacheprovider
 
 test-browser: build-tests
-	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Agent/Dashboard
+	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Controller/Dashboard
 
 test-simulations: build-tests
 	swift test --skip-build --filter '$(LONG_SIMULATIONS)'
@@ -169,11 +169,11 @@ bench-blocked: setup
 
 # Measures claims with ten open pages of the dashboard, and with none.
 bench-dashboard: build
-	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Agent/Dashboard/benchmark.py
+	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Controller/Dashboard/benchmark.py
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.
 screenshots: build
-	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Agent/Dashboard/screenshots.py
+	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Controller/Dashboard/screenshots.py
 
 # Measures claims while hostile clients put the highest possible load on the API.
 bench-api: build

@@ -7,19 +7,19 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("InternalImportsByDefault"),
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
     // Packages that use only the engine disable this trait. New warnings of a compiler then do not break their build.
-    .treatAllWarnings(as: .error, .when(traits: ["Agent"])),
+    .treatAllWarnings(as: .error, .when(traits: ["Controller"])),
 ]
 
 // MARK: Dependencies by the name of their product
 
 /// A product that the engine does not need. SwiftPM does not download its package if the trait is disabled.
-func agentProduct(_ name: String, _ package: String, trait: String = "Agent") -> Target.Dependency {
+func agentProduct(_ name: String, _ package: String, trait: String = "Controller") -> Target.Dependency {
     .product(name: name, package: package, condition: .when(traits: [trait]))
 }
 
 /// A system library that only the agent needs. SwiftPM does not search for it if the trait is disabled.
 func agentSystemLibrary(_ name: String) -> Target.Dependency {
-    .target(name: name, condition: .when(traits: ["Agent"]))
+    .target(name: name, condition: .when(traits: ["Controller"]))
 }
 
 let argumentParser = agentProduct("ArgumentParser", "swift-argument-parser", trait: "EngineAgent")
@@ -100,7 +100,7 @@ let package = Package(
         .library(name: "EngineAgent", targets: ["EngineAgent", "AgentCommands", "DependencyEngine", "ProcessWorkers"]),
         .library(name: "ProcessWorkers", targets: ["ProcessWorkers"]),
         .library(name: "EnginePlugins", targets: ["EnginePlugins"]),
-        .library(name: "AgentServices", targets: ["AgentServices"]),
+        .library(name: "ControllerServices", targets: ["ControllerServices"]),
         .library(name: "Systemd", targets: ["Systemd"]),
         .library(name: "HoldfastClient", targets: ["HoldfastClient"]),
         .library(name: "HoldfastLeadership", targets: ["HoldfastLeadership"]),
@@ -109,9 +109,9 @@ let package = Package(
         .executable(name: "leaseclaimer", targets: ["leaseclaimer"]),
     ],
     traits: [
-        .default(enabledTraits: ["Agent"]),
+        .default(enabledTraits: ["Controller"]),
         .trait(
-            name: "Agent",
+            name: "Controller",
             description: "The controller holdfastd and its client library.",
             enabledTraits: ["EngineAgent"]
         ),
@@ -220,15 +220,15 @@ let package = Package(
         ),
         library("Sources/Client/HoldfastLeadership", ["DependencyEngine", "HoldfastClient"]),
 
-        // Agent
-        library("Sources/Agent/LogStore", ["CFileIdentity", "Checksum", "Consensus", sqlite]),
-        library("Sources/Agent/ClusterIdentity", [nioSSL, openSSL]),
+        // Controller
+        library("Sources/Controller/LogStore", ["CFileIdentity", "Checksum", "Consensus", sqlite]),
+        library("Sources/Controller/ClusterIdentity", [nioSSL, openSSL]),
         library(
-            "Sources/Agent/PeerLink",
+            "Sources/Controller/PeerLink",
             ["Checksum", "ClusterIdentity", "JSON", "RPC", logging, nioCore, nioPosix, nioSSL]
         ),
         library(
-            "Sources/Agent/HoldfastResources",
+            "Sources/Controller/HoldfastResources",
             [
                 "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding", "LeaseQueue", "Leases", "PeerLink",
                 nioCore,
@@ -237,18 +237,18 @@ let package = Package(
         .target(
             name: "Dashboard",
             dependencies: ["Utilities"],
-            path: "Sources/Agent/Dashboard",
+            path: "Sources/Controller/Dashboard",
             resources: [
                 "index.html", "style.css", "icon.svg", "operations.md", "app.js", "api.js", "dom.js", "cluster.js",
                 "leases.js", "workers.js", "openapi.yaml",
             ].map { .embedInCode("Page/\($0)") },
             swiftSettings: settings
         ),
-        library("Sources/Agent/AgentServices", ["DependencyEngine", metrics]),
+        library("Sources/Controller/ControllerServices", ["DependencyEngine", metrics]),
         library(
-            "Sources/Agent/HoldfastAgent",
+            "Sources/Controller/HoldfastController",
             [
-                "AgentServices", "APIServerManifold", "ClusterIdentity", "Consensus", "DataDirectoryManifold",
+                "ControllerServices", "APIServerManifold", "ClusterIdentity", "Consensus", "DataDirectoryManifold",
                 "DependencyEngine",
                 "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
                 "HoldfastClient",
@@ -293,7 +293,7 @@ let package = Package(
             [
                 "ClusterIdentity", "CommandLineSupport", "CProcess", "EngineAgent", "DependencyEngine",
                 "DependencyEngineTools", "EnginePlugins",
-                "HoldfastAgent",
+                "HoldfastController",
                 argumentParser, lifecycle, logging,
             ],
             // Plugins share the agent's engine, and know the build they fit by its id.
@@ -337,7 +337,7 @@ let package = Package(
             dependencies: [
                 // Programs that the benchmarks start.
                 "holdfastd", "holdfast", "leaseclaimer",
-                "HoldfastResources", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastAgent",
+                "HoldfastResources", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastController",
                 "HoldfastClient",
                 "LeaseQueue", "Leases", "LoadReport", "LogStore", "MetricsClient", "PeerLink", "Prometheus", "JSON",
                 "RPC",
@@ -391,18 +391,18 @@ let package = Package(
         ),
         tests("Tests/Core/ConsensusTests", ["Consensus", "Simulator", raft]),
 
-        // Tests: Agent
+        // Tests: Controller
         library(
-            "Tests/Agent/PeerTesting",
+            "Tests/Controller/PeerTesting",
             [
                 "ClusterIdentity", "HoldfastResources", "PeerLink", "JSON", "RPC", logging, nioCore, nioHTTP1,
                 nioPosix,
             ]
         ),
-        tests("Tests/Agent/LogStoreTests", ["LogStore", "Consensus"]),
-        tests("Tests/Agent/ClusterIdentityTests", ["ClusterIdentity", nioSSL]),
+        tests("Tests/Controller/LogStoreTests", ["LogStore", "Consensus"]),
+        tests("Tests/Controller/ClusterIdentityTests", ["ClusterIdentity", nioSSL]),
         tests(
-            "Tests/Agent/PeerLinkTests",
+            "Tests/Controller/PeerLinkTests",
             ["PeerLink", "ClusterIdentity", "PeerTesting", nioCore, nioEmbedded, nioPosix]
         ),
 
@@ -447,8 +447,8 @@ let package = Package(
         tests(
             "Tests/Programs/IntegrationTests",
             [
-                "AgentServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine", "EnginePlugins",
-                "HoldfastAgent",
+                "ControllerServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine", "EnginePlugins",
+                "HoldfastController",
                 "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "MetricsClient", "Prometheus", "JSON",
                 "RPC",
                 logging,

@@ -16,7 +16,7 @@ package struct APIServerOptions: Sendable {
     /// agent use them too.
     package var group: any EventLoopGroup
     package var engine: any EngineAccess
-    /// The agent's version, which clients receive when they log in or request the status.
+    /// The controller's version, which clients receive when they log in or request the status.
     package var version: String
     /// Whether operators may make workers fail on purpose. Not for production.
     package var faultInjection = false

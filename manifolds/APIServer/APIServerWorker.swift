@@ -8,7 +8,7 @@ import PeerLink
 import RPC
 import Utilities
 
-/// Serves the agent's ports: JSON-RPC for clients, connections of other controllers, the health check and metrics.
+/// Serves the controller's ports: JSON-RPC for clients, connections of other controllers, the health check and metrics.
 ///
 /// Connections stay open while Raft or the lease manager are not running. Most calls that need these workers wait for
 /// them until the time-out of the call.

@@ -5,7 +5,7 @@ import Leases
 import RPC
 import Utilities
 
-/// The parts of the agent that the API methods use. The workers behind the `Deferred` handles may stop and start while
+/// The parts of the controller that the API methods use. The workers behind the `Deferred` handles may stop and start while
 /// client connections stay open.
 final class APIServices: Sendable {
     let currentIdentity: CurrentIdentity
@@ -18,7 +18,7 @@ final class APIServices: Sendable {
     let engine: any EngineAccess
     /// Whether operators may make workers fail on purpose.
     let faultInjection: Bool
-    /// The agent's version, which clients receive when they log in or request the status.
+    /// The controller's version, which clients receive when they log in or request the status.
     let version: String
     let accounts: AccountDirectory
     let audit: AuditLog

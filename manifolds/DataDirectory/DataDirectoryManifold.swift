@@ -11,7 +11,7 @@ import LogStore
 #endif
 
 extension Manifold {
-    /// Provides the agent's data directory, and locks it so that no second agent can use it.
+    /// Provides the controller's data directory, and locks it so that no second agent can use it.
     ///
     /// The worker waits while the directory is missing, is not writable, or is in use. Its file system may not be mounted yet,
     /// or the previous agent may still be stopping. The engine shuts down if the Raft log was copied; see `LogOrigin`.

@@ -9,7 +9,7 @@ extension Manifold {
     ///
     /// - Parameters:
     ///   - registry: contains the metrics of the engine and of plugins. The worker adds all other metrics.
-    ///   - version: the agent's version.
+    ///   - version: the controller's version.
     package static func metrics(registry: MetricRegistry, version: String) -> Manifold {
         Manifold(
             .metrics,

@@ -1,4 +1,4 @@
-import AgentServices
+import ControllerServices
 import DependencyEngine
 import EnginePlugins
 

@@ -7,7 +7,7 @@ import DependencyEngineTools
 import EngineAgent
 import FoundationEssentials
 import Glibc
-import HoldfastAgent
+import HoldfastController
 import Logging
 import Utilities
 
@@ -64,7 +64,7 @@ struct CheckCommand: AsyncParsableCommand {
 
     @concurrent func run() async throws {
         do {
-            var configuration = try AgentConfiguration.load(path: self.config)
+            var configuration = try ControllerConfiguration.load(path: self.config)
             try configuration.tls.check()
             if self.data { print(try configuration.checkData()) }
             guard configuration.pluginDirectory != nil else { return }
@@ -155,7 +155,7 @@ struct SalvageCommand: ParsableCommand {
 
     func run() throws {
         umask(0o077)
-        do { print(try AgentConfiguration.load(path: self.config).salvageData(to: self.file)) } catch {
+        do { print(try ControllerConfiguration.load(path: self.config).salvageData(to: self.file)) } catch {
             Terminal.printError("\(error)")
             throw ExitCode(1)
         }
@@ -176,7 +176,7 @@ struct AdoptCommand: ParsableCommand {
     var config: String
 
     func run() throws {
-        do { try AgentConfiguration.load(path: self.config).adoptDataDirectory() } catch {
+        do { try ControllerConfiguration.load(path: self.config).adoptDataDirectory() } catch {
             Terminal.printError("\(error)")
             throw ExitCode(1)
         }
@@ -269,8 +269,8 @@ struct ManifoldsCommand: AsyncParsableCommand {
         }
         do {
             let configuration =
-                try self.config.map { try AgentConfiguration.load(path: $0) }
-                ?? AgentConfiguration(dataDirectory: ".", listen: HostAndPort("localhost:17070"))
+                try self.config.map { try ControllerConfiguration.load(path: $0) }
+                ?? ControllerConfiguration(dataDirectory: ".", listen: HostAndPort("localhost:17070"))
             let logger = Logger(label: "holdfastd") { StreamLogHandler.standardError(label: $0) }
             print(try await ControllerAgent(configuration: configuration, logger: logger).engine.graph(format))
         } catch let error as ConfigurationError {

@@ -157,7 +157,7 @@ private let third = Leader(id: 3, address: "controller-3:17070")
         for (leader, follower) in [(links[0], links[1]), (links[1], links[0])] {
             let operations = FakeOperations()
             let receiver = RunningWorker(
-                LeaseReceiver(
+                RaftForwarder(
                     routes: LeaseTransportKind.allCases.map { LeaseRoute($0, sending: .responses, over: leader) },
                     raft: FakeRaft(id: leader.local, leader: leader.local),
                     operations: operations,

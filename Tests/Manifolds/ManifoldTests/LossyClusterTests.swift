@@ -51,7 +51,7 @@ private final class ApplyingConsumer: OperationConsumer {
         let route = TestRoute { random.withLock { $0.nextUnit() < 0.3 } }
         let operations = OperationHubWorker(clock: clock)
         operations.attach(ApplyingConsumer(operations: operations, raft: leader, clock: clock))
-        let receiver = LeaseReceiver(routes: [route.leader], raft: leader, operations: operations, clock: clock)
+        let receiver = RaftForwarder(routes: [route.leader], raft: leader, operations: operations, clock: clock)
         let transport = LeaseTransportWorker(kind: .pubsub, route: route.follower, clock: clock)
         let manager = LeaseManagerWorker(
             operations: FakeOperations(),

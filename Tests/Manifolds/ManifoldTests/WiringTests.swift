@@ -33,7 +33,7 @@ import Testing
 
     private static var tested: [Manifold] {
         [
-            .operationHub(), .peerLinks(), .leaderFlag(), .globalClockUpdater(), .leaseReceiver(), .leaseManager(),
+            .operationHub(), .peerLinks(), .leaderFlag(), .globalClockUpdater(), .raftForwarder(), .leaseManager(),
             .leaseTransport(),
         ]
     }

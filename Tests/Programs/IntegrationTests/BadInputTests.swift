@@ -1,7 +1,7 @@
 import ClusterIdentity
 import EngineAgent
 import Foundation
-import HoldfastAgent
+import HoldfastController
 import TestSupport
 import Testing
 
@@ -121,7 +121,7 @@ import Testing
         defer { try? FileManager.default.removeItem(atPath: path) }
         try text.write(toFile: path, atomically: true, encoding: .utf8)
         do throws(ConfigurationError) {
-            _ = try AgentConfiguration.load(path: path)
+            _ = try ControllerConfiguration.load(path: path)
             Issue.record("the configuration was accepted")
         } catch {
             #expect(error.description.contains(named))
@@ -133,7 +133,7 @@ import Testing
         let path = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString).json"
         defer { try? FileManager.default.removeItem(atPath: path) }
         try Data(repeating: 32, count: 2 << 20).write(to: URL(fileURLWithPath: path))
-        #expect(throws: ConfigurationError.self) { try AgentConfiguration.load(path: path) }
+        #expect(throws: ConfigurationError.self) { try ControllerConfiguration.load(path: path) }
     }
 
     @Test("bootstrap does not overwrite an existing cluster")

@@ -3,15 +3,15 @@ import ClusterIdentity
 import EngineAgent
 import EnginePlugins
 import Foundation
-import HoldfastAgent
+import HoldfastController
 import HoldfastResources
 import Logging
 import Testing
 import Utilities
 
 @Suite struct ConfigurationReloadTests {
-    private func running() throws -> AgentConfiguration {
-        AgentConfiguration(dataDirectory: "/d", listen: try HostAndPort("localhost:17070"))
+    private func running() throws -> ControllerConfiguration {
+        ControllerConfiguration(dataDirectory: "/d", listen: try HostAndPort("localhost:17070"))
     }
 
     @Test("a reload applies the transport, the log level and the settings of plugins")
@@ -39,7 +39,7 @@ import Utilities
 
     @Test("a reload reports every changed setting by its name in the file")
     func names() throws {
-        var file = AgentConfiguration(dataDirectory: "/e", listen: try HostAndPort("localhost:17071"))
+        var file = ControllerConfiguration(dataDirectory: "/e", listen: try HostAndPort("localhost:17071"))
         file.logLevel = .debug
         file.leaseTransport = .pubsub
         file.faultInjection = true
@@ -66,7 +66,7 @@ import Utilities
         defer { try? FileManager.default.removeItem(atPath: path) }
         let text = #"{"data-directory": "d", "listen": "localhost:17070", "lease-transport": "pigeon"}"#
         try Data(text.utf8).write(to: URL(fileURLWithPath: path))
-        let error = #expect(throws: ConfigurationError.self) { try AgentConfiguration.load(path: path) }
+        let error = #expect(throws: ConfigurationError.self) { try ControllerConfiguration.load(path: path) }
         #expect(error?.description.hasSuffix("\"lease-transport\" must be one of api, pubsub") == true)
     }
 }

@@ -1,4 +1,4 @@
-import AgentServices
+import ControllerServices
 import ClusterIdentity
 import CoreMetrics
 import DependencyEngine
@@ -9,7 +9,7 @@ import Prometheus
 import Testing
 import Utilities
 
-@testable import HoldfastAgent
+@testable import HoldfastController
 
 /// Tests what plugins can need from the agent. A complete agent runs in this process, but without a plugin: the test
 /// itself installs a manifold that needs these resources.
@@ -27,7 +27,7 @@ import Utilities
         let directory = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString)"
         defer { try? FileManager.default.removeItem(atPath: directory) }
         try Bootstrap(directory: directory, controllers: [.init(id: 1, address: "127.0.0.1:1")]).write()
-        var configuration = try AgentConfiguration.load(path: "\(directory)/1/holdfastd.json")
+        var configuration = try ControllerConfiguration.load(path: "\(directory)/1/holdfastd.json")
         configuration.listen = HostAndPort(host: "127.0.0.1", port: 0)
         let agent = try await ControllerAgent(configuration: configuration, logger: Self.silent)
         let registry = MetricRegistry(prefix: "test_")
@@ -55,7 +55,7 @@ import Utilities
             let first = try await leases.withLease("db", holder: "a", for: .seconds(600), waiting: nil) { token in
                 let held = try await leases.list(prefix: "d")
                 #expect(held.map(\.holder) == ["a"])
-                let error = await #expect(throws: AgentServiceError.self) {
+                let error = await #expect(throws: ControllerServiceError.self) {
                     try await leases.withLease("db", holder: "b", for: .seconds(600), waiting: .zero) { _ in }
                 }
                 #expect(error?.code == .leaseHeld)
@@ -71,7 +71,7 @@ import Utilities
     func lost() async throws {
         try await self.withAgent { services, _ in
             let cluster = try #require(services.leases as? PluginLeases)
-            let error = await #expect(throws: AgentServiceError.self) {
+            let error = await #expect(throws: ControllerServiceError.self) {
                 try await services.leases.withLease("db", holder: "a", for: .seconds(2), waiting: nil) { _ in
                     // An operator revokes the lease.
                     _ = try await cluster.revoke(RevokeRequest("db", force: true), timeout: .seconds(60))
@@ -88,7 +88,7 @@ import Utilities
         try await self.withAgent { services, _ in
             let long = String(repeating: "x", count: 513)
             for (name, duration) in [(long, Duration.seconds(30)), ("", .seconds(30)), ("db", .seconds(1))] {
-                let error = await #expect(throws: AgentServiceError.self) {
+                let error = await #expect(throws: ControllerServiceError.self) {
                     try await services.leases.withLease(name, holder: "a", for: duration, waiting: nil) { _ in }
                 }
                 #expect(error?.code == .notValid)
@@ -123,10 +123,10 @@ import Utilities
             try services.topics.publish([2], on: "news")
             var received = messages.makeAsyncIterator()
             #expect(await received.next() == TopicMessage(bytes: [2], publisher: 1))
-            #expect(throws: AgentServiceError.self) {
+            #expect(throws: ControllerServiceError.self) {
                 try services.topics.publish(Array(repeating: 0, count: 65_537), on: "news")
             }
-            #expect(throws: AgentServiceError.self) { try services.topics.messages(on: "") }
+            #expect(throws: ControllerServiceError.self) { try services.topics.messages(on: "") }
             #expect(String(decoding: registry.text(), as: UTF8.self).contains("test_starts_total 1\n"))
         }
     }

@@ -1,6 +1,6 @@
 import ClusterIdentity
 import Foundation
-import HoldfastAgent
+import HoldfastController
 import JSON
 import RPC
 import TestSupport
@@ -21,7 +21,7 @@ import Testing
         }
         let page = try Project.text("docs/operations.md") + Project.text("docs/api.md")
         #expect(
-            (alerts + JournalEvents.messageIDs.keys + AgentConfiguration.keys).filter { !page.contains("`\($0)`") }
+            (alerts + JournalEvents.messageIDs.keys + ControllerConfiguration.keys).filter { !page.contains("`\($0)`") }
                 == []
         )
     }

@@ -1,6 +1,6 @@
 import ClusterIdentity
 import Foundation
-import HoldfastAgent
+import HoldfastController
 import HoldfastClient
 import JSON
 import MetricsClient

@@ -59,7 +59,7 @@ import Testing
         let leader = try await cluster.leader()
         let follower = try #require(cluster.controllers.first { $0.id != leader }?.id)
         let client = try await cluster.connect(follower)
-        let others = ["raft", "lease-manager", "apiserver", "peer-links", "operation-hub", "lease-receiver"]
+        let others = ["raft", "lease-manager", "apiserver", "peer-links", "operation-hub", "raft-forwarder"]
         var before: [String: Int64] = [:]
         for worker in others { before[worker] = try await client.startCount(of: worker) }
         var starts = try await client.startCount(of: "lease-transport")

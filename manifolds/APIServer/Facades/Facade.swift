@@ -91,7 +91,7 @@ struct FacadeCall: Sendable {
     /// This token is cancelled when the connection closes or the server stops.
     let waitCancellation: CancellationToken
     let eventLoop: any EventLoop
-    /// Call this when the client calls `Pinger.Ping`. The connection of an agent is closed if the agent does not ping
+    /// Call this when the client calls `Pinger.Ping`. The connection of an agent is closed if the controller does not ping
     /// regularly.
     let pinged: @Sendable () -> Void
 

@@ -2,7 +2,7 @@ package import ClusterIdentity
 package import DependencyEngine
 package import PeerLink
 
-// The resources that the agent's workers provide and require.
+// The resources that the controller's workers provide and require.
 
 extension Input where Self == Resource<DataDirectory> {
     package static var dataDirectory: Self { .init("data-directory") }

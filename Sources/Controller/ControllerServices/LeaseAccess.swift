@@ -17,7 +17,7 @@ public protocol LeaseAccess: Sendable {
     ///     only once.
     ///   - body: receives the fencing token, which is larger for each new holder. Send it with each request to the
     ///     resource that the lease protects, so that the resource can reject requests of earlier holders.
-    /// - Throws: the error of `body`, `AgentServiceError`, or `CancellationError`.
+    /// - Throws: the error of `body`, `ControllerServiceError`, or `CancellationError`.
     func withLease<Value: Sendable>(
         _ name: String,
         holder: String,
@@ -29,13 +29,13 @@ public protocol LeaseAccess: Sendable {
     /// Returns all held leases whose names begin with `prefix`, sorted by name. The result includes all changes that
     /// were complete before the call.
     ///
-    /// - Throws: `AgentServiceError`, also if there are more than 10,000 such leases.
+    /// - Throws: `ControllerServiceError`, also if there are more than 10,000 such leases.
     func list(prefix: String) async throws -> [LeaseStatus]
 
     /// Calls `body` with the same list as `list(prefix:)`, first immediately, and then whenever a holder has changed.
     /// If there are several changes while `body` is running, it is called only once for all of them.
     ///
-    /// - Throws: the error of `body`, `AgentServiceError`, or `CancellationError`.
+    /// - Throws: the error of `body`, `ControllerServiceError`, or `CancellationError`.
     func watch(prefix: String, _ body: ([LeaseStatus]) async throws -> Void) async throws
 }
 

@@ -1,7 +1,7 @@
 package import FoundationEssentials
 import Glibc
 
-/// The files of one controller's identity. `holdfastd bootstrap` writes them, and the agent reads them.
+/// The files of one controller's identity. `holdfastd bootstrap` writes them, and the controller reads them.
 package struct IdentityFiles: Sendable, Hashable {
     package var directory: String
 

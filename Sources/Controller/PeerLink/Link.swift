@@ -13,7 +13,7 @@ import Utilities
 /// next retry.
 final class Link: Sendable {
     private struct State {
-        var outbox = Outbox()
+        var sendQueue = SendQueue()
         /// The connection in use. It is set when both controllers have sent a correct first message (`PeerHello`).
         var channel: (any Channel)?
         var version: UInt16 = 0
@@ -113,7 +113,7 @@ final class Link: Sendable {
         let (isClosed, older, dropped) = self.state.withLock { state in
             guard !state.isClosed else { return (true, nil as (any Channel)?, [] as [OutgoingMessage]) }
             let older = state.channel
-            let dropped = older == nil ? [] : state.outbox.disconnect()
+            let dropped = older == nil ? [] : state.sendQueue.disconnect()
             state.channel = channel
             state.version = version
             state.connections += 1
@@ -150,7 +150,7 @@ final class Link: Sendable {
                 let delay = state.probes > 0 ? .milliseconds(10) : state.backoff.next()
                 state.retry = self.eventLoop.scheduleTask(in: TimeAmount(delay)) { self.connect() }
             }
-            return (state.outbox.disconnect(), isRelevant && isNew && !state.isClosed ? .warning : .debug)
+            return (state.sendQueue.disconnect(), isRelevant && isNew && !state.isClosed ? .warning : .debug)
         }
         for message in dropped { message.completion?(false) }
         if let level { self.logger.log(level: level, "\(reason)", metadata: self.metadata) }
@@ -180,7 +180,7 @@ final class Link: Sendable {
     /// Queues a message, or returns false if it was dropped.
     func send(_ message: OutgoingMessage, on stream: PeerStream) -> Bool {
         let (isQueued, idle) = self.state.withLock { state -> (Bool, (any Channel)?) in
-            guard state.outbox.append(message, on: stream, isConnected: state.channel != nil) else {
+            guard state.sendQueue.append(message, on: stream, isConnected: state.channel != nil) else {
                 return (false, nil)
             }
             guard !state.isWriting, let channel = state.channel else { return (true, nil) }
@@ -201,9 +201,9 @@ final class Link: Sendable {
     /// Writes the next queued messages. Call this on the channel's event loop. Only one write is in progress at a time,
     /// so a new Raft message has to wait for at most one write.
     private func write(to channel: any Channel) {
-        let write = self.state.withLock { state -> Outbox.Write? in
+        let write = self.state.withLock { state -> SendQueue.Write? in
             guard state.channel === channel else { return nil }
-            let write = state.outbox.next()
+            let write = state.sendQueue.next()
             state.isWriting = write != nil
             return write
         }
@@ -215,7 +215,7 @@ final class Link: Sendable {
             for completion in write.completions { completion(isSent) }
             let hasMore = self.state.withLock { state in
                 guard state.channel === channel else { return false }
-                state.isWriting = !state.outbox.isEmpty
+                state.isWriting = !state.sendQueue.isEmpty
                 return state.isWriting
             }
             // Start the next write in a new event loop task. Otherwise a fast connection could block the event loop's

@@ -11,7 +11,7 @@ import Utilities
 
 // Commands for the data directory of a stopped controller. They block the calling thread.
 
-extension AgentConfiguration {
+extension ControllerConfiguration {
     /// Accepts a data directory that was moved while its controller was stopped.
     package func adoptDataDirectory() throws { try LogOrigin.adopt(DataDirectory(path: self.dataDirectory).raftLog) }
 

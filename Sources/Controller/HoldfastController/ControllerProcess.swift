@@ -12,11 +12,11 @@ import Utilities
 /// Runs a controller with the configuration at `path`, and then ends the process.
 package func runController(configurationPath path: String) async -> Never {
     ControllerProcess.keepMemory()
-    // New files are readable only by the user that runs the agent, because they contain secrets and leases.
+    // New files are readable only by the user that runs the controller, because they contain secrets and leases.
     umask(0o077)
     let process = AgentProcess(name: "holdfastd", messageIDs: JournalEvents.messageIDs)
     await process.run {
-        let configuration = try AgentConfiguration.load(path: path)
+        let configuration = try ControllerConfiguration.load(path: path)
         process.sink.level = configuration.logLevel
         process.logger.notice("starting version \(programVersion) with \(path)", metadata: ["event": "agent-started"])
         let agent = try await ControllerAgent(
@@ -37,7 +37,7 @@ private struct ControllerProcess: Supervised {
     var control: EngineControl { self.agent.control }
 
     func socketPath() async -> String? {
-        // The socket belongs to the agent that has locked the data directory.
+        // The socket belongs to the controller that has locked the data directory.
         guard (try? await self.agent.engine.ready(["data-directory"])) != nil else { return nil }
         return "\(self.agent.configuration.current.dataDirectory)/engine.socket"
     }
@@ -61,7 +61,7 @@ private struct ControllerProcess: Supervised {
     }
 
     func reload() throws -> String {
-        let file = try AgentConfiguration.load(path: self.path)
+        let file = try ControllerConfiguration.load(path: self.path)
         let needsRestart = self.agent.reload(file)
         self.process.sink.level = file.logLevel
         if !needsRestart.isEmpty {

@@ -8,13 +8,13 @@ public protocol TopicAccess: Sendable {
     /// - Parameters:
     ///   - message: up to 64 KiB.
     ///   - topic: a name with from 1 to 200 bytes. All plugins share the topics, so begin it with the plugin's name.
-    func publish(_ message: [UInt8], on topic: String) throws(AgentServiceError)
+    func publish(_ message: [UInt8], on topic: String) throws(ControllerServiceError)
 
     /// Returns a stream of the messages that are published on `topic` from now on. The subscription ends when the
     /// stream is released, or when the task that reads it is cancelled.
     ///
     /// The stream stores up to 256 messages that were not read yet. If there are more, the oldest are dropped.
-    func messages(on topic: String) throws(AgentServiceError) -> AsyncStream<TopicMessage>
+    func messages(on topic: String) throws(ControllerServiceError) -> AsyncStream<TopicMessage>
 }
 
 /// A message that was published on a topic.

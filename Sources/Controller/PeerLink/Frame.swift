@@ -29,7 +29,7 @@ package enum PeerStream: UInt8, Sendable, CaseIterable {
     /// The maximum total size of this stream's queued messages for one controller, in bytes. But an empty queue accepts
     /// a message of any size. For snapshots the limit is 0, so only one snapshot can be queued at a time.
     ///
-    /// Small Raft messages are accepted even if the queue is full; see `Outbox.smallMessageBytes`.
+    /// Small Raft messages are accepted even if the queue is full; see `SendQueue.smallMessageBytes`.
     var queueLimit: Int {
         switch self {
         case .control, .raft: 16 << 20

@@ -51,7 +51,7 @@ package struct OutgoingMessage: Sendable {
 /// Raft's messages are sent first, because followers start an election if these messages arrive too late. But a Raft
 /// message has to wait for the write that is already in progress. So each write contains at most 16 KiB of the other
 /// streams.
-struct Outbox {
+struct SendQueue {
     /// The bytes of one write, and the completions of the messages whose last bytes it contains.
     struct Write {
         var buffer = ByteBuffer()

@@ -11,9 +11,9 @@ extension Manifold {
     ///
     /// It accepts both kinds of transport at the same time, because each controller can be configured differently; see
     /// `LeaseTransportKind`.
-    package static func leaseReceiver(clock: any UptimeClock = .system) -> Manifold {
-        Manifold("lease-receiver", needs: .raft, .operations, .peerLinks) { raft, operations, links in
-            LeaseReceiver(
+    package static func raftForwarder(clock: any UptimeClock = .system) -> Manifold {
+        Manifold("raft-forwarder", needs: .raft, .operations, .peerLinks) { raft, operations, links in
+            RaftForwarder(
                 routes: LeaseTransportKind.allCases.map { LeaseRoute($0, sending: .responses, over: links) },
                 raft: raft,
                 operations: operations,
@@ -25,7 +25,7 @@ extension Manifold {
 
 /// Adds the operations of other controllers to this controller's operation queue (`OperationHub`), and sends back each
 /// outcome as soon as it is known.
-final class LeaseReceiver: Worker {
+final class RaftForwarder: Worker {
     private struct RequestID: Hashable {
         var peer: UInt64
         var request: UInt64

@@ -33,7 +33,7 @@ private struct Inbox: Sendable {
 @Suite(.timeLimit(.minutes(10))) struct PeerLinksTests {
     private static var eventLoop: any EventLoop { MultiThreadedEventLoopGroup.singleton.next() }
 
-    /// Returns when both controllers can send to each other.
+    /// Returns when both controllers ca send to each other.
     private static func connected(_ first: PeerLinks, _ second: PeerLinks) async {
         while !first.isConnected(to: second.local) || !second.isConnected(to: first.local) { await Task.yield() }
     }

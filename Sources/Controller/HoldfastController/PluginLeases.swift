@@ -1,5 +1,5 @@
 import APIServerManifold
-import AgentServices
+import ControllerServices
 import HoldfastClient
 import HoldfastResources
 import Holding
@@ -35,18 +35,18 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
             let held = try await self.hold(lease, as: Contender(holder: holder, for: duration), waiting: waiting)
             return try await held.run { try await body($0.token) }
         } catch let error as LeaseClientError {
-            let code: AgentServiceError.Code =
+            let code: ControllerServiceError.Code =
                 switch error.code {
                 case .leaseHeld: .leaseHeld
                 case .leaseLost: .leaseLost
                 case .notValid: .notValid
                 default: .unavailable
                 }
-            throw AgentServiceError(code, error.message)
+            throw ControllerServiceError(code, error.message)
         }
     }
 
-    func list(prefix: String) async throws -> [AgentServices.LeaseStatus] {
+    func list(prefix: String) async throws -> [ControllerServices.LeaseStatus] {
         let query = LeaseQuery(
             namespace: Self.namespace,
             model: self.model,
@@ -55,14 +55,14 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
         )
         let records = try await self.read { try await self.service.list(query, timeout: Self.timeout) }
         guard records.count <= Self.longestList else {
-            throw AgentServiceError(.notValid, "more than \(Self.longestList) leases match: use a longer prefix")
+            throw ControllerServiceError(.notValid, "more than \(Self.longestList) leases match: use a longer prefix")
         }
         return records.compactMap { record in
             record.grant.map { LeaseStatus(name: record.key.name, holder: $0.holder.name, token: $0.token.rawValue) }
         }
     }
 
-    func watch(prefix: String, _ body: ([AgentServices.LeaseStatus]) async throws -> Void) async throws {
+    func watch(prefix: String, _ body: ([ControllerServices.LeaseStatus]) async throws -> Void) async throws {
         // No controller stores the changes since this position. So the first answer has a gap and arrives immediately.
         var position = WatchCursor(index: 0, offset: 0)
         while true {
@@ -81,7 +81,7 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
 
     private func read<Answer>(_ body: () async throws -> Answer) async throws -> Answer {
         do { return try await body() } catch let error as LeaseServiceError {
-            throw AgentServiceError(.unavailable, error.description)
+            throw ControllerServiceError(.unavailable, error.description)
         }
     }
 

@@ -1,7 +1,7 @@
 public import CoreMetrics
 public import DependencyEngine
 
-// The resources that the agent provides to its plugins.
+// The resources that the controller provides to its plugins.
 
 extension Input where Self == Resource<Leadership> {
     /// Available only while this controller is the leader. So a manifold that needs it runs only on the leader.
@@ -23,7 +23,7 @@ extension Input where Self == Resource<any TopicAccess> {
 }
 
 extension Input where Self == Resource<any MetricsFactory> {
-    /// Creates metrics that appear in the agent's `/metrics`, for example with `Counter(label: "runs", factory: metrics)`.
+    /// Creates metrics that appear in the controller's `/metrics`, for example with `Counter(label: "runs", factory: metrics)`.
     ///
     /// Their names begin with `holdfast_`. This counter is called `holdfast_runs_total`.
     public static var metrics: Self { .init("plugin-metrics") }
@@ -39,7 +39,7 @@ public struct Leadership: Sendable, Hashable {
 }
 
 /// An error of `LeaseAccess` or `TopicAccess`.
-public struct AgentServiceError: Error, Sendable, Hashable, CustomStringConvertible {
+public struct ControllerServiceError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The kind of error.
     public enum Code: Sendable, Hashable {
         /// Another holder has the lease, and the time to wait for it is over.

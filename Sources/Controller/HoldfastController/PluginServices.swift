@@ -1,4 +1,4 @@
-import AgentServices
+import ControllerServices
 import ClusterIdentity
 import CoreMetrics
 import DependencyEngine
@@ -6,8 +6,8 @@ import HoldfastResources
 import PeerLink
 
 extension Manifold {
-    /// Gives plugins access to the agent. The module `AgentServices` declares the resources, because the plugin SDK does
-    /// not contain the types of the agent's own workers.
+    /// Gives plugins access to the controller. The module `ControllerServices` declares the resources, because the plugin SDK does
+    /// not contain the types of the controller's own workers.
     ///
     /// - Parameter metrics: the factory for the metrics of plugins.
     static func pluginServices(metrics: any MetricsFactory) -> [Manifold] {
@@ -24,7 +24,7 @@ extension Manifold {
 
 /// Publishes and receives the messages of plugins.
 struct PluginTopics: TopicAccess {
-    /// This prefix separates the topics of plugins from those of the agent.
+    /// This prefix separates the topics of plugins from those of the controller.
     private static let prefix = "plugin."
     private static let nameBytes = 1...200
     /// The maximum size of a message, in bytes. A larger message of another controller is dropped.
@@ -34,14 +34,14 @@ struct PluginTopics: TopicAccess {
 
     let topics: Topics
 
-    func publish(_ message: [UInt8], on topic: String) throws(AgentServiceError) {
+    func publish(_ message: [UInt8], on topic: String) throws(ControllerServiceError) {
         guard message.count <= Self.messageBytes else {
-            throw AgentServiceError(.notValid, "a message must have at most \(Self.messageBytes) bytes")
+            throw ControllerServiceError(.notValid, "a message must have at most \(Self.messageBytes) bytes")
         }
         self.topics.publish(message, on: try Self.name(of: topic))
     }
 
-    func messages(on topic: String) throws(AgentServiceError) -> AsyncStream<TopicMessage> {
+    func messages(on topic: String) throws(ControllerServiceError) -> AsyncStream<TopicMessage> {
         let (stream, continuation) = AsyncStream.makeStream(
             of: TopicMessage.self,
             bufferingPolicy: .bufferingNewest(Self.unreadMessages)
@@ -55,9 +55,9 @@ struct PluginTopics: TopicAccess {
         return stream
     }
 
-    private static func name(of topic: String) throws(AgentServiceError) -> String {
+    private static func name(of topic: String) throws(ControllerServiceError) -> String {
         guard self.nameBytes.contains(topic.utf8.count) else {
-            throw AgentServiceError(.notValid, "the name of a topic must have from 1 to 200 bytes")
+            throw ControllerServiceError(.notValid, "the name of a topic must have from 1 to 200 bytes")
         }
         return self.prefix + topic
     }

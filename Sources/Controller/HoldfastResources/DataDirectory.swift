@@ -1,4 +1,4 @@
-/// The directory in which the agent stores the Raft log and its other files. While the worker `data-directory` runs, a
+/// The directory in which the controller stores the Raft log and its other files. While the worker `data-directory` runs, a
 /// file lock prevents a second agent from using the directory.
 package struct DataDirectory: Sendable, Hashable {
     /// The absolute path of the directory.

@@ -7,7 +7,7 @@ package struct Health: Sendable {
     /// Operators are warned this long before a certificate expires.
     package static let certificateDueSeconds = 30 * 86_400.0
 
-    /// The space that the agent can still use in its data directory, in bytes.
+    /// The space that the controller can still use in its data directory, in bytes.
     package var availableBytes: UInt64?
     package var certificateExpiry: Date?
     package var droppedLogLines = 0

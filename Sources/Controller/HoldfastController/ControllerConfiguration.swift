@@ -11,8 +11,8 @@ import RPC
 package import Utilities
 
 /// The settings in the file of `holdfastd run --config`.
-package struct AgentConfiguration: Sendable, Hashable {
-    /// The directory in which the agent stores the Raft log and its other files. `load` makes the path absolute.
+package struct ControllerConfiguration: Sendable, Hashable {
+    /// The directory in which the controller stores the Raft log and its other files. `load` makes the path absolute.
     package var dataDirectory: String
     /// The address on which the API server listens.
     package var listen: HostAndPort
@@ -50,7 +50,7 @@ package struct AgentConfiguration: Sendable, Hashable {
     package var trailingEntries = 10_000
     /// The absolute path of the directory with plugins. `nil` if no plugins are loaded.
     package var pluginDirectory: String?
-    /// Whether the agent refuses to start if a plugin cannot be loaded.
+    /// Whether the controller refuses to start if a plugin cannot be loaded.
     package var requiresPlugins = false
     /// The settings of the plugins. Each plugin checks its own.
     package var pluginSettings = PluginSettings()
@@ -63,13 +63,13 @@ package struct AgentConfiguration: Sendable, Hashable {
 
 // MARK: The file
 
-extension AgentConfiguration {
+extension ControllerConfiguration {
     /// The names of all settings, sorted.
     package static var keys: [String] { Setting.all.map(\.name).sorted() }
 
     /// Reads and checks the file at `path`. Relative paths in the file are relative to the directory that contains the
     /// file.
-    package static func load(path: String) throws(ConfigurationError) -> AgentConfiguration {
+    package static func load(path: String) throws(ConfigurationError) -> ControllerConfiguration {
         guard let data = FileManager.default.contents(atPath: path) else {
             throw ConfigurationError(
                 "cannot read the configuration \(path): check the path, and the permissions of the file and all its directories"
@@ -79,7 +79,7 @@ extension AgentConfiguration {
             let value = try JSONValue.parse(Array(data))
             guard let settings = value.object else { throw ConfigurationError("a configuration must be a JSON object") }
             let parent = URL(filePath: path).standardizedFileURL.deletingLastPathComponent()
-            var configuration = try AgentConfiguration(settings, parent: parent)
+            var configuration = try ControllerConfiguration(settings, parent: parent)
             configuration.pluginSettings.file = path
             return configuration
         } catch {
@@ -139,11 +139,11 @@ extension AgentConfiguration {
         }
     }
 
-    /// Returns a copy of this configuration with those new settings that can take effect while the agent runs. Also
-    /// returns the names of the changed settings that need a restart of the agent.
+    /// Returns a copy of this configuration with those new settings that can take effect while the controller runs. Also
+    /// returns the names of the changed settings that need a restart of the controller.
     ///
     /// - Parameter file: the configuration that was read from the file again.
-    package func reloaded(from file: AgentConfiguration) -> (configuration: AgentConfiguration, needsRestart: [String])
+    package func reloaded(from file: ControllerConfiguration) -> (configuration: ControllerConfiguration, needsRestart: [String])
     {
         var new = self
         new.leaseTransport = file.leaseTransport
@@ -160,8 +160,8 @@ private struct Setting: Sendable {
     /// Describes the allowed values in error messages. It completes the sentence "the setting must be …".
     let requirement: String
     /// Stores a value from the file. Returns false if the value is not allowed.
-    let read: @Sendable (JSONValue, inout AgentConfiguration) -> Bool
-    let isEqual: @Sendable (AgentConfiguration, AgentConfiguration) -> Bool
+    let read: @Sendable (JSONValue, inout ControllerConfiguration) -> Bool
+    let isEqual: @Sendable (ControllerConfiguration, ControllerConfiguration) -> Bool
 
     static let all: [Setting] =
         [
@@ -249,7 +249,7 @@ private struct Setting: Sendable {
 
     private init<Value: Equatable & SendableMetatype>(
         _ name: String,
-        _ property: any WritableKeyPath<AgentConfiguration, Value> & Sendable,
+        _ property: any WritableKeyPath<ControllerConfiguration, Value> & Sendable,
         _ requirement: String,
         _ convert: @escaping @Sendable (JSONValue) -> Value?
     ) {
@@ -265,7 +265,7 @@ private struct Setting: Sendable {
 
     private init(
         _ name: String,
-        _ property: any WritableKeyPath<AgentConfiguration, Int> & Sendable,
+        _ property: any WritableKeyPath<ControllerConfiguration, Int> & Sendable,
         _ range: ClosedRange<Int>
     ) {
         self.init(name, property, "an integer from \(range.lowerBound) to \(range.upperBound)") { value in

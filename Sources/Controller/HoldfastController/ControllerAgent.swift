@@ -26,8 +26,8 @@ import Utilities
 /// One controller. It consists of an engine with all workers, and their configuration.
 package struct ControllerAgent: Sendable {
     package let engine: Engine
-    let configuration: Watched<AgentConfiguration>
-    private let setConfiguration: Watched<AgentConfiguration>.Setter
+    let configuration: Watched<ControllerConfiguration>
+    private let setConfiguration: Watched<ControllerConfiguration>.Setter
     private let setPluginSettings: Watched<PluginSettings>.Setter
     let control: EngineControl
     let group: MultiThreadedEventLoopGroup
@@ -39,7 +39,7 @@ package struct ControllerAgent: Sendable {
     ///   - droppedLogLines: returns how many lines the log has dropped, for a metric.
     ///   - group: the event loops of the API server. Raft runs on its own event loop.
     package init(
-        configuration: AgentConfiguration,
+        configuration: ControllerConfiguration,
         logger: Logger,
         recordsFaults: Bool = false,
         droppedLogLines: @escaping @Sendable () -> Int = { 0 },
@@ -90,9 +90,9 @@ package struct ControllerAgent: Sendable {
         setControl.set(control)
     }
 
-    /// Returns the agent's own manifolds, without those of plugins. docs/architecture.md describes how to add one.
+    /// Returns the controller's own manifolds, without those of plugins. docs/architecture.md describes how to add one.
     private static func manifolds(
-        _ watched: Watched<AgentConfiguration>,
+        _ watched: Watched<ControllerConfiguration>,
         droppedLogLines: @escaping @Sendable () -> Int,
         control: Watched<EngineControl>,
         metrics: MetricRegistry,
@@ -134,7 +134,7 @@ package struct ControllerAgent: Sendable {
             .raft(options: raft),
             .leaderFlag(),
             .globalClockUpdater(),
-            .leaseReceiver(),
+            .raftForwarder(),
             .constant(.configuration, watched),
             .slice(.leaseTransportKind, of: .configuration) { $0.leaseTransport },
             .leaseTransport(),
@@ -146,9 +146,9 @@ package struct ControllerAgent: Sendable {
         ]
     }
 
-    /// Applies the settings of `file` that can change while the agent runs. Returns the names of the changed settings
-    /// that need a restart of the agent.
-    package func reload(_ file: AgentConfiguration) -> [String] {
+    /// Applies the settings of `file` that can change while the controller runs. Returns the names of the changed settings
+    /// that need a restart of the controller.
+    package func reload(_ file: ControllerConfiguration) -> [String] {
         let (configuration, needsRestart) = self.configuration.current.reloaded(from: file)
         self.setConfiguration.set(configuration)
         self.setPluginSettings.set(configuration.pluginSettings)
@@ -170,7 +170,7 @@ extension EngineControl {
     }
 }
 
-extension Input where Self == Resource<Watched<AgentConfiguration>> {
-    /// The current configuration. Some settings can change while the agent runs.
-    fileprivate static var configuration: Resource<Watched<AgentConfiguration>> { .init("configuration") }
+extension Input where Self == Resource<Watched<ControllerConfiguration>> {
+    /// The current configuration. Some settings can change while the controller runs.
+    fileprivate static var configuration: Resource<Watched<ControllerConfiguration>> { .init("configuration") }
 }

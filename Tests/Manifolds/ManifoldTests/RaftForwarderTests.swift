@@ -7,7 +7,7 @@ import Utilities
 
 @testable import LeaseTransportManifold
 
-@Suite(.timeLimit(.minutes(10))) struct LeaseReceiverTests {
+@Suite(.timeLimit(.minutes(10))) struct RaftForwarderTests {
     private let clock = VirtualClock()
     private let route = TestRoute()
     private let operations = FakeOperations()
@@ -16,10 +16,10 @@ import Utilities
 
     init() { (self.responses, self.received) = AsyncStream.makeStream() }
 
-    /// Starts a `LeaseReceiver` on controller 1. Its responses to controller 2 are added to `responses`.
+    /// Starts a `RaftForwarder` on controller 1. Its responses to controller 2 are added to `responses`.
     private func start(_ raft: FakeRaft = FakeRaft(id: 1, leader: 1)) async throws -> RunningWorker {
         let worker = RunningWorker(
-            LeaseReceiver(
+            RaftForwarder(
                 routes: [self.route.leader],
                 raft: raft,
                 operations: self.operations,
