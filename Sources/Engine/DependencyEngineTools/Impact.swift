@@ -11,7 +11,7 @@ extension Engine {
     @concurrent
     public nonisolated func impact(_ name: String) async throws(EngineError) -> Impact {
         let (engine, rest, prefix) = await self.resolve(name)
-        let (machine, _, now) = await engine.snapshot()
+        let (machine, now) = await engine.snapshot()
         guard let id = machine.ids[rest], machine.nodes[id].manifold != nil else { throw .unknownManifold(name) }
         var impact = machine.impact(of: id, now: now, prefix: prefix)
         let stopped = Set(impact.stops.joined().map(\.name))

@@ -7,7 +7,7 @@ extension Engine {
     /// The result is created from a copy of the engine's state, so it does not delay the engine.
     @concurrent
     public nonisolated func timeline() async -> Timeline {
-        let (machine, _, now) = await self.snapshot()
+        let (machine, now) = await self.snapshot()
         var timeline = TimelineBuilder(machine).timeline(now: now)
         for (name, inner) in await self.nestedEngines.sorted(by: { $0.key < $1.key }) {
             let offset = (self.clock.now.offset - inner.clock.now.offset).roundedMilliseconds

@@ -41,7 +41,7 @@ public struct PluginContext: Sendable {
 }
 
 /// The functions with which a program and its plugins exchange values. In a plugin, only the file `Entry.swift` calls
-/// them. The plugin SDK (see `docs/plugins.md`) adds this file to each plugin.
+/// them. The plugin SDK (see `docs/agents/plugins.md`) adds this file to each plugin.
 public enum PluginEntry {
     typealias Function = @convention(c) (UnsafeRawPointer) -> UnsafeMutableRawPointer?
 

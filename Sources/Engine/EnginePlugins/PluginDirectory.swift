@@ -1,8 +1,4 @@
-#if canImport(Glibc)
-    package import Glibc
-#elseif canImport(Musl)
-    package import Musl
-#endif
+package import Glibc
 
 /// A directory that contains plugins. Each file `*.so` is a plugin, except hidden files and files in subdirectories.
 public struct PluginDirectory: Sendable, Hashable {
@@ -15,7 +11,7 @@ public struct PluginDirectory: Sendable, Hashable {
     }
 
     /// The maximum number of plugins in a directory.
-    public static let largestCount = 256
+    static let largestCount = 256
 
     /// Returns the file names of the plugins, sorted. The files themselves are not examined.
     public func plugins() throws(PluginDirectoryError) -> [String] {

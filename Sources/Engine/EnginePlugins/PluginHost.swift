@@ -1,10 +1,5 @@
 import DependencyEngine
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
+import Glibc
 
 /// A program that can load plugins.
 public struct PluginHost: Sendable, Hashable {

@@ -1,13 +1,8 @@
 import CCrash
 public import DependencyEngine
+import Glibc
 public import Logging
 import Utilities
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// A loaded plugin.
 public struct Plugin: Sendable {

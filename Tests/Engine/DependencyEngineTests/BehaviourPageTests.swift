@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Testing
 
-/// Checks that `docs/engine-behaviours.md` lists all behaviours, and quotes only existing tests.
+/// Checks that `Tests/Engine/behaviours.md` lists all behaviours, and quotes only existing tests.
 @Suite struct BehaviourPageTests {
     private static let folder = "\(#filePath)".split(separator: "/").dropLast()
 
@@ -25,7 +25,7 @@ import Testing
     @Test("the page of behaviours lists all behaviours, and quotes only existing tests")
     func page() throws {
         var rows: [String: [String]] = [:]
-        for line in try self.text("../../../docs/engine-behaviours.md").split(separator: "\n") {
+        for line in try self.text("../behaviours.md").split(separator: "\n") {
             let cells = line.split(separator: "|").map { String($0.drop(while: { $0 == " " })) }
             guard cells.count == 3, let number = cells[0].split(separator: " ").first,
                 number.last?.isNumber == true

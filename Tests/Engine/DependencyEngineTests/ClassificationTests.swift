@@ -4,24 +4,19 @@ import Testing
 @testable import DependencyEngine
 
 @Suite(.timeLimit(.minutes(2))) struct ClassificationTests {
-    private static func always(_ failureClass: FailureClass?) -> (@Sendable (any Error) -> FailureClass)? {
-        guard let failureClass else { return nil }
-        return { _ in failureClass }
-    }
-
     @Test(
         "unclassified errors are retried, and a classification can request any other reaction"
     )
     func classes() throws {
-        let classes: [(FailureClass?, MachineFailure.Kind)] = [
-            (nil, .failed), (.retry, .failed), (.retryAfter(.seconds(9)), .failed), (.park("no"), .parked),
-            (.bounce, .bounce), (.uninstall, .uninstallUnlessStopping), (.fatal, .fatal),
+        #expect(MachineFailure(Broken()).kind == .failed)
+        let verdicts: [(Verdict?, MachineFailure.Kind)] = [
+            (nil, .failed), (.retry(after: .seconds(9), because: Broken()), .failed), (.park("no"), .parked),
+            (.bounce("again"), .bounce), (.uninstall, .uninstall), (.fatal(Broken()), .fatal),
         ]
-        for (failureClass, kind) in classes {
-            let failure = MachineFailure(Broken(), classify: Self.always(failureClass))
+        for (verdict, kind) in verdicts {
+            let failure = MachineFailure(Broken()) { _ in verdict }
             #expect(failure.kind == kind)
-            let asked: Duration? = failureClass == .retryAfter(.seconds(9)) ? .seconds(9) : nil
-            #expect(failure.retryAfter == asked)
+            #expect(failure.retryAfter == (verdict != nil && kind == .failed ? .seconds(9) : nil))
             #expect(failure.cause is Broken)
         }
     }
@@ -29,13 +24,13 @@ import Testing
     @Test("a verdict is never classified")
     func verdicts() throws {
         let verdicts: [(Verdict, MachineFailure.Kind)] = [
-            (.missing("x"), .missing), (.bounce("x"), .bounce), (.uninstall, .uninstall), (.fatal(Broken()), .fatal),
+            (.park("x"), .parked), (.bounce("x"), .bounce), (.uninstall, .uninstall), (.fatal(Broken()), .fatal),
             (.retry(after: .seconds(1), because: Broken()), .failed),
         ]
         for (verdict, kind) in verdicts {
             let failure = MachineFailure(verdict) { _ in
                 Issue.record("classified the verdict \(verdict)")
-                return .retry
+                return nil
             }
             #expect(failure.kind == kind)
         }
@@ -69,15 +64,15 @@ import Testing
         #expect(rig.state("b") == .starting)
     }
 
-    @Test("an error classified as uninstall removes the manifold, but not after a requested stop")
-    func uninstallUnlessStopping() throws {
+    @Test("an error classified as uninstall removes the manifold, also after a requested stop")
+    func uninstall() throws {
         var rig = try MachineRig([declare("a"), declare("b")])
         rig.started("a", "b")
         rig.ended("a", failure: MachineFailure(Broken()) { _ in .uninstall })
         #expect(rig.state("a") == .unknown)
         rig.send(.request(.bounce, rig.id("b")))
         rig.ended("b", failure: MachineFailure(Broken()) { _ in .uninstall })
-        #expect(rig.state("b") == .starting)
+        #expect(rig.state("b") == .unknown)
     }
 
     @Test("a requested delay can exceed the maximum delay and does not grow, and the error counts as a failure")
@@ -123,7 +118,7 @@ import Testing
         }
         .classifying { error in
             journal.append("classify \(error)")
-            return .bounce
+            return .bounce("again")
         }
         try await withEngine([manifold]) { engine, _ in
             await journal.wait(for: "start", count: 3)

@@ -6,10 +6,11 @@ import Utilities
 
 @Suite(.timeLimit(.minutes(1))) struct LiveTests {
     private func provider(_ journal: Journal) -> Manifold {
-        Manifold(.a) {
+        let starts = Locked(0)
+        return Manifold(.a) {
             Recording(name: "a", journal: journal)
         } provides: {
-            $0.name
+            "\($0.name) \(starts.withLock { $0 += 1; return $0 })"
         }
     }
 
@@ -18,8 +19,8 @@ import Utilities
         let journal = Journal()
         let user = Manifold("user", needs: .a.optional.live) { a in
             ClosureWorker { context in
-                for await stamped in a.changes() {
-                    journal.append(stamped.map { "has \((try? $0.value) ?? "stale") \($0.generation)" } ?? "has none")
+                for await value in a.changes() {
+                    journal.append("has \(value ?? "none")")
                 }
                 journal.append("over, stop requested: \(context.stop.isRequested)")
             }
@@ -54,19 +55,17 @@ import Utilities
         try await withEngine([self.provider(journal), user]) { engine, clock in
             try await engine.ready(["a", "user"])
             let live = try #require(handle.withLock { $0 })
-            #expect(try live.current?.value == "a")
-            let old = try #require(live.current)
+            #expect(live.current == "a 1")
             try await engine.bounce("a")
             try await until(engine) { $0["a"]?.generation == 2 && $0["a"]?.state == .ready }
             #expect(live.current == nil)
-            #expect(throws: StaleInput(provider: "a", generation: 1)) { try old.value }
             clock.advance(by: .milliseconds(50))
             try await engine.settled()
-            #expect(live.current?.generation == 2)
+            #expect(live.current == "a 2")
         }
     }
 
-    @Test("a slow reader of a live input receives only the latest generation")
+    @Test("a slow reader of a live input receives only the latest value")
     func newestOnly() async throws {
         let (live, set) = Live<Int>.standalone()
         var reader = live.changes().makeAsyncIterator()
@@ -74,8 +73,7 @@ import Utilities
         #expect(none == nil)
         for value in 1...100 { set(value) }
         let newest = try #require(await reader.next() ?? nil)
-        #expect(try newest.value == 100)
-        #expect(newest.generation == 100)
+        #expect(newest == 100)
         set(nil)
         let gone = try #require(await reader.next())
         #expect(gone == nil)

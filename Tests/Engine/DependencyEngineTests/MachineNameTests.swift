@@ -125,15 +125,6 @@ import Utilities
         #expect(rig.state("second") == .starting && rig.state("third") == .starting)
     }
 
-    @Test("a recording contains names, so the indices of removed names are not used again")
-    func recorded() throws {
-        var machine = EngineMachine(configuration: EngineConfiguration(seed: 1, recordedMessageLimit: 10))
-        try machine.update(removing: [], installing: [declare("old")], now: .zero)
-        try machine.update(removing: ["old"], installing: [], now: .zero)
-        try machine.update(removing: [], installing: [declare("new")], now: .zero)
-        #expect(machine.nodes.map(\.name) == ["old", "new"])
-    }
-
     /// Creates a manifold whose worker stores its context in `contexts`. It is ready when the test calls `ready()` of
     /// this context.
     private func signalling(_ name: String, _ contexts: Locked<[WorkerContext]>, _ journal: Journal) -> Manifold {

@@ -52,7 +52,7 @@ import Testing
         "if a worker ends by itself, the reason for the stops of its dependents says why",
         arguments: [
             (Broken(), "broken"), (Verdict.bounce("another controller leads"), "another controller leads"),
-            (Verdict.missing("a key"), "missing: a key"), (Verdict.uninstall, "asked to be uninstalled"),
+            (Verdict.park("a key"), "a key"), (Verdict.uninstall, "asked to be uninstalled"),
             (nil, "ended by itself"),
         ] as [((any Error)?, String)]
     )

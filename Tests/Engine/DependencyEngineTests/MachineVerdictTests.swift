@@ -3,15 +3,15 @@ import Testing
 @testable import DependencyEngine
 
 @Suite struct MachineVerdictTests {
-    @Test("Verdict.missing parks the manifold until an input changes, and is not counted as a failure")
+    @Test("Verdict.park parks the manifold until an input changes, and is not counted as a failure")
     func missing() throws {
         var rig = try MachineRig([declare("a"), declare("b", needs: ["a"])])
         rig.started("a")
-        rig.ended("b", error: Verdict.missing("a certificate"))
+        rig.ended("b", error: Verdict.park("a certificate"))
         #expect(rig.state("b") == .parked)
         rig.advance(.seconds(600))
         #expect(rig.node("b").generation == 1)
-        #expect(rig.machine.reason(rig.id("b"), now: rig.now) == "missing: a certificate")
+        #expect(rig.machine.reason(rig.id("b"), now: rig.now) == "a certificate")
         rig.send(.request(.bounce, rig.id("a")))
         rig.ended("a")
         rig.started("a")
@@ -19,10 +19,10 @@ import Testing
         #expect(rig.node("b").failures.total == 0)
     }
 
-    @Test("a manifold that threw Verdict.missing restarts when a deferred input is ready")
+    @Test("a manifold that threw Verdict.park restarts when a deferred input is ready")
     func missingDeferred() throws {
         var rig = try MachineRig([declare("b", deferred: ["a"])])
-        rig.ended("b", error: Verdict.missing("a"))
+        rig.ended("b", error: Verdict.park("a"))
         try rig.install([declare("a")])
         rig.started("a")
         #expect(rig.state("b") == .starting)

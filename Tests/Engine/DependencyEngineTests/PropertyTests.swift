@@ -2,7 +2,6 @@ import FoundationEssentials
 import Testing
 
 @testable import DependencyEngine
-@testable import DependencyEngineTools
 
 /// Tests with random graphs and simulated time. Together, they run for the number of seconds in the environment
 /// variable `ENGINE_PROPERTY_SECONDS`, or for 20 seconds if it is not set. Half of the seeds are the same in each run,
@@ -117,25 +116,6 @@ import Testing
                 Issue.record("seed \(seed): \(world.machine.explain(id, now: world.now).text)")
             }
             if isPlain { #expect(world.starts == world.size, "seed \(seed)") }
-        }
-    }
-
-    @Test("a recording of random events replays with the same actions")
-    func replays() async throws {
-        try await Self.eachSeed("replays", share: 0.2) { seed in
-            var world = try RandomWorld(seed: seed, allowsFatalErrors: true, recording: true)
-            try self.sendRandomRequests(to: &world, steps: 20)
-            world.send(.shutdown(.graceful))
-            world.run(until: world.now + .seconds(20))
-            let recording = EngineRecording(try #require(world.log), world.machine)
-            let data = try JSONEncoder().encode(recording)
-            let read = try JSONDecoder().decode(EngineRecording.self, from: data)
-            do {
-                let lines = try read.replay()
-                #expect(lines == recording.events.flatMap(\.actions), "seed \(seed)")
-            } catch {
-                Issue.record("\(error), seed \(seed)")
-            }
         }
     }
 }

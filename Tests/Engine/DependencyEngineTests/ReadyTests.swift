@@ -187,7 +187,7 @@ import Testing
         var rig = try MachineRig([
             declare("a"), declare("missing", deferred: ["a"]), declare("finished", deferred: ["a"]),
         ])
-        rig.ended("missing", error: Verdict.missing("a"))
+        rig.ended("missing", error: Verdict.park("a"))
         rig.started("finished")
         rig.ended("finished")
         #expect(self.obstacle(to: "missing", in: rig) == nil)

@@ -123,11 +123,11 @@ import Utilities
         #expect(rig.report == before)
     }
 
-    @Test("a manifold that threw Verdict.missing stays parked when its input stops")
+    @Test("a manifold that threw Verdict.park stays parked when its input stops")
     func missingForGood() throws {
         var rig = try MachineRig([declare("a"), declare("b", needs: ["a"])])
         rig.started("a")
-        rig.ended("b", error: Verdict.missing("a certificate"))
+        rig.ended("b", error: Verdict.park("a certificate"))
         rig.send(.request(.park, rig.id("a")))
         rig.ended("a")
         rig.advance(.seconds(600))

@@ -17,13 +17,7 @@ import Logging
         let manifolds = self.manifolds(for: CommandLine.arguments.last ?? "")
         // The log line "everything ready" tells the test that it can send a signal.
         let everything = Manifold("everything", needs: .all(of: manifolds.map { Resource<Void>($0.name) })) { _ in
-            ClosureWorker { context in
-                // `Scripts/blocked-engine` reads this line. The pause lets the other workers begin to block.
-                try await context.clock.sleep(for: .milliseconds(100))
-                let duration = await ContinuousClock().measure { _ = await engine.report() }
-                context.logger.info("a report took \(duration / .milliseconds(1)) ms")
-                await context.stop.wait()
-            }
+            ClosureWorker { context in await context.stop.wait() }
         }
         try await engine.install(manifolds + [everything])
         // `main` itself could use the main thread, which is free even if all of Swift's threads for tasks are blocked.

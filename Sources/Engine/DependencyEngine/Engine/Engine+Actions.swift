@@ -84,7 +84,7 @@ extension Engine {
                 content = .live(cell)
             } else if input.isInUse, let output = self.slots[input.provider].output {
                 let group = self.machine.groupName(input)
-                content = group.map { .member(output, group: $0) } ?? .value(output, generation: input.generation)
+                content = group.map { .member(output, group: $0) } ?? .value(output)
             } else {
                 continue
             }

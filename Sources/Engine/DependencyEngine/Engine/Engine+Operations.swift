@@ -165,7 +165,7 @@ extension Engine {
     /// block.
     @concurrent private static func classify(
         _ error: any Error,
-        _ classify: (@Sendable (any Error) -> FailureClass)?
+        _ classify: (@Sendable (any Error) -> Verdict?)?
     ) async -> MachineFailure {
         MachineFailure(error, classify: classify)
     }

@@ -1,14 +1,7 @@
 import CCrash
+import Glibc
 import Logging
 import UnixSignals
-
-#if canImport(Darwin)
-    import Darwin
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
 
 extension Engine {
     /// Runs the engine as the main part of a program, and then ends the process. SIGTERM and SIGINT shut the engine down.

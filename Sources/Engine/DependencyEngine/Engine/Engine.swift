@@ -40,7 +40,6 @@ public actor Engine: Service {
     var slots: [Slot] = []
     /// Workers that have ended, and outputs that are no longer used, until `releaseEnded()` is called.
     var ended: (workers: [WorkerHandle], values: [any AnyObject & Sendable]) = ([], [])
-    private(set) var messageLog: MessageLog?
     nonisolated let events = EventBroadcast()
     private nonisolated let mailbox = Mailbox()
     private var timer = DeadlineTimer()
@@ -100,9 +99,6 @@ public actor Engine: Service {
         self.clock = clock
         self.workerLog = EngineLog(logger, configuration, clock: clock, pathPrefix: pathPrefix)
         self.machine = EngineMachine(configuration: configuration)
-        if configuration.recordedMessageLimit > 0 {
-            self.messageLog = MessageLog(capacity: configuration.recordedMessageLimit)
-        }
     }
 
     /// Creates an engine with the given manifolds. Nothing starts before `run()`. Throws the errors of `graph` and
@@ -261,7 +257,6 @@ extension Engine {
         let now = self.clock.elapsed
         let actions = self.machine.handle(message, now: now)
         if !self.machine.addedIDs.isEmpty { self.addSlots() }
-        if self.messageLog != nil { self.record(.message(message), at: now, actions) }
         self.perform(actions)
         self.machine.reuse(actions)
         if self.machine.movingCount == 0 || !self.waitsOnlyForSettled { self.wakeWaiters() }
@@ -279,7 +274,6 @@ extension Engine {
         let now = self.clock.elapsed
         try self.machine.update(removing: removed, installing: manifolds, now: now)
         let actions = self.machine.takeActions()
-        if self.messageLog != nil { self.record(.update(removing: removed, installing: manifolds), at: now, actions) }
         self.addSlots()
         self.perform(actions)
         self.setTimer()
@@ -304,11 +298,6 @@ extension Engine {
         self.timer.set(to: deadline, clock: self.clock) { [weak self] in self?.post(.timer($0)) }
     }
 
-    private func record(_ input: MessageLog.Input, at now: Duration, _ actions: [MachineAction]) {
-        guard self.messageLog?.append(.init(at: now, input: input, actions: actions)) == true else { return }
-        self.warn("the engine's recording is full; later messages are not recorded")
-    }
-
     /// Reports a problem of the engine itself. The engine must not log directly, because a log handler may block.
     private func warn(_ problem: String, error: String? = nil) {
         let event = EngineEvent(
@@ -323,10 +312,9 @@ extension Engine {
         self.events.send(event)
     }
 
-    /// Returns copies of the state machine and of the recorded messages, so that tools can examine them without
-    /// delaying the engine.
-    package func snapshot() -> (machine: EngineMachine, messages: MessageLog?, now: Duration) {
-        (self.machine, self.messageLog, self.clock.elapsed)
+    /// Returns a copy of the state machine, so that tools can examine it without delaying the engine.
+    package func snapshot() -> (machine: EngineMachine, now: Duration) {
+        (self.machine, self.clock.elapsed)
     }
 
     func finish() {
@@ -345,48 +333,5 @@ extension Engine {
 
     func count(_ event: EngineEvent) {
         self.metrics?.record(event)
-    }
-}
-
-/// The messages that an engine has processed since it was created, and the resulting actions. A test can replay the
-/// messages. `EngineConfiguration.recordedMessageLimit` limits their number.
-package struct MessageLog: Sendable {
-    package enum Input: Sendable {
-        case message(EngineMessage)
-        case update(removing: [String], installing: [Manifold])
-    }
-
-    package struct Entry: Sendable {
-        package let at: Duration
-        package let input: Input
-        package let actions: [MachineAction]
-    }
-
-    package private(set) var entries: [Entry] = []
-    package private(set) var isFull = false
-    private var capacity: Int
-
-    /// Creates an empty log.
-    ///
-    /// - Parameter capacity: The maximum number of messages. An update that installs 10 manifolds counts as 10
-    ///   messages.
-    package init(capacity: Int) {
-        self.capacity = capacity
-    }
-
-    /// Adds an entry. After the first entry that does not fit, no further entries are added, because a log with a gap
-    /// cannot be replayed.
-    ///
-    /// - Returns: True for the first entry that does not fit, so that the caller can log one warning. False for all
-    ///   other entries.
-    package mutating func append(_ entry: Entry) -> Bool {
-        if self.isFull { return false }
-        var weight = 1
-        if case .update(_, let manifolds) = entry.input { weight = max(manifolds.count, 1) }
-        self.isFull = weight > self.capacity
-        if self.isFull { return true }
-        self.capacity -= weight
-        self.entries.append(entry)
-        return false
     }
 }

@@ -15,13 +15,6 @@ public struct EngineConfiguration: Sendable, Hashable {
     public var shutdownDeadline: Duration?
     /// The seed for the random part of restart delays. With the same seed, a test gets the same delays in each run.
     public var seed: UInt64
-    /// The engine records up to this number of messages that it receives. `Engine.recording()` in
-    /// `DependencyEngineTools` returns the recording, which a test can replay. An update that installs 10 manifolds
-    /// counts as 10 messages. 0 means that nothing is recorded.
-    ///
-    /// When this number is reached, the recording ends. A message takes about 200 bytes of memory, plus 60 bytes for
-    /// each action that it has caused. While this is not 0, the memory of removed names is not released.
-    public var recordedMessageLimit: Int
     /// Lines below the log level, for example debug messages, are not logged. But the engine keeps the latest ones of
     /// each worker, up to this number, and logs them if the worker fails with a new error. 0 means that none are kept.
     public var flightRecorderLines: Int
@@ -35,7 +28,6 @@ public struct EngineConfiguration: Sendable, Hashable {
         startDeadline: Duration = .seconds(30),
         shutdownDeadline: Duration? = nil,
         seed: UInt64 = .random(in: .min ... .max),
-        recordedMessageLimit: Int = 0,
         flightRecorderLines: Int = 16,
         flightRecorderLevel: Logger.Level = .debug
     ) {
@@ -43,7 +35,6 @@ public struct EngineConfiguration: Sendable, Hashable {
         self.startDeadline = startDeadline
         self.shutdownDeadline = shutdownDeadline
         self.seed = seed
-        self.recordedMessageLimit = recordedMessageLimit
         self.flightRecorderLines = flightRecorderLines
         self.flightRecorderLevel = flightRecorderLevel
     }

@@ -123,7 +123,7 @@ extension EngineEvent.Kind {
         case .stopped: hasError ? .error : .info
         case .failed: willRetry ? .warning : .error
         case .warning: hasError ? .error : .warning
-        // Without an error, the manifold was parked on request or by `Verdict.missing`.
+        // Without an error, the manifold was parked on request or by `Verdict.park`.
         case .parked: hasError ? .error : .info
         case .abandoned: .error
         }

@@ -13,9 +13,6 @@ public struct Deferred<Value: Sendable>: Sendable {
     /// The `TypedOutput` without its type. `current` is inlined, because the cast is much faster where `Value` is known.
     @usableFromInline var output: AnyObject? { self.source.content.value }
 
-    /// The provider's value as a `Stamped`, which shows whether the value is outdated. Nil while the handle is empty.
-    public var stamped: Stamped<Value>? { Stamped(self.source.content, of: self.source.name) }
-
     /// Returns the provider's value. If the provider is not ready, waits until it is, but no longer than `timeout`.
     ///
     /// Throws `InputError.timedOut` after this time, `InputError.notAvailable` if the engine ends, and
@@ -66,21 +63,21 @@ public struct Live<Value: Sendable>: Sendable {
 
     /// The latest value that the worker has received from the engine. Nil if the worker has not received a value yet,
     /// or if the provider has failed, stopped or restarted since then.
-    public var current: Stamped<Value>? { self.read(self.delivered.content) }
+    public var current: Value? { self.read(self.delivered.content) }
 
     /// Returns a sequence of the current value and all later values. An element is nil if the provider was not ready. A
     /// slow reader may miss values, but always receives the latest one. The sequence ends when the worker is asked to
     /// stop.
-    public func changes() -> Changes<Stamped<Value>?> {
+    public func changes() -> Changes<Value?> {
         Changes(cell: self.delivered) { content in
-            let stamped = self.read(content)
-            return (stamped?.generation ?? 0, stamped)
+            let value = self.read(content)
+            return (value == nil ? 0 : content.generation, value)
         }
     }
 
-    private func read(_ content: OutputCell.Content) -> Stamped<Value>? {
-        guard let stamped = Stamped<Value>(content, of: self.delivered.name), stamped.isCurrent else { return nil }
-        return stamped
+    private func read(_ content: OutputCell.Content) -> Value? {
+        guard let output = content.value as? TypedOutput<Value>, output.isCurrent else { return nil }
+        return output.value
     }
 
     /// Creates a live input without an engine, for a test of a worker.
@@ -88,89 +85,11 @@ public struct Live<Value: Sendable>: Sendable {
     /// Also returns the function `set`, which gives the worker a new value. `set(nil)` means that the provider is not
     /// ready.
     public static func standalone(
-        _ value: Value? = nil,
-        provider: String = "standalone"
+        _ value: Value? = nil
     ) -> (live: Live<Value>, set: @Sendable (Value?) -> Void) {
-        let delivered = OutputCell(name: provider)
+        let delivered = OutputCell(name: "standalone")
         let set = { @Sendable (value: Value?) in _ = delivered.setNext(value.map { TypedOutput($0) }) }
         if let value { set(value) }
         return (Live(delivered: delivered), set)
-    }
-}
-
-/// A provider's value that can be read only until it is outdated.
-///
-/// The value is outdated as soon as the provider fails, restarts or is asked to stop. Then `isCurrent` is false, and
-/// reading `value` throws an error. A `Stamped` can be used from any task.
-public struct Stamped<Value: Sendable>: Sendable {
-    let output: TypedOutput<Value>
-    /// The generation of the worker that provided the value. It is 1 after the provider's first start, and increases
-    /// with each further start.
-    public let generation: Int
-
-    /// The provider's name.
-    public let provider: String
-
-    /// Whether the value can still be used.
-    public var isCurrent: Bool { self.output.isCurrent }
-
-    /// The value. Throws `StaleInput` if it is outdated.
-    ///
-    /// Read this property each time you need the value, and do not store the result. A worker does not need to catch
-    /// the error, because the engine restarts a worker that throws it.
-    public var value: Value {
-        get throws(StaleInput) {
-            guard self.isCurrent else { throw StaleInput(provider: self.provider, generation: self.generation) }
-            return self.output.value
-        }
-    }
-
-    private init(output: TypedOutput<Value>, provider: String, generation: Int) {
-        self.output = output
-        self.provider = provider
-        self.generation = generation
-    }
-
-    /// Returns nil if there is no output, or if its value has another type.
-    init?(_ output: (any Output)?, of provider: String, generation: Int) {
-        guard let output = output as? TypedOutput<Value> else { return nil }
-        self.init(output: output, provider: provider, generation: generation)
-    }
-
-    init?(_ content: OutputCell.Content, of provider: String) {
-        self.init(content.value, of: provider, generation: content.generation)
-    }
-
-    /// Creates a `Stamped` without an engine, for a test of a worker.
-    ///
-    /// Also returns the function `expire`, which makes the value outdated.
-    public static func standalone(
-        _ value: Value,
-        provider: String = "standalone",
-        generation: Int = 1
-    ) -> (stamped: Stamped<Value>, expire: @Sendable () -> Void) {
-        let output = TypedOutput(value)
-        return (Stamped(output: output, provider: provider, generation: generation), { output.expire() })
-    }
-}
-
-/// A worker has used a value whose provider has failed, stopped or restarted.
-///
-/// If a start function or a worker throws this error, the manifold restarts. This is not counted as a failure.
-public struct StaleInput: Error, Sendable, Hashable, CustomStringConvertible {
-    /// The provider's name.
-    public var provider: String
-    /// The generation of the worker that provided the value.
-    public var generation: Int
-
-    /// Creates the error, for a worker that detects an outdated value itself.
-    public init(provider: String, generation: Int) {
-        self.provider = provider
-        self.generation = generation
-    }
-
-    /// One sentence for the log.
-    public var description: String {
-        "\(self.provider) of generation \(self.generation) was used after its provider failed, stopped or was replaced"
     }
 }

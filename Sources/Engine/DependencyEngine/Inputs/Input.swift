@@ -2,8 +2,7 @@ import Synchronization
 
 /// Something that a manifold needs. Pass inputs as `needs:` when you declare a manifold.
 ///
-/// Usually this is a `Resource`, one of its variants such as `.optional`, or `.all(of:)`. To pass resources of
-/// different types to the start function as one argument, declare a type of your own that conforms to this protocol.
+/// Usually this is a `Resource`, one of its variants such as `.optional`, or `.all(of:)`.
 public protocol Input: Sendable {
     /// The type of the argument that the start function receives for this input.
     associatedtype Received: Sendable
@@ -13,6 +12,7 @@ public protocol Input: Sendable {
 
     /// Returns the argument that the start function receives for this input. Throws an error if a required value is not
     /// available.
+    @_documentation(visibility: internal)
     func received(from values: InputValues) throws(InputError) -> Received
 }
 
@@ -75,14 +75,14 @@ public enum InputError: Error, Sendable, Hashable, CustomStringConvertible {
     }
 }
 
-/// The values of all inputs of a manifold, for one call of its start function. You need this type only to implement
-/// `Input`.
+/// The values of all inputs of a manifold, for one call of its start function.
+@_documentation(visibility: internal)
 public struct InputValues: Sendable {
     /// What the manifold receives from one provider.
     struct Entry: Sendable {
         enum Content: Sendable {
-            /// The value of a required or optional input, and the generation of the worker that provided it.
-            case value(any Output, generation: Int)
+            /// The value of a required or optional input.
+            case value(any Output)
             case member(any Output, group: String)
             /// The cell in which the engine stores the values of a live input while the worker runs.
             case live(OutputCell)
@@ -102,19 +102,11 @@ public struct InputValues: Sendable {
 
     var engine: Engine { self.worker.engine }
 
-    func output(of name: String) -> (output: any Output, generation: Int)? {
+    func value<Value: Sendable>(of name: String, as type: Value.Type) -> Value? {
         for entry in self.entries where entry.provider == name {
-            if case .value(let output, let generation) = entry.content { return (output, generation) }
+            if case .value(let output) = entry.content { return output.value(as: type) }
         }
         return nil
-    }
-
-    func value<Value: Sendable>(of name: String, as type: Value.Type) -> Value? {
-        self.output(of: name)?.output.value(as: type)
-    }
-
-    func stamped<Value: Sendable>(of name: String, as type: Value.Type) -> Stamped<Value>? {
-        self.output(of: name).flatMap { Stamped($0.output, of: name, generation: $0.generation) }
     }
 }
 

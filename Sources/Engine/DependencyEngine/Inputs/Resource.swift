@@ -20,14 +20,11 @@ public struct Resource<Value: Sendable>: Input, Hashable {
     /// value while the provider is ready.
     public var deferred: DeferredInput<Value> { DeferredInput(resource: self) }
 
-    /// A required input for this resource. The start function receives `Stamped<Value>`. Reading its value throws an
-    /// error after the provider has failed, stopped or restarted.
-    public var stamped: StampedInput<Value> { StampedInput(resource: self) }
-
     /// One required dependency on the provider.
     public var edges: [InputEdge] { [InputEdge(name: self.name, kind: .required, valueType: Value.self)] }
 
     /// Returns the provider's value.
+    @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Value {
         guard let value = values.value(of: self.name, as: Value.self) else { throw .notAvailable(self.name) }
         return value
@@ -46,14 +43,11 @@ public struct OptionalInput<Value: Sendable>: Input, Hashable {
     /// `Live<Value>`.
     public var live: LiveInput<Value> { LiveInput(resource: self.resource) }
 
-    /// The same input, but the start function receives `Stamped<Value>?`. Reading its value throws an error after the
-    /// provider has failed, stopped or restarted.
-    public var stamped: OptionalStampedInput<Value> { OptionalStampedInput(resource: self.resource) }
-
     /// One optional dependency on the provider.
     public var edges: [InputEdge] { [InputEdge(name: self.resource.name, kind: .optional, valueType: Value.self)] }
 
     /// Returns the provider's value, or nil if the provider is not ready.
+    @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Value? {
         values.value(of: self.resource.name, as: Value.self)
     }
@@ -69,6 +63,7 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
     public var edges: [InputEdge] { [InputEdge(name: self.resource.name, kind: .deferred, valueType: Value.self)] }
 
     /// Returns a handle to the provider's current and future values.
+    @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Deferred<Value> {
         for entry in values.entries where entry.provider == self.resource.name {
             if case .deferred(let cell) = entry.content { return Deferred(source: cell, clock: values.engine.clock) }
@@ -89,44 +84,12 @@ public struct LiveInput<Value: Sendable>: Input, Hashable {
     }
 
     /// Returns an object whose value the engine updates while the worker runs.
+    @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Live<Value> {
         for entry in values.entries where entry.provider == self.resource.name {
             if case .live(let cell) = entry.content { return Live(delivered: cell) }
         }
         throw .notAvailable(self.resource.name)
-    }
-}
-
-/// A required resource that the start function receives as a `Stamped`. Reading its value throws an error after the
-/// provider has failed, stopped or restarted.
-public struct StampedInput<Value: Sendable>: Input, Hashable {
-    /// The resource.
-    public let resource: Resource<Value>
-
-    /// One required dependency on the provider.
-    public var edges: [InputEdge] { self.resource.edges }
-
-    /// Returns the provider's value and its generation.
-    public func received(from values: InputValues) throws(InputError) -> Stamped<Value> {
-        guard let stamped = values.stamped(of: self.resource.name, as: Value.self) else {
-            throw .notAvailable(self.resource.name)
-        }
-        return stamped
-    }
-}
-
-/// An optional resource that the start function receives as a `Stamped`. Reading its value throws an error after the
-/// provider has failed, stopped or restarted.
-public struct OptionalStampedInput<Value: Sendable>: Input, Hashable {
-    /// The resource.
-    public let resource: Resource<Value>
-
-    /// One optional dependency on the provider.
-    public var edges: [InputEdge] { self.resource.optional.edges }
-
-    /// Returns the provider's value and its generation, or nil if the provider is not ready.
-    public func received(from values: InputValues) throws(InputError) -> Stamped<Value>? {
-        values.stamped(of: self.resource.name, as: Value.self)
     }
 }
 
@@ -143,6 +106,7 @@ public struct EngineInput: Input, Hashable {
     public var edges: [InputEdge] { [] }
 
     /// Returns the engine that runs the manifold.
+    @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Engine { values.engine }
 }
 
@@ -184,6 +148,7 @@ public struct GroupInput<Value: Sendable>: Input, Hashable {
     }
 
     /// Returns the members' values, ordered by the members' names.
+    @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> [Value] {
         values.entries.sorted { $0.provider < $1.provider }.compactMap { entry in
             if case .member(let output, self.group.name) = entry.content { output.value(as: Value.self) } else { nil }
@@ -200,6 +165,7 @@ public struct AllInputs<Value: Sendable>: Input, Hashable {
     public var edges: [InputEdge] { self.resources.flatMap(\.edges) }
 
     /// Returns the providers' values.
+    @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> [Value] {
         var received: [Value] = []
         for resource in self.resources { received.append(try resource.received(from: values)) }

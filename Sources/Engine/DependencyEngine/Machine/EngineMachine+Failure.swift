@@ -20,21 +20,17 @@ extension EngineMachine {
         let message = failure.message
         if failure.isError, readySince != nil { self.stopFailed(id, message) }
         switch failure.kind {
-        case .missing:
-            self.nodes[id].endReason = "missing: \(message)"
-            self.setHold(id, .missing(message))
-            self.report(.parked, id, reason: "missing: \(message)")
         case .parked:
-            let error = failure.cause.map { "\($0)" } ?? message
-            self.setHold(id, .parkedByError(message))
-            self.nodes[id].failures.lastError = error
+            let error = failure.cause.map { "\($0)" }
+            self.setHold(id, .parkedByVerdict(message))
+            if let error { self.nodes[id].failures.lastError = error }
             self.report(.parked, id, reason: message, error: error)
         case .bounce:
             if self.isHealthy(id, readySince: readySince, now: self.now) { self.nodes[id].failures.forgetLatest() }
             let delay = self.delayAfterBounce(id)
             if let delay { self.backOff(id, for: delay, isFixed: true) }
             self.report(.bounced, id, reason: message, retryIn: delay)
-        case .uninstall, .uninstallUnlessStopping:
+        case .uninstall:
             self.nodes[id].isBeingRemoved = true
         case .fatal: self.endIfFatal(id, failure)
         case .failed:
@@ -114,7 +110,7 @@ extension EngineMachine {
 
     /// Begins to shut down the engine because of an error.
     private mutating func end(_ id: ManifoldID, _ outcome: MachineOutcome, _ failure: MachineFailure) {
-        self.fatalErrors.append(FatalError(outcome: outcome, rank: failure.rank, cause: failure.cause))
+        self.fatalErrors.append(FatalError(outcome: outcome, cause: failure.cause))
         self.shutDown(.graceful, because: "\(self.nodes[id].name) has ended the engine: \(failure.message)")
     }
 

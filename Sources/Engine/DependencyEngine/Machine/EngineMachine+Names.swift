@@ -43,8 +43,7 @@ extension EngineMachine {
     }
 
     private func isUnused(_ id: ManifoldID) -> Bool {
-        // A recording stores the indices of nodes, so these must not change their meaning.
-        self.configuration.recordedMessageLimit == 0 && self.ids[self.nodes[id].name] == id
+        self.ids[self.nodes[id].name] == id
             && self.nodes[id].manifold == nil && self.pendingReplacements[id] == nil
             && self.nodes[id].dependents.isEmpty && self.nodes[id].deferredDependents.isEmpty
             && self.nodes[id].userCount == 0 && self.nodes[id].abandonedCount == 0
@@ -164,7 +163,7 @@ extension EngineMachine {
     private func restartingInputs(of id: ManifoldID) -> [MachineNode.Input] {
         if self.nodes[id].isReady { return [] }
         return switch self.nodes[id].hold {
-        case .missing, .parkedByError: self.nodes[id].inputs
+        case .parkedByVerdict: self.nodes[id].inputs
         case .failedTooOften, .finished: self.nodes[id].inputs.filter { $0.kind != .deferred }
         case .backingOff, .parkedOnRequest, nil: self.nodes[id].inputs.filter { $0.kind == .required }
         }
@@ -184,7 +183,7 @@ extension EngineMachine {
         let inputs = self.restartingInputs(of: id).filter { !self.nodes[$0.provider].isReady }
         switch self.nodes[id].hold {
         case .backingOff, .parkedOnRequest, nil: break
-        case .missing, .parkedByError, .failedTooOften, .finished:
+        case .parkedByVerdict, .failedTooOften, .finished:
             if !inputs.contains(where: { inputObstacle($0) == nil }) { return id }
         }
         for input in inputs where input.kind == .required {

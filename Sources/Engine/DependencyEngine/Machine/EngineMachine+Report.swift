@@ -142,8 +142,7 @@ extension EngineMachine {
         case .down(.backingOff):
             return "attempt \(failures.inARow + 1) in \(self.retryIn(id, now: now) ?? 0) ms"
                 + (failures.lastError.map { ", last error: \($0)" } ?? "")
-        case .down(.missing(let what)): return "missing: \(what)"
-        case .down(.parkedByError(let reason)): return reason
+        case .down(.parkedByVerdict(let reason)): return reason
         case .down(.failedTooOften):
             return "failed \(failures.inARow) times, last error: \(failures.lastError ?? "none")"
         case .down(.parkedOnRequest): return self.parkReasons[id] ?? "parked on request"

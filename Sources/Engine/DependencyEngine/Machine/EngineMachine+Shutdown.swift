@@ -181,12 +181,6 @@ extension EngineMachine {
         }
     }
 
-    /// Which error `Engine.run` throws, as an index in `fatalErrors`. This is the first error with the highest rank.
-    /// Nil if there is no error.
-    var decisiveErrorIndex: Int? {
-        self.fatalErrors.indices.max { self.fatalErrors[$0].rank < self.fatalErrors[$1].rank }
-    }
-
     mutating func finishIfDone() {
         guard self.state == .stopping, self.instanceCount == 0 else { return }
         for node in self.nodes where node.abandonedCount > 0 {
@@ -195,6 +189,6 @@ extension EngineMachine {
         self.state = .stopped
         self.shutdown = ShutdownProgress()
         self.reportEngineState()
-        self.actions.append(.finished(self.decisiveErrorIndex.map { self.fatalErrors[$0].outcome } ?? .completed))
+        self.actions.append(.finished(self.fatalErrors.first?.outcome ?? .completed))
     }
 }

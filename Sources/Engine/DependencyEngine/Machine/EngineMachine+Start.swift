@@ -86,7 +86,7 @@ extension EngineMachine {
         for dependent in self.nodes[id].dependents { self.inputBecameReady(dependent) }
         for dependent in self.nodes[id].deferredDependents {
             switch self.nodes[dependent.manifold].hold {
-            case .missing, .parkedByError: self.inputBecameReady(dependent)
+            case .parkedByVerdict: self.inputBecameReady(dependent)
             case .backingOff, .failedTooOften, .parkedOnRequest, .finished, nil: break
             }
         }
@@ -101,7 +101,7 @@ extension EngineMachine {
         // attempts would never grow for a manifold whose input restarts often.
         switch self.nodes[id].hold {
         case .parkedOnRequest, .backingOff(_, isFixed: true), nil: break
-        case .backingOff, .missing, .parkedByError, .failedTooOften, .finished: self.setHold(id, nil)
+        case .backingOff, .parkedByVerdict, .failedTooOften, .finished: self.setHold(id, nil)
         }
         if self.nodes[id].inputs[dependent.input].kind == .optional, self.nodes[id].hasInstance {
             if self.nodes[id].isRunning { self.beginSettling(id) }

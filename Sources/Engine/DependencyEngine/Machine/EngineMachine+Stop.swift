@@ -194,7 +194,7 @@ extension EngineMachine {
     mutating func bounce(_ id: ManifoldID) {
         switch self.nodes[id].hold {
         case .finished, .backingOff: self.setHold(id, nil)
-        case .missing, .parkedByError, .failedTooOften, .parkedOnRequest, nil: break
+        case .parkedByVerdict, .failedTooOften, .parkedOnRequest, nil: break
         }
         self.requestStop(id, .bounceRequested)
         self.startIfPossible(id)

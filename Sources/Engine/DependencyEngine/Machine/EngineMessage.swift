@@ -37,7 +37,7 @@ package enum WorkerMessage: Sendable {
 }
 
 /// A request to change the state of one manifold. The methods of `Engine` with the same names send these requests.
-package enum OperatorRequest: String, Sendable, Codable {
+package enum OperatorRequest: String, Sendable {
     case bounce, park, resume, uninstall
     case settingsChanged = "settings-changed"
 }
@@ -52,64 +52,48 @@ package enum ShutdownKind: Sendable, Hashable {
 
 /// An error of a start function or a worker. `kind` determines how the engine reacts to it.
 package struct MachineFailure: Sendable {
-    package enum Kind: String, Sendable, Hashable, Codable {
-        case failed, missing, parked, bounce, uninstall, fatal
-        /// Removes the manifold, unless the engine was already stopping the worker. `FailureClass.uninstall` has this
-        /// kind. `Verdict.uninstall` has the kind `uninstall`, which removes the manifold in both cases.
-        case uninstallUnlessStopping = "dismissed"
+    package enum Kind: Sendable, Hashable {
+        case failed, parked, bounce, uninstall, fatal
     }
 
     package var kind: Kind
     package var message: String
     /// The shortest delay before the next attempt to start. Only errors of the kind `failed` use this.
     package var retryAfter: Duration?
-    /// If several errors end the engine, `Engine.run` throws the one with the highest rank. See `RankedError`.
-    package var rank = 0
     /// How long the worker was already stuck. This time does not count for `RestartPolicy.healthyAfter`.
     package var stuckFor: Duration?
     /// The original error. If it is fatal for the engine, `EngineError.fatal` contains it.
     var cause: (any Error)?
 
     /// False if the worker has only asked for something, for example a restart.
-    var isError: Bool { [.failed, .parked, .fatal].contains(self.kind) }
+    var isError: Bool { [.failed, .fatal].contains(self.kind) || self.kind == .parked && self.cause != nil }
 
-    package init(kind: Kind, message: String, retryAfter: Duration? = nil, rank: Int = 0, stuckFor: Duration? = nil) {
+    package init(kind: Kind, message: String, retryAfter: Duration? = nil, stuckFor: Duration? = nil) {
         self.stuckFor = stuckFor
         self.kind = kind
         self.message = message
         self.retryAfter = retryAfter
-        self.rank = rank
     }
 }
 
 extension MachineFailure {
     /// Classifies an error. Do not call this on the engine's actor, because `classify` is the user's code and may
     /// block.
-    init(_ error: any Error, classify: (@Sendable (any Error) -> FailureClass)? = nil) {
-        switch error {
-        case Verdict.missing(let what): self.init(kind: .missing, message: what)
-        case Verdict.bounce(let reason): self.init(kind: .bounce, message: reason)
-        case let stale as StaleInput: self.init(kind: .bounce, message: stale.description)
-        case Verdict.uninstall: self.init(kind: .uninstall, message: "asked to be uninstalled")
-        case Verdict.retry(let delay, let error): self.init(.retryAfter(delay), error)
-        case Verdict.fatal(let error): self.init(.fatal, error)
-        default: self.init(classify?(error) ?? .retry, error)
+    init(_ error: any Error, classify: (@Sendable (any Error) -> Verdict?)? = nil) {
+        var cause: (any Error)? = error is Verdict ? nil : error
+        switch error as? Verdict ?? classify?(error) {
+        case nil: self.init(kind: .failed, message: "\(error)")
+        case .park(let reason): self.init(kind: .parked, message: reason)
+        case .bounce(let reason): self.init(kind: .bounce, message: reason)
+        case .uninstall: self.init(kind: .uninstall, message: "asked to be uninstalled")
+        case .retry(let delay, let error):
+            self.init(kind: .failed, message: "\(error)", retryAfter: delay)
+            cause = error
+        case .fatal(let error):
+            self.init(kind: .fatal, message: "\(error)")
+            cause = error
         }
-    }
-
-    private init(_ failureClass: FailureClass, _ error: any Error) {
-        self.init(kind: .failed, message: "\(error)", rank: (error as? any RankedError)?.rank ?? 0)
-        self.cause = error
-        switch failureClass {
-        case .retry: break
-        case .retryAfter(let delay): self.retryAfter = delay
-        case .park(let reason):
-            self.kind = .parked
-            self.message = reason
-        case .bounce: self.kind = .bounce
-        case .uninstall: self.kind = .uninstallUnlessStopping
-        case .fatal: self.kind = .fatal
-        }
+        self.cause = cause
     }
 }
 
@@ -146,6 +130,5 @@ package enum MachineOutcome: Sendable, Hashable {
 /// An error that ends the engine. More such errors can occur during the shutdown.
 struct FatalError: Sendable {
     let outcome: MachineOutcome
-    let rank: Int
     let cause: (any Error)?
 }

@@ -44,10 +44,8 @@ package struct MachineNode: Sendable {
         /// The restart delay has not passed yet. If `isFixed` is true, it does not end early when an input becomes
         /// ready.
         case backingOff(until: Duration, isFixed: Bool)
-        /// The start function or the worker threw `Verdict.missing`.
-        case missing(String)
-        /// The start function or the worker threw an error that was classified as `FailureClass.park`.
-        case parkedByError(String)
+        /// The reason of a `Verdict.park`.
+        case parkedByVerdict(String)
         case failedTooOften
         case parkedOnRequest
         /// The worker ended without an error.

@@ -46,7 +46,7 @@ public struct Manifold: Sendable {
     package var policy = RestartPolicy.standard
     /// The groups that the manifold is a member of. See `ResourceGroup`.
     package var groups: [GroupEdge] = []
-    var classify: (@Sendable (any Error) -> FailureClass)?
+    var classify: (@Sendable (any Error) -> Verdict?)?
     /// Whether the manifold no longer uses its inputs when it is ready. It then continues to run if they stop or change.
     package var releasesInputs = false
     /// Whether the manifold was declared with `ready:`.
@@ -104,15 +104,15 @@ public struct Manifold: Sendable {
         self.with(\.drainDeadline, deadline)
     }
 
-    /// Returns a copy in which `classify` decides how the engine reacts to an error. By default, the manifold restarts
-    /// after an error.
+    /// Returns a copy in which `classify` decides how the engine reacts to an error. If it returns nil, the
+    /// restart policy applies.
     ///
     /// `classify` is called once for each error of the start function or the worker, and for each error that is passed
     /// to `Engine.fail`. It may block, because it does not run on the engine's actor.
     ///
-    /// `classify` is not called for `Verdict` and `StaleInput`, because these errors have a fixed meaning. It is also
+    /// `classify` is not called for an error that already is a `Verdict`. It is also
     /// not called if the manifold takes too long to start or to become ready, which always counts as a failure.
-    public func classifying(_ classify: @escaping @Sendable (any Error) -> FailureClass) -> Manifold {
+    public func classifying(_ classify: @escaping @Sendable (any Error) -> Verdict?) -> Manifold {
         self.with(\.classify, classify)
     }
 

@@ -89,11 +89,9 @@ public struct RestartPolicy: Sendable, Hashable {
 public enum Readiness: Sendable, Hashable {
     /// The manifold is ready as soon as its start function has returned.
     case started
-    /// The manifold is ready when its worker calls `WorkerContext.ready()`.
-    case signalled
     /// The manifold is ready when its worker calls `WorkerContext.ready()`. If the worker does not do that within this
-    /// time after the start function has returned, the manifold has failed.
-    case signalledWithin(Duration)
+    /// time after the start function has returned, the manifold has failed. Nil means no limit.
+    case signalled(within: Duration?)
     /// The manifold is ready when the closure that was declared as `ready:` returns without an error.
     ///
     /// The engine calls this closure repeatedly until it succeeds. `every` is the minimum time from the beginning of
@@ -103,23 +101,23 @@ public enum Readiness: Sendable, Hashable {
     /// A manifold that was declared without a `ready:` closure is ready as soon as its start function has returned.
     case probed(every: Duration = .milliseconds(500), within: Duration = .seconds(30))
 
-    /// The manifold is ready when its worker calls `WorkerContext.ready()`. If the worker does not do that within this
-    /// time after the start function has returned, the manifold has failed.
-    public static func signalled(within time: Duration) -> Readiness { .signalledWithin(time) }
+    /// The manifold is ready when its worker calls `WorkerContext.ready()`, however long that takes.
+    public static var signalled: Readiness { .signalled(within: nil) }
 
     /// How long a worker may take to become ready after the start function has returned it. Nil means that there is no
     /// limit.
     package var deadline: Duration? {
         switch self {
-        case .started, .signalled: nil
-        case .signalledWithin(let time), .probed(_, let time): time
+        case .started: nil
+        case .signalled(let time): time
+        case .probed(_, let time): time
         }
     }
 
     /// Whether the worker reports that it is ready by calling `WorkerContext.ready()`.
     package var isSignalled: Bool {
         switch self {
-        case .signalled, .signalledWithin: true
+        case .signalled(within: _): true
         case .started, .probed: false
         }
     }

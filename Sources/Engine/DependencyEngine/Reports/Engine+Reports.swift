@@ -122,12 +122,9 @@ extension Engine {
     /// The errors that have ended the engine. `run` throws the first one. The others follow in the order in which they
     /// occurred.
     ///
-    /// Read this after `run` has ended. Before that, more errors can occur, and one of them can become the first.
+    /// Read this after `run` has ended. Before that, more errors can occur.
     public var fatalErrors: [EngineError] {
-        guard let decisive = self.machine.decisiveErrorIndex else { return [] }
-        var errors = self.machine.fatalErrors
-        errors.insert(errors.remove(at: decisive), at: 0)
-        return errors.compactMap { error in
+        self.machine.fatalErrors.compactMap { error in
             switch error.outcome {
             case .completed: nil
             case .fatal(let id, let message):

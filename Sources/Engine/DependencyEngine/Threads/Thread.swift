@@ -1,10 +1,4 @@
-#if canImport(Darwin)
-    import Darwin
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
+import Glibc
 
 /// Identifies a thread of this process while the thread runs.
 struct ThreadID: Equatable, @unchecked Sendable {
@@ -26,21 +20,15 @@ let coreCount = max(Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))), 1)
 func startThread(name: String, _ body: @escaping @Sendable () -> Void) -> Bool {
     let start = Unmanaged.passRetained(
         ThreadStart {
-            #if os(Linux)
-                // Swift's module for the C library declares neither `pthread_setname_np` nor `prctl`.
-                if let file = fopen("/proc/thread-self/comm", "we") {
-                    fputs(name, file)
-                    fclose(file)
-                }
-            #endif
+            // Swift's module for the C library declares neither `pthread_setname_np` nor `prctl`.
+            if let file = fopen("/proc/thread-self/comm", "we") {
+                fputs(name, file)
+                fclose(file)
+            }
             body()
         }
     )
-    #if canImport(Darwin)
-        var thread: pthread_t?
-    #else
-        var thread = pthread_t()
-    #endif
+    var thread = pthread_t()
     let status = pthread_create(&thread, nil, runThread, start.toOpaque())
     if status != 0 { start.release() }
     return status == 0
@@ -54,11 +42,7 @@ private final class ThreadStart: Sendable {
     }
 }
 
-#if canImport(Darwin)
-    private typealias ThreadArgument = UnsafeMutableRawPointer
-#else
-    private typealias ThreadArgument = UnsafeMutableRawPointer?
-#endif
+private typealias ThreadArgument = UnsafeMutableRawPointer?
 
 private func runThread(_ argument: ThreadArgument) -> UnsafeMutableRawPointer? {
     // The system releases the memory of a detached thread when the thread ends.

@@ -4,9 +4,6 @@ import Utilities
 
 /// The random graphs, errors and requests of a `RandomWorld`.
 extension RandomWorld {
-    struct Fatal: RankedError {
-        var rank: Int
-    }
 
     /// Declares a random manifold, for example `m3` for the index 3. Except for deferred inputs, it uses only manifolds
     /// with a smaller index. So no cycle can occur.
@@ -61,28 +58,23 @@ extension RandomWorld {
     /// engine.
     mutating func randomError() -> any Error {
         if self.allowsFatalErrors && self.chance(0.1) {
-            return Verdict.fatal(Fatal(rank: Int.random(in: -1...2, using: &self.random)))
+            return Verdict.fatal(Broken())
         }
         switch Int.random(in: 0..<20, using: &self.random) {
-        case 0, 1: return Verdict.missing("something")
+        case 0, 1: return Verdict.park("something")
         case 2, 3, 4: return Verdict.bounce("again")
         case 5: return Verdict.uninstall
         case 6, 7: return Verdict.retry(after: .seconds(self.random.nextUnit() * 100 - 10), because: Broken())
-        case 8: return StaleInput(provider: "m0", generation: 1)
         default: return Broken()
         }
     }
 
-    /// Returns the failure that the machine receives for `error`. Some errors get a random `FailureClass`, as if the
+    /// Returns the failure that the machine receives for `error`. Some errors get a random `Verdict`, as if the
     /// manifold had a closure that classifies its errors.
     mutating func classified(_ error: any Error) -> MachineFailure {
         guard self.chance(0.3) else { return MachineFailure(error) }
-        let classes: [FailureClass] = [
-            .retry, .retryAfter(.seconds(30)), .park("permanent"), .bounce, .uninstall,
-            self.allowsFatalErrors ? .fatal : .retry,
-        ]
-        let failureClass = classes[Int.random(in: classes.indices, using: &self.random)]
-        return MachineFailure(error) { _ in failureClass }
+        let verdict = self.randomError() as? Verdict
+        return MachineFailure(error) { _ in verdict }
     }
 
     /// Sends a random request, for example to bounce or park a manifold, or changes the graph.

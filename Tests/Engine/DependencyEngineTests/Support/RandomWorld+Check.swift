@@ -42,7 +42,7 @@ extension RandomWorld {
     ) -> (new: ExpectedFailures, before: Int) {
         let before = self.machine.nodes[key.id].failures.total
         if let failure, failure.kind == .fatal, self.machine.state != .stopped {
-            self.fatalErrors.append((key.id, failure.rank))
+            self.fatalErrors.append(key.id)
         }
         guard instance.stopRequests == 0, !instance.isAbandoned, self.machine.state != .stopped else {
             return (.none, before)
@@ -53,7 +53,7 @@ extension RandomWorld {
         guard isWanted, let failure else { return (.none, before) }
         switch failure.kind {
         case .failed: return (.one, before)
-        case .fatal, .missing, .parked, .bounce, .uninstall, .uninstallUnlessStopping: return (.none, before)
+        case .fatal, .parked, .bounce, .uninstall: return (.none, before)
         }
     }
 
@@ -81,11 +81,9 @@ extension RandomWorld {
         if retryAt - self.now < requested { self.violation("\(node.name) restarts before the requested delay") }
     }
 
-    /// The manifold whose error must end the engine. If there are several fatal errors, the first one with the highest
-    /// rank counts.
+    /// The manifold whose error must end the engine. If there are several fatal errors, the first one counts.
     var expectedEnd: ManifoldID? {
-        guard let highest = self.fatalErrors.map(\.rank).max() else { return nil }
-        return self.fatalErrors.first { $0.rank == highest }?.id
+        self.fatalErrors.first
     }
 
     /// Checks the state of the machine. Called after each step. This method does not use `#expect`, which is too slow

@@ -35,7 +35,6 @@ struct RandomWorld {
     /// Whether errors of workers can end the engine.
     let allowsFatalErrors: Bool
     var machine: EngineMachine
-    var log: MessageLog?
     var random: SeededGenerator
     var now = Duration.zero
     var isHealed = false
@@ -45,22 +44,20 @@ struct RandomWorld {
     /// The declarations of all manifolds, including removed ones.
     var declared: [Manifold] = []
     var starts = 0
-    /// All fatal errors, in order. Each element contains the manifold that failed, and the rank of its error.
-    var fatalErrors: [(id: ManifoldID, rank: Int)] = []
+    /// The manifolds that had a fatal error, in order.
+    var fatalErrors: [ManifoldID] = []
     private var begun: [ManifoldID: Int] = [:]
     private var queue: [(at: Duration, key: Key, event: Event)] = []
 
-    init(seed: UInt64, failing: Bool = true, allowsFatalErrors: Bool = false, recording: Bool = false) throws {
+    init(seed: UInt64, failing: Bool = true, allowsFatalErrors: Bool = false) throws {
         self.seed = seed
         self.random = SeededGenerator(seed: seed)
         self.size = Int.random(in: 2...14, using: &self.random)
         self.defaultEventDelay = .milliseconds([5, 200, 200, 3000].randomElement(using: &self.random) ?? 200)
         let isChosen = self.random.nextUnit() < 0.2
         self.allowsFatalErrors = allowsFatalErrors && isChosen
-        let capacity = recording ? 100_000 : 0
-        let configuration = EngineConfiguration(seed: seed, recordedMessageLimit: capacity)
+        let configuration = EngineConfiguration(seed: seed)
         self.machine = EngineMachine(configuration: configuration)
-        if recording { self.log = MessageLog(capacity: capacity) }
         self.isHealed = !failing
         for index in 0..<self.size { self.declared.append(self.randomDeclaration(index)) }
         try self.update(removing: [], installing: self.declared.shuffled(using: &self.random))
@@ -70,7 +67,6 @@ struct RandomWorld {
 
     mutating func send(_ message: EngineMessage) {
         let actions = self.machine.handle(message, now: self.now)
-        _ = self.log?.append(.init(at: self.now, input: .message(message), actions: actions))
         self.perform(actions)
         self.check()
     }
@@ -82,9 +78,6 @@ struct RandomWorld {
     mutating func update(removing names: [String], installing declarations: [Manifold]) throws {
         try self.machine.update(removing: names, installing: declarations, now: self.now)
         let actions = self.machine.takeActions()
-        _ = self.log?.append(
-            .init(at: self.now, input: .update(removing: names, installing: declarations), actions: actions)
-        )
         self.perform(actions)
         self.check()
     }

@@ -14,9 +14,9 @@ extension Manifold {
     var asRemoteService: Manifold {
         self.classifying { error in
             switch error {
-            case let busy as Busy: .retryAfter(busy.retryAfter)
+            case let busy as Busy: .retry(after: busy.retryAfter, because: busy)
             case is WrongPassword: .park("the password is wrong: correct it, then resume")
-            default: .retry
+            default: nil
             }
         }
     }
@@ -29,12 +29,12 @@ extension Manifold {
     var endingIfDamaged: Manifold {
         let count = Mutex(0)
         return self.classifying { error in
-            guard error is Damaged else { return .retry }
+            guard error is Damaged else { return nil }
             let isLast = count.withLock { count in
                 count += 1
                 return count == 3
             }
-            return isLast ? .fatal : .retry
+            return isLast ? .fatal(error) : nil
         }
     }
 }

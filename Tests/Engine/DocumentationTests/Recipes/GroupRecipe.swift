@@ -51,8 +51,7 @@ struct Reader: Worker {
     }
 
     func read(_ key: String) async throws -> String? {
-        if let cached = self.cache.current { return try cached.value[key] }
-        return nil
+        self.cache.current?[key]
     }
 }
 
