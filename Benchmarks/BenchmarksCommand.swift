@@ -1,7 +1,7 @@
 import ArgumentParser
 import Logging
 
-/// `benchmarks` measures the figures in `docs/numbers.md`.
+/// `benchmarks` measures the figures in `docs/cluster/numbers.md`.
 @main
 struct BenchmarksCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -28,7 +28,7 @@ struct MeasureCommand: AsyncParsableCommand {
             run/bench.json. These parts take minutes, so they are measured only if --only names them: \
             \(BenchmarkPart.allCases.filter(\.takesMinutes).map(\.rawValue).joined(separator: ", ")).
 
-            A part that needs a cluster starts its own. docs/numbers.md has the main figures.
+            A part that needs a cluster starts its own. docs/cluster/numbers.md has the main figures.
             """
     )
 
@@ -69,52 +69,22 @@ struct MeasureCommand: AsyncParsableCommand {
 
 /// The benchmarks, in their default order. Those that take minutes run only if `--only` selects them.
 enum BenchmarkPart: String, Sendable, CaseIterable {
-    case engine, queue, codec, raft, lease, failover, rejection, leases600k, sessions, candidates, faults, overload
-    case renewals, holding, connections, peers
-    case bulkOverload = "overload-bulk"
-    case isolatedOverload = "overload-isolated"
-    case pausedOverload = "overload-paused"
-    case busyClaims = "busy-claims"
+    case engine, failover, connections, faults, overload, peers
 
     static var names: String { Self.allCases.map(\.rawValue).joined(separator: ", ") }
 
-    var takesMinutes: Bool {
-        [
-            .leases600k, .sessions, .candidates, .faults, .overload, .bulkOverload, .renewals, .holding,
-            .peers, .isolatedOverload, .pausedOverload, .busyClaims,
-        ].contains(
-            self
-        )
-    }
+    var takesMinutes: Bool { [.faults, .overload, .peers].contains(self) }
 
     func measure(runs: Int, _ children: ChildProcesses) async throws -> [Figure] {
         switch self {
         case .engine:
             return try await EngineBenchmark(runs: runs).measure()
                 + EngineMemory(runs: runs, children: children).measure()
-        case .queue: return QueueBenchmark(runs: runs).measure()
-        case .codec: return try CodecBenchmark(runs: runs).measure() + ApplyBenchmark(runs: runs).measure()
-        case .raft:
-            return try await LogStoreBenchmark(runs: runs).measure() + SnapshotBenchmark(runs: runs).measure()
-                + RaftBenchmark(runs: runs).measure()
-        case .lease:
-            return try await ColdStartBenchmark(runs: runs, children: children).measure()
-                + ClaimBenchmark(runs: runs, children: children).measure()
-                + ExtendBenchmark(runs: runs, children: children).measure()
         case .failover: return try await FailoverBenchmark(runs: 20, children: children).measure()
-        case .rejection: return try await RejectionBenchmark(runs: runs, children: children).measure()
-        case .leases600k: return try await ManyLeasesBenchmark(children: children).measure()
-        case .sessions: return try await SessionBenchmark(children: children).measure()
-        case .candidates: return try await CandidateBenchmark(children: children).measure()
         case .faults: return try await SessionFaultBenchmark(children: children).measure()
-        case .renewals: return try await RenewalBenchmark(minutes: runs, children: children).measure()
-        case .busyClaims: return try await BusyClaimBenchmark(runs: runs, children: children).measure()
-        case .holding: return try await HoldingBenchmark(minutes: runs, children: children).measure()
         case .connections: return try await ConnectionBenchmark(children: children).measure()
         case .peers: return try await PeerBenchmark(runs: runs, children: children).measure()
         case .overload: return try await OverloadBenchmark(children: children).measure()
-        case .bulkOverload, .isolatedOverload, .pausedOverload:
-            return try await OverloadBenchmark(children: children).measureBulk(self, runs: runs)
         }
     }
 }

@@ -28,15 +28,11 @@ struct ClusterSettings: Sendable {
     /// Whether to start each controller with `setsid`, as a service manager does. With `kernel.sched_autogroup_enabled`, Linux then
     /// divides the processors between the programs, and not between all their threads.
     var isDetached = false
-    /// Whether to keep the controllers off the first core. Requires at least two cores.
-    var leavesFirstCoreFree = false
     var hasDefaultQuotas = false
 
     /// The programs and arguments that come before a controller's command.
     var commandPrefix: [String] {
-        let lastCore = sysconf(Int32(_SC_NPROCESSORS_CONF)) - 1
-        return (self.isDetached ? ["/usr/bin/setsid"] : [])
-            + (self.leavesFirstCoreFree ? ["/usr/bin/taskset", "--cpu-list", "1-\(lastCore)"] : [])
+        self.isDetached ? ["/usr/bin/setsid"] : []
     }
 
     /// Adds these settings to the content of a controller's configuration file, and returns the new content.
@@ -255,33 +251,9 @@ actor LocalCluster {
             try await Task.sleep(for: .milliseconds(50), clock: .continuous)
         }
     }
-
-    /// Starts a controller, and sends it a claim as soon as its port is open. Returns the time from the start until the
-    /// claim was granted.
-    ///
-    /// This method tests the port every 2 ms, and uses the client only when the port is open. If the client connected
-    /// too early, it would pause before its next attempt. This pause can be longer than the start of a controller.
-    nonisolated func timeToFirstGrant(of id: Int, lease: Lease) async throws -> Duration {
-        let begun = ContinuousClock.now
-        try await self.startController(id)
-        while !LoopbackPorts.isOpen(self.ports[id - 1]) {
-            guard ContinuousClock.now - begun < .seconds(60) else {
-                throw BenchmarkError("controller \(id) does not listen after 60 s")
-            }
-            try await Task.sleep(for: .milliseconds(2), clock: .continuous)
-        }
-        let client = try self.client(of: [id])
-        let result = try await client.claim(lease, holder: "bench", for: .seconds(60), timeout: .seconds(60))
-        let time = ContinuousClock.now - begun
-        await client.close()
-        guard result.outcome == .applied else {
-            throw BenchmarkError("the first claim was not granted: \(result.outcome)")
-        }
-        return time
-    }
 }
 
-/// Finds and tests ports of 127.0.0.1.
+/// Finds free ports of 127.0.0.1.
 private enum LoopbackPorts {
     /// Returns different free ports. They are not reserved, so another program could occupy one of them.
     static func free(_ count: Int) throws -> [Int] {
@@ -299,19 +271,6 @@ private enum LoopbackPorts {
             }
             guard socket >= 0, code == 0 else { throw BenchmarkError("no free port on 127.0.0.1") }
             return Int(UInt16(bigEndian: address.sin_port))
-        }
-    }
-
-    /// Whether a program listens on the port.
-    static func isOpen(_ port: Int) -> Bool {
-        let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        guard socket >= 0 else { return false }
-        defer { close(socket) }
-        var address = Self.address(port: port)
-        return withUnsafeMutablePointer(to: &address) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { pointer in
-                connect(socket, pointer, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0
-            }
         }
     }
 

@@ -23,7 +23,7 @@ struct JujuCommand: AsyncParsableCommand {
     var onlyModels = false
 
     @Option(name: .shortAndLong, help: "The HTML file to write.")
-    var output = "docs/juju-experiments.html"
+    var output = "docs/cluster/juju-experiments.html"
 
     func validate() throws {
         guard (2...1_000).contains(self.minutes) else { throw ValidationError("--minutes must be 2 to 1000") }

@@ -13,18 +13,12 @@ struct Overload: Sendable {
     /// The number of operations in each call. If it is 1, the cluster's writes to the log are slowed down, because this
     /// machine cannot send enough single operations to overload a fast cluster.
     var bulk = 1
-    /// Whether the load generator has its core to itself. Otherwise, the latencies include the time that it waits for the core.
-    /// Only for bulk calls.
-    var isolatesLoad = false
-    /// Whether the controllers are paused for half of the time during the overload, as on a host that is short of processors.
-    var pausesControllers = false
 
     func measure(label: String) async throws -> OverloadResult {
         var settings =
             self.bulk > 1
             ? ClusterSettings(isDetached: true) : ClusterSettings(appendMilliseconds: 20, batchOperations: 32)
         settings.transport = self.transport
-        settings.leavesFirstCoreFree = self.isolatesLoad
         return try await LocalCluster.with(self.children, settings) { cluster in
             // With bulk calls, the processors are the limit. So the load must not get more of them during the overload.
             let usesOneCore = self.bulk > 1
@@ -64,16 +58,6 @@ struct Overload: Sendable {
                 let leader = try await cluster.leader()
                 try await Task.sleep(for: .seconds(middle), clock: .continuous)
                 await cluster.stopController(leader, with: SIGKILL)
-            }
-            if self.pausesControllers {
-                try await Task.sleep(for: .seconds(before + 2), clock: .continuous)
-                let end = ContinuousClock.now + .seconds(during - 2)
-                while ContinuousClock.now < end {
-                    for signal in [SIGSTOP, SIGCONT] {
-                        for id in 1...settings.controllers { await cluster.signal(id, signal) }
-                        try await Task.sleep(for: .milliseconds(30), clock: .continuous)
-                    }
-                }
             }
             return OverloadResult(
                 capacity: capacity,
@@ -232,21 +216,6 @@ struct OverloadBenchmark {
         let steady = try await Overload(children: self.children).measure(label: "overload")
         let killed = try await Overload(children: self.children, killsLeader: true).measure(label: "leader killed")
         return Self.figures(steady, "overload") + Self.figures(killed, "overload-killed")
-    }
-
-    /// Measures overloads with calls of 100 operations, each on a new cluster.
-    func measureBulk(_ part: BenchmarkPart, runs: Int) async throws -> [Figure] {
-        let overload = Overload(
-            children: self.children,
-            bulk: 100,
-            isolatesLoad: part == .isolatedOverload,
-            pausesControllers: part == .pausedOverload
-        )
-        var figures: [Figure] = []
-        for _ in 0..<runs { figures += Self.figures(try await overload.measure(label: part.rawValue), part.rawValue) }
-        return Dictionary(grouping: figures, by: \.name).sorted { $0.key < $1.key }.map { name, group in
-            Figure(name, unit: group[0].unit, group.flatMap(\.samples))
-        }
     }
 
     private static func figures(_ result: OverloadResult, _ name: String) -> [Figure] {

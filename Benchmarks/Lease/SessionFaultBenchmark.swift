@@ -80,3 +80,11 @@ struct SessionFaultBenchmark {
         _ = try await cluster.leader()
     }
 }
+
+extension LeaseSession {
+    /// Claims the leases, and repeats the claims that the cluster did not accept because of its load.
+    func claimAll(_ leases: [Lease]) async throws {
+        var count = 0
+        while count < leases.count { count = try await self.claim(leases, timeout: .seconds(20)).count }
+    }
+}

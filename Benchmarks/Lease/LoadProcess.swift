@@ -1,0 +1,62 @@
+import FoundationEssentials
+import LoadReport
+
+/// A running `leaseclaimer` process.
+struct LoadProcess: Sendable {
+    private let child: ChildProcess
+    private let children: ChildProcesses
+    private let command: [String]
+    private let output: String
+    private let log: String
+
+    /// Starts `leaseclaimer`, which sends operations to the cluster. It also measures the memory and processor time of
+    /// the controllers. `file` replaces the cluster's `clientFile`. With `usesOneCore`, it runs only on the first core.
+    init(
+        _ arguments: [String],
+        label: String = "",
+        on cluster: LocalCluster,
+        file: String? = nil,
+        usesOneCore: Bool = false,
+        _ children: ChildProcesses
+    ) async throws {
+        let name = UUID().uuidString.lowercased()
+        self.children = children
+        self.output = cluster.file("\(name).json")
+        self.log = cluster.file("\(name).log")
+        let pids = await cluster.processIDs.map(String.init).joined(separator: ",")
+        self.command =
+            (usesOneCore ? ["/usr/bin/taskset", "--cpu-list", "0"] : []) + [
+                try LocalCluster.program("leaseclaimer"), "run", "--output", self.output, "--label", label,
+            ]
+            + ["--watch-pids", pids] + arguments
+        let environment = ["HOLDFAST_CONFIG": file ?? cluster.clientFile]
+        self.child = try await children.spawn(self.command, log: self.log, environment: environment)
+    }
+
+    /// Starts `leaseclaimer` with arguments that are separated by spaces.
+    init(_ arguments: String, on cluster: LocalCluster, file: String? = nil, _ children: ChildProcesses) async throws {
+        try await self.init(arguments.split(separator: " ").map(String.init), on: cluster, file: file, children)
+    }
+
+    /// Waits until `leaseclaimer` has ended, and returns its result.
+    func result() async throws -> LoadResult {
+        _ = await self.children.status(of: self.child)
+        guard let data = FileManager.default.contents(atPath: self.output) else {
+            let log = FileManager.default.contents(atPath: self.log).map { String(decoding: $0, as: UTF8.self) } ?? ""
+            throw BenchmarkError("\(self.command.joined(separator: " ")) failed: \(log.suffix(2_000))")
+        }
+        return try LoadResult(json: data)
+    }
+}
+
+extension LoadResult {
+    /// Returns the mean number of granted operations per second. The first `start` seconds and the last second of the
+    /// run are ignored.
+    func grantedPerSecond(of operations: String..., after start: Double = 1) -> Double {
+        let seconds = self.seconds.dropLast().filter { $0.at > start }
+        let granted = seconds.reduce(0) { sum, second in
+            operations.reduce(sum) { $0 + (second.classes[$1]?.granted ?? 0) }
+        }
+        return Double(granted) / Double(max(seconds.count, 1))
+    }
+}
