@@ -1,4 +1,4 @@
-"""Runs the Python scheduler in docs/recipes.md with a real PostgreSQL."""
+"""Runs the Python scheduler in docs/leases/recipes.md with a real PostgreSQL."""
 
 import glob
 import os
@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from local_cluster import wait_for
 
-RECIPES = (Path(__file__).parents[3] / "docs/recipes.md").read_text()
+RECIPES = (Path(__file__).parents[3] / "docs/leases/recipes.md").read_text()
 SCHEMA, SCHEDULER = (re.search(f"```{language}\n(.*?)```", RECIPES, re.DOTALL)[1] for language in ["sql", "python"])
 
 
