@@ -1,6 +1,11 @@
 # The commands for users and developers. Each command first installs the system packages that it needs. See CONTRIBUTING.md.
 
 SWIFT_RELEASE := swift build -c release
+# SwiftPM can build only one target in a call. This target depends on the two programs that a cluster needs.
+PROGRAMS := --target ClusterPrograms
+# Builds the tests in some folders of Tests/, and only the modules that they need.
+build_tests = HOLDFAST_TESTS='$(1)' swift build --product holdfastPackageTests
+RUN_BUILD := $(if $(filter-out 0,$(RELEASE)),release,debug)
 SEEDS ?= 300
 ROUNDS ?= 200
 ONLY ?=
@@ -31,9 +36,9 @@ WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin
 
 NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
 	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-simulations test-consumer \
-	test-debian test-upgrade bench bench-juju bench-api bench-blocked bench-members bench-peers bench-dashboard
+	test-debian test-upgrade bench bench-juju bench-api bench-peers test-tools
 
-.PHONY: setup clean-run lint format $(NEED_SETUP)
+.PHONY: setup clean-run lint format test-engine $(NEED_SETUP)
 
 setup:
 	@Scripts/setup $(MAKECMDGOALS)
@@ -48,18 +53,18 @@ $(NEED_SETUP): setup
 
 else
 
-# SwiftPM can build only one target in a call. This target depends on the two programs that a cluster needs.
 run: setup
-	@[ -x .build/release/holdfastd ] || echo "The first build takes 10 to 20 minutes on two cores. Later starts take seconds."
-	$(SWIFT_RELEASE) --target ClusterPrograms
-	@Scripts/run-cluster
+	@[ $(RUN_BUILD) = release ] || echo "Using the debug build, which 'make test' shares. For measurements, use 'make run RELEASE=1'."
+	@[ -x .build/$(RUN_BUILD)/holdfastd ] || echo "The first build takes several minutes. Later starts take seconds."
+	swift build -c $(RUN_BUILD) $(PROGRAMS)
+	@Scripts/run-cluster $(RUN_BUILD)
 
 build: setup
-	$(SWIFT_RELEASE) --target ClusterPrograms
+	$(SWIFT_RELEASE) $(PROGRAMS)
 	$(SWIFT_RELEASE) --product leaseclaimer
 
 deb: setup
-	$(SWIFT_RELEASE) --target ClusterPrograms
+	$(SWIFT_RELEASE) $(PROGRAMS)
 	$(SWIFT_RELEASE) --product generate-manual
 	Scripts/deb .build/release holdfast.deb
 
@@ -67,12 +72,12 @@ image: deb
 	Scripts/image holdfast.deb holdfast-image.tar
 
 # Tests the package and the image on new installations of Debian. `make test-all` tests only a debug build, and only on this system.
-test-debian: image
-	swift build --build-tests
+test-debian: image build-tests
+	swift build --product SystemdProcess
 	Scripts/test-debian holdfast.deb holdfast-image.tar
 
 # Tests an upgrade from the commit PREVIOUS, and the downgrade to it.
-test-upgrade: setup
+test-upgrade: build-tests
 	Scripts/test-upgrade $(PREVIOUS)
 
 plugin-sdk: build
@@ -95,10 +100,11 @@ test: setup
 	@Scripts/steps lint build-tests test-logic test-modules test-cluster
 
 test-all: setup
-	@Scripts/steps test test-processes test-python test-browser test-simulations simulate docs examples test-consumer
+	@Scripts/steps test test-processes test-python test-browser test-simulations test-tools simulate docs examples test-consumer
 
 build-tests: setup
-	swift build --build-tests
+	swift build $(PROGRAMS)
+	$(call build_tests,$(filter-out Load,$(notdir $(wildcard Tests/*))))
 
 test-logic: build-tests
 	swift test --skip-build --filter '$(COMPUTING)' --skip '$(LONG_SIMULATIONS)'
@@ -111,7 +117,8 @@ test-cluster: build-tests
 	swift test --skip-build --filter '$(CLUSTER)'
 
 test-processes: build-tests
-	swift build --product generate-manual
+	for program in generate-manual shop SystemdProcess; do swift build --product $$program || exit 1; done
+	@Scripts/test-setup
 	@Scripts/test-alerts
 	@Scripts/install-juju-clients
 	swift test --skip-build --filter '$(SYSTEMD)'
@@ -128,6 +135,10 @@ test-browser: build-tests
 test-simulations: build-tests
 	swift test --skip-build --filter '$(LONG_SIMULATIONS)'
 
+# Builds the benchmarks and all other programs, and tests the load generator.
+test-tools: setup
+	HOLDFAST_TESTS=Load swift test
+
 test-consumer: setup
 	@Scripts/test-consumer
 
@@ -138,7 +149,7 @@ docs: setup
 # Checks the manifests in Examples/, and builds and tests their sources as a part of this package; see Package.swift.
 examples: setup
 	for package in Examples/*/Package.swift; do swift package --package-path "$${package%/*}" describe >/dev/null || exit 1; done
-	HOLDFAST_EXAMPLES=1 PATH="$(CURDIR)/.build/debug:$$PATH" swift test --filter '^(Bookmarks|LeaderWorker|Quotes)Tests[.]'
+	HOLDFAST_EXAMPLES=1 HOLDFAST_TESTS= PATH="$(CURDIR)/.build/debug:$$PATH" swift test
 
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of
 # connections.
@@ -146,7 +157,7 @@ bench: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	ulimit -n $$(ulimit -Hn) && .build/release/benchmarks measure $(if $(ONLY),--only $(ONLY))
 
-# Runs Juju's published experiments and writes docs/juju-experiments.html. MINUTES= limits the time. QUICK=1 runs a
+# Runs Juju's published experiments and writes docs/cluster/juju-experiments.html. MINUTES= limits the time. QUICK=1 runs a
 # short test.
 bench-juju: setup
 	$(SWIFT_RELEASE) --product benchmarks
@@ -156,20 +167,6 @@ bench-juju: setup
 bench-peers: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	Scripts/bench-peers $(RUNS)
-
-# Replaces, moves, adds and removes controllers while 4,000 leases are extended one by one. Prints the longest times without a grant.
-bench-members: build
-	swift build --build-tests
-	HOLDFAST_PROGRAMS=$(CURDIR)/.build/release HOLDFAST_SINGLE_LEASES=4000 swift test --skip-build --filter 'MaintenanceTests/(replaceAndMove|growAndShrink)'
-
-# Measures reports and shutdowns of an engine while all threads are blocked or busy, RUNS times for each case.
-bench-blocked: setup
-	swift build --product EngineProcess
-	Scripts/blocked-engine $(RUNS) $(ONLY)
-
-# Measures claims with ten open pages of the dashboard, and with none.
-bench-dashboard: build
-	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Controller/Dashboard/benchmark.py
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.
 screenshots: build
@@ -186,10 +183,17 @@ fuzz: setup
 
 endif
 
+# Needs no system library.
+test-engine:
+	$(call build_tests,Engine)
+	@Scripts/test-compiler-messages
+	$(FEW_AT_ONCE) swift test --skip-build
+
 lint:
 	swift format lint --strict --recursive $(FORMATTED)
 	@Scripts/lint-english $(UNCLEAR_COMMENTS)
 	@Scripts/lint-imports
+	@Scripts/lint-links
 
 format:
 	swift format format --in-place --recursive $(FORMATTED)

@@ -6,26 +6,26 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("MemberImportVisibility"),
     .enableUpcomingFeature("InternalImportsByDefault"),
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
-    // Packages that use only the engine disable this trait. New warnings of a compiler then do not break their build.
+    // Packages that use only the libraries disable this trait. New warnings of a compiler then do not break their build.
     .treatAllWarnings(as: .error, .when(traits: ["Controller"])),
 ]
 
 // MARK: Dependencies by the name of their product
 
 /// A product that the engine does not need. SwiftPM does not download its package if the trait is disabled.
-func agentProduct(_ name: String, _ package: String, trait: String = "Controller") -> Target.Dependency {
+func optionalProduct(_ name: String, _ package: String, trait: String = "Controller") -> Target.Dependency {
     .product(name: name, package: package, condition: .when(traits: [trait]))
 }
 
-/// A system library that only the agent needs. SwiftPM does not search for it if the trait is disabled.
-func agentSystemLibrary(_ name: String) -> Target.Dependency {
+/// A system library that only the controller needs. SwiftPM does not search for it if the trait is disabled.
+func controllerSystemLibrary(_ name: String) -> Target.Dependency {
     .target(name: name, condition: .when(traits: ["Controller"]))
 }
 
-let argumentParser = agentProduct("ArgumentParser", "swift-argument-parser", trait: "EngineAgent")
+let argumentParser = optionalProduct("ArgumentParser", "swift-argument-parser", trait: "EngineAgent")
 let deque = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
 let heap = Target.Dependency.product(name: "HeapModule", package: "swift-collections")
-let histogram = agentProduct("Histogram", "hdrhistogram-swift")
+let histogram = optionalProduct("Histogram", "hdrhistogram-swift")
 let lifecycle = Target.Dependency.product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
 let lifecycleTestKit = Target.Dependency.product(
     name: "ServiceLifecycleTestKit",
@@ -34,17 +34,17 @@ let lifecycleTestKit = Target.Dependency.product(
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let metrics = Target.Dependency.product(name: "CoreMetrics", package: "swift-metrics")
 let metricsTestKit = Target.Dependency.product(name: "MetricsTestKit", package: "swift-metrics")
-let nioCore = agentProduct("NIOCore", "swift-nio", trait: "EngineAgent")
-let nioEmbedded = agentProduct("NIOEmbedded", "swift-nio")
-let nioHTTP1 = agentProduct("NIOHTTP1", "swift-nio", trait: "EngineAgent")
-let nioPosix = agentProduct("NIOPosix", "swift-nio", trait: "EngineAgent")
-let nioSSL = agentProduct("NIOSSL", "swift-nio-ssl")
-let nioWebSocket = agentProduct("NIOWebSocket", "swift-nio")
-let openSSL = agentSystemLibrary("COpenSSL")
-let raft = agentSystemLibrary("CRaft")
-let sqlite = agentSystemLibrary("CSQLite")
-let subprocess = agentProduct("Subprocess", "swift-subprocess", trait: "EngineAgent")
-let system = agentProduct("SystemPackage", "swift-system", trait: "EngineAgent")
+let nioCore = optionalProduct("NIOCore", "swift-nio", trait: "Networking")
+let nioEmbedded = optionalProduct("NIOEmbedded", "swift-nio")
+let nioHTTP1 = optionalProduct("NIOHTTP1", "swift-nio", trait: "Networking")
+let nioPosix = optionalProduct("NIOPosix", "swift-nio", trait: "Networking")
+let nioSSL = optionalProduct("NIOSSL", "swift-nio-ssl", trait: "Client")
+let nioWebSocket = optionalProduct("NIOWebSocket", "swift-nio", trait: "Client")
+let openSSL = controllerSystemLibrary("COpenSSL")
+let raft = controllerSystemLibrary("CRaft")
+let sqlite = controllerSystemLibrary("CSQLite")
+let subprocess = optionalProduct("Subprocess", "swift-subprocess", trait: "EngineAgent")
+let system = optionalProduct("SystemPackage", "swift-system", trait: "EngineAgent")
 let systemd = Target.Dependency.target(name: "CSystemd")
 let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift-service-lifecycle")
 
@@ -53,8 +53,14 @@ let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift
 /// A target has the name of its folder.
 func name(of path: String) -> String { path.split(separator: "/").suffix(1).joined() }
 
-func library(_ path: String, _ dependencies: [Target.Dependency] = []) -> Target {
-    .target(name: name(of: path), dependencies: ["Utilities"] + dependencies, path: path, swiftSettings: settings)
+func library(_ path: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = []) -> Target {
+    .target(
+        name: name(of: path),
+        dependencies: ["Utilities"] + dependencies,
+        path: path,
+        exclude: exclude,
+        swiftSettings: settings
+    )
 }
 
 /// One worker: its manifold and its worker, in a folder of its own.
@@ -92,7 +98,6 @@ func tests(_ path: String, _ dependencies: [Target.Dependency], exclude: [String
 
 let package = Package(
     name: "holdfast",
-    platforms: [.macOS(.v15)],
     products: [
         .library(name: "DependencyEngine", targets: ["DependencyEngine"]),
         .library(name: "DependencyEngineTools", targets: ["DependencyEngineTools"]),
@@ -112,10 +117,16 @@ let package = Package(
         .default(enabledTraits: ["Controller"]),
         .trait(
             name: "Controller",
-            description: "The controller holdfastd and its client library.",
-            enabledTraits: ["EngineAgent"]
+            description: "The controller holdfastd and its commands.",
+            enabledTraits: ["EngineAgent", "Client"]
         ),
-        .trait(name: "EngineAgent", description: "The library that turns a graph of workers into a service."),
+        .trait(
+            name: "EngineAgent",
+            description: "The library that turns a graph of workers into a service.",
+            enabledTraits: ["Networking"]
+        ),
+        .trait(name: "Client", description: "The client library for leases.", enabledTraits: ["Networking"]),
+        .trait(name: "Networking", description: "SwiftNIO. The other traits enable this one."),
     ],
     dependencies: [
         // The engine needs these packages. The versions are the oldest that work, to avoid conflicts with the needs of
@@ -127,7 +138,7 @@ let package = Package(
         // Earlier versions can skip a service whose shutdown is requested before it runs.
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
 
-        // Only the agent needs these packages.
+        // Only the traits need these packages.
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
@@ -171,9 +182,13 @@ let package = Package(
         library("Sources/Support/Processes"),
         library("Sources/Support/Timing", [heap]),
         library("Sources/Support/Prometheus", [metrics]),
+        library("Sources/Support/RPC", ["JSON", nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]),
         library(
-            "Sources/Support/RPC",
-            ["Fairness", "JSON", "Listening", deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]
+            "Sources/Support/RPCServer",
+            [
+                "Fairness", "JSON", "Listening", "RPC", deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL,
+                nioWebSocket,
+            ]
         ),
         library("Sources/Support/Systemd", [logging, systemd]),
 
@@ -201,8 +216,7 @@ let package = Package(
             [
                 "AgentCommands", "CommandLineSupport", "CProcess", "DependencyEngine", "DependencyEngineTools", "JSON",
                 "CCrash", "EnginePlugins", "Listening", "ProcessWorkers", "Prometheus", "Systemd", argumentParser,
-                logging, metrics, nioCore, nioHTTP1, nioPosix,
-                unixSignals,
+                logging, metrics, nioCore, nioHTTP1, nioPosix, unixSignals,
             ]
         ),
 
@@ -234,34 +248,24 @@ let package = Package(
                 nioCore,
             ]
         ),
-        .target(
-            name: "Dashboard",
-            dependencies: ["Utilities"],
-            path: "Sources/Controller/Dashboard",
-            resources: [
-                "index.html", "style.css", "icon.svg", "operations.md", "app.js", "api.js", "dom.js", "cluster.js",
-                "leases.js", "workers.js", "openapi.yaml",
-            ].map { .embedInCode("Page/\($0)") },
-            swiftSettings: settings
-        ),
+        library("Sources/Controller/LeaseRoutes", ["Forwarding", "HoldfastResources", "Leases", "PeerLink", nioCore]),
+        .target(name: "CDashboard", path: "Sources/Controller/CDashboard"),
+        library("Sources/Controller/Dashboard", ["CDashboard"], exclude: ["Page"]),
         library("Sources/Controller/ControllerServices", ["DependencyEngine", metrics]),
         library(
             "Sources/Controller/HoldfastController",
             [
                 "ControllerServices", "APIServerManifold", "ClusterIdentity", "Consensus", "DataDirectoryManifold",
-                "DependencyEngine",
-                "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold", "HealthMonitorManifold",
-                "HoldfastClient",
-                "HoldfastResources", "Holding", "IdentityManifold", "LeaderFlagManifold", "LeaseManagerManifold",
-                "Leases", "LogStore",
-                "LeaseTransportManifold", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
-                "PeerLinksManifold",
-                "Prometheus", "RaftManifold", "JSON", "RPC", "EngineAgent", "Systemd",
-                logging, metrics, nioCore, nioPosix,
+                "DependencyEngine", "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold",
+                "HealthMonitorManifold", "HoldfastClient", "HoldfastResources", "Holding", "IdentityManifold",
+                "LeaderFlagManifold", "LeaseManagerManifold", "Leases", "LogStore", "LeaseTransportManifold",
+                "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink", "PeerLinksManifold",
+                "Prometheus", "RaftForwarderManifold", "RaftManifold", "JSON", "RPC", "RPCServer", "EngineAgent",
+                "Systemd", logging, metrics, nioCore, nioPosix,
             ]
         ),
 
-        // The agent's workers
+        // The controller's workers
         manifold("DataDirectory", ["LogStore"]),
         manifold("Identity", ["ClusterIdentity", "RPC"]),
         manifold("OperationHub", ["LeaseQueue", "Leases"]),
@@ -273,17 +277,16 @@ let package = Package(
         manifold("LeaderFlag"),
         manifold("GlobalClockUpdater", ["Leases"]),
         manifold("LeaseManager", ["Forwarding", "Leases", deque, heap, nioCore, nioPosix]),
-        manifold("LeaseTransport", ["Forwarding", "Leases", "PeerLink", nioCore]),
+        manifold("LeaseTransport", ["Forwarding", "LeaseRoutes", "Leases", "PeerLink"]),
+        manifold("RaftForwarder", ["Forwarding", "LeaseRoutes", "Leases", "PeerLink"]),
         manifold("Metrics", ["Forwarding", "LeaseQueue", "Leases", "Prometheus"]),
         manifold("HealthMonitor", ["ClusterIdentity", "Leases"]),
         manifold("Overview", ["ClusterIdentity", "Leases", "PeerLink", "JSON", "RPC"]),
         manifold(
             "APIServer",
             [
-                "ClusterIdentity", "Dashboard", "Fairness", "Leases", "PeerLink", "JSON", "RPC", deque, nioCore,
-                nioHTTP1,
-                nioPosix,
-                nioSSL,
+                "ClusterIdentity", "Dashboard", "Fairness", "Leases", "PeerLink", "JSON", "RPC", "RPCServer", deque,
+                nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
 
@@ -292,9 +295,7 @@ let package = Package(
             "Sources/Programs/holdfastd",
             [
                 "ClusterIdentity", "CommandLineSupport", "CProcess", "EngineAgent", "DependencyEngine",
-                "DependencyEngineTools", "EnginePlugins",
-                "HoldfastController",
-                argumentParser, lifecycle, logging,
+                "DependencyEngineTools", "EnginePlugins", "HoldfastController", argumentParser, lifecycle, logging,
             ],
             // Plugins share the agent's engine, and know the build they fit by its id.
             linking: [
@@ -310,8 +311,7 @@ let package = Package(
             "Sources/Programs/holdfast",
             [
                 "AgentCommands", "CommandLineSupport", "CProcess", "HoldfastClient", "Processes", "JSON", "RPC",
-                "Systemd",
-                argumentParser, nioCore, nioPosix,
+                "Systemd", argumentParser, nioCore, nioPosix,
             ]
         ),
         library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast"]),
@@ -337,12 +337,8 @@ let package = Package(
             dependencies: [
                 // Programs that the benchmarks start.
                 "holdfastd", "holdfast", "leaseclaimer",
-                "HoldfastResources", "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastController",
-                "HoldfastClient",
-                "LeaseQueue", "Leases", "LoadReport", "LogStore", "MetricsClient", "PeerLink", "Prometheus", "JSON",
-                "RPC",
-                "RaftManifold", "Utilities",
-                argumentParser, histogram, lifecycle, logging, nioCore, nioPosix, nioSSL,
+                "DependencyEngine", "HoldfastClient", "LoadReport", "MetricsClient", "JSON", "RPC", "Utilities",
+                argumentParser, lifecycle, logging, nioCore, nioPosix, nioSSL,
             ],
             path: "Benchmarks",
             exclude: ["Peers"],
@@ -395,8 +391,8 @@ let package = Package(
         library(
             "Tests/Controller/PeerTesting",
             [
-                "ClusterIdentity", "HoldfastResources", "PeerLink", "JSON", "RPC", logging, nioCore, nioHTTP1,
-                nioPosix,
+                "ClusterIdentity", "HoldfastResources", "PeerLink", "JSON", "RPC", "RPCServer", logging, nioCore,
+                nioHTTP1, nioPosix,
             ]
         ),
         tests("Tests/Controller/LogStoreTests", ["LogStore", "Consensus"]),
@@ -411,26 +407,25 @@ let package = Package(
             "Tests/Manifolds/ManifoldTests",
             [
                 "ClusterIdentity", "DependencyEngine", "Forwarding", "GlobalClockUpdaterManifold",
-                "HealthMonitorManifold", "HoldfastResources",
-                "LeaderFlagManifold", "LeaseManagerManifold", "LeaseQueue", "Leases", "LeaseTransportManifold",
-                "MetricsClient", "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink",
-                "PeerLinksManifold",
-                "PeerTesting", "Prometheus", "JSON", "RPC", "Timing", logging, nioCore, nioPosix,
+                "HealthMonitorManifold", "HoldfastResources", "LeaderFlagManifold", "LeaseManagerManifold",
+                "LeaseQueue", "Leases", "LeaseTransportManifold", "MetricsClient", "MetricsManifold",
+                "OperationHubManifold", "OverviewManifold", "PeerLink", "PeerLinksManifold", "LeaseRoutes",
+                "PeerTesting", "Prometheus", "RaftForwarderManifold", "JSON", "RPC", "Timing", logging, nioCore,
+                nioPosix,
             ]
         ),
         tests(
             "Tests/Manifolds/RaftManifoldTests",
             [
                 "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastResources", "LeaseQueue", "Leases",
-                "LogStore", "PeerLink", "PeerTesting", "RaftManifold", logging, nioCore,
-                nioPosix,
+                "LogStore", "PeerLink", "PeerTesting", "RaftManifold", logging, nioCore, nioPosix,
             ]
         ),
         tests(
             "Tests/Manifolds/APIServerManifoldTests",
             [
-                "APIServerManifold", "ClusterIdentity", "DependencyEngine", "HoldfastResources", "LeaseQueue",
-                "Leases", "PeerLink", "JSON", "RPC", logging, nioCore, nioHTTP1, nioPosix, nioSSL,
+                "APIServerManifold", "ClusterIdentity", "DependencyEngine", "HoldfastResources", "LeaseQueue", "Leases",
+                "PeerLink", "JSON", "RPC", "RPCServer", logging, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
 
@@ -438,8 +433,8 @@ let package = Package(
         tests(
             "Tests/Client/HoldfastClientTests",
             [
-                "HoldfastClient", "Holding", "JSON", "RPC", logging, metrics, metricsTestKit, nioCore, nioHTTP1,
-                nioPosix, nioSSL,
+                "HoldfastClient", "Holding", "JSON", "RPC", "RPCServer", logging, metrics, metricsTestKit, nioCore,
+                nioHTTP1, nioPosix, nioSSL,
             ]
         ),
 
@@ -448,11 +443,8 @@ let package = Package(
             "Tests/Programs/IntegrationTests",
             [
                 "ControllerServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine", "EnginePlugins",
-                "HoldfastController",
-                "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "MetricsClient", "Prometheus", "JSON",
-                "RPC",
-                logging,
-                metrics, nioCore, nioHTTP1, nioPosix, nioSSL,
+                "HoldfastController", "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "MetricsClient",
+                "Prometheus", "JSON", "RPC", logging, metrics, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
 
@@ -461,21 +453,21 @@ let package = Package(
             "Tests/Tools/Fuzzing/FuzzTargets",
             [
                 "APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding",
-                "HoldfastResources", "Leases",
-                "LeaseTransportManifold", "PeerLink", "JSON", "RPC", logging, nioCore, nioEmbedded, nioHTTP1,
-                nioPosix,
+                "HoldfastResources", "Leases", "LeaseRoutes", "PeerLink", "JSON", "RPC", "RPCServer", logging, nioCore,
+                nioEmbedded, nioHTTP1, nioPosix,
             ]
         ),
         executable("Tests/Tools/Fuzzing/fuzz", ["FuzzTargets"]),
         tests("Tests/Tools/FuzzingTests", ["FuzzTargets"]),
         tests("Tests/Tools/SimulationTests", ["Simulator", "Consensus", "Leases"]),
-        tests("Tests/Tools/LoadReportTests", ["LoadReport"]),
+
+        // Tests: Load
+        tests("Tests/Load/LoadReportTests", ["LoadReport"]),
         tests(
-            "Tests/Tools/LeaseClaimerTests",
+            "Tests/Load/LeaseClaimerTests",
             [
                 "CommandLineSupport", "HoldfastClient", "leaseclaimer", "LoadReport", "JSON", "RPC", argumentParser,
-                nioCore,
-                nioHTTP1, nioPosix, nioSSL,
+                nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
 
@@ -488,8 +480,7 @@ let package = Package(
         tests(
             "Tests/Support/RPCTests",
             [
-                "JSON", "RPC", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL,
-                nioWebSocket,
+                "JSON", "RPC", "RPCServer", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL, nioWebSocket,
             ]
         ),
         executable("Tests/Support/SystemdProcess", ["Systemd", logging, systemd]),
@@ -497,6 +488,15 @@ let package = Package(
     ],
     swiftLanguageModes: [.v6]
 )
+
+// MARK: Selected tests
+
+// SwiftPM links all tests into one program. If `HOLDFAST_TESTS` lists folders of `Tests`, the program contains only these.
+if let folders = Context.environment["HOLDFAST_TESTS"]?.split(separator: " ") {
+    package.targets.removeAll { target in
+        target.isTest && !folders.contains { target.path?.hasPrefix("Tests/\($0)/") == true }
+    }
+}
 
 // MARK: Examples
 
@@ -529,7 +529,7 @@ if Context.environment["HOLDFAST_EXAMPLES"] != nil {
     addExample(
         "Bookmarks",
         in: "Bookmarks",
-        ["EngineAgent", agentProduct("GRDB", "GRDB.swift"), agentProduct("Hummingbird", "hummingbird")]
+        ["EngineAgent", optionalProduct("GRDB", "GRDB.swift"), optionalProduct("Hummingbird", "hummingbird")]
     )
     addExample("LeaderWorker", in: "LeaderWorker", ["HoldfastClient", "HoldfastLeadership"])
     addExample("Quotes", in: "Tutorial", [nioCore, nioPosix])

@@ -8,7 +8,6 @@ let settings: [SwiftSetting] = [
 
 let package = Package(
     name: "bookmarks",
-    platforms: [.macOS(.v15)],
     dependencies: [
         .package(name: "holdfast", path: "../..", traits: ["EngineAgent"]),
         // `traits: []` disables optional features, so that there is less to build.

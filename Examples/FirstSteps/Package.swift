@@ -3,7 +3,6 @@ import PackageDescription
 
 let package = Package(
     name: "first-steps",
-    platforms: [.macOS(.v15)],
     dependencies: [
         .package(name: "holdfast", path: "../..", traits: []),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),

@@ -3,8 +3,7 @@ import PackageDescription
 
 let package = Package(
     name: "leader-worker",
-    platforms: [.macOS(.v15)],
-    dependencies: [.package(name: "holdfast", path: "../..")],
+    dependencies: [.package(name: "holdfast", path: "../..", traits: ["Client"])],
     targets: [
         .executableTarget(
             name: "LeaderWorker",

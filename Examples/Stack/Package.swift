@@ -3,7 +3,6 @@ import PackageDescription
 
 let package = Package(
     name: "stack",
-    platforms: [.macOS(.v15)],
     dependencies: [.package(name: "holdfast", path: "../..", traits: ["EngineAgent"])],
     targets: [.executableTarget(name: "stack", dependencies: [.product(name: "EngineAgent", package: "holdfast")])]
 )

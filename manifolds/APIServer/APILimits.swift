@@ -1,7 +1,7 @@
 package import NIOCore
-package import RPC
+package import RPCServer
 
-/// The limits that operators can configure. docs/api.md explains them. Sizes are in bytes.
+/// The limits that operators can configure. docs/leases/api.md explains them. Sizes are in bytes.
 package struct APILimits: Sendable, Hashable {
     package var server = HTTPServerLimits()
     package var sessions = SessionLimits()

@@ -7,7 +7,7 @@ import NIOCore
 import NIOHTTP1
 import NIOSSL
 import PeerLink
-import RPC
+import RPCServer
 import Utilities
 
 /// What a client connection is for: the whole controller or one model. The client selects this with the path of its

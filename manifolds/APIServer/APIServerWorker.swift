@@ -5,7 +5,7 @@ import Leases
 import Logging
 import NIOCore
 import PeerLink
-import RPC
+import RPCServer
 import Utilities
 
 /// Serves the controller's ports: JSON-RPC for clients, connections of other controllers, the health check and metrics.

@@ -16,10 +16,10 @@ final class CurrentIdentity: Sendable {
         self.newest = Locked(first)
     }
 
-    /// Starts with the current identity of `source`. Throws `Verdict.missing` if `source` has no identity yet. The
+    /// Starts with the current identity of `source`. Throws `Verdict.park` if `source` has no identity yet. The
     /// engine then waits for an identity before it starts the API server.
     convenience init(from source: Live<ControllerIdentity>) throws(Verdict) {
-        guard let first = try? source.current?.value else { throw .missing("identity") }
+        guard let first = source.current else { throw .park("it has no identity yet") }
         self.init(first, from: source)
     }
 
@@ -30,9 +30,9 @@ final class CurrentIdentity: Sendable {
 
     /// Receives new identities until the task is cancelled, and passes their accounts to `accounts`.
     func follow(updating accounts: AccountDirectory, _ logger: Logger) async {
-        for await case let stamped? in self.source.changes() {
+        for await case let identity? in self.source.changes() {
             // Skip an identity that is already in use. The first element of `changes()` can be such an identity.
-            guard let identity = try? stamped.value, identity.certificates !== self.value.certificates else { continue }
+            guard identity.certificates !== self.value.certificates else { continue }
             accounts.update(AccountTable(), initial: identity.accounts)
             self.newest.withLock { $0 = identity }
             logger.info("loaded a new identity, which new connections will use")

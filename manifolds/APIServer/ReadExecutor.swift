@@ -1,7 +1,7 @@
 import DequeModule
 import NIOCore
 import NIOPosix
-import RPC
+import RPCServer
 import Utilities
 
 /// Runs the tasks of API calls, such as lists, on a few threads with a low priority. So they cannot delay operations, Raft or the

@@ -1,17 +1,10 @@
 package import DependencyEngine
+import Glibc
 import HoldfastResources
 import LogStore
 
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#elseif canImport(Darwin)
-    import Darwin
-#endif
-
 extension Manifold {
-    /// Provides the controller's data directory, and locks it so that no second agent can use it.
+    /// Provides the controller's data directory, and locks it so that no second controller can use it.
     ///
     /// The worker waits while the directory is missing, is not writable, or is in use. Its file system may not be mounted yet,
     /// or the previous agent may still be stopping. The engine shuts down if the Raft log was copied; see `LogOrigin`.
@@ -29,7 +22,7 @@ extension Manifold {
         } provides: {
             DataDirectory(path: $0.path)
         }
-        .classifying { ($0 as? LogStoreError)?.code.isRetryable == false ? .fatal : .retry }
+        .classifying { ($0 as? LogStoreError)?.code.isRetryable == false ? .fatal($0) : nil }
         .restart(RestartPolicy(maximumDelay: .seconds(5)))
     }
 }
@@ -55,7 +48,7 @@ final class DirectoryLock: Sendable {
 
     /// Acquires the lock, or throws an error immediately if another agent has it.
     ///
-    /// Also writes the id of this process to the file `lock`. A second agent shows this id in its error message.
+    /// Also writes the id of this process to the file `lock`. A second controller shows this id in its error message.
     init(directory: String) throws(DataDirectoryError) {
         // Do not create the lock in an empty mount point. It would not protect the file system that is mounted there later.
         if access("\(directory)/identity", F_OK) != 0, errno != EACCES {

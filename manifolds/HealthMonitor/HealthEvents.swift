@@ -4,7 +4,7 @@ import Leases
 import Logging
 import Utilities
 
-/// An event for the log. docs/operations.md lists the names.
+/// An event for the log. docs/cluster/operations.md lists the names.
 struct HealthEvent {
     var name: String
     var level = Logger.Level.warning

@@ -29,9 +29,9 @@ extension Manifold {
         }
         .classifying {
             if let error = $0 as? IdentityError, ![.expired, .inaccessible].contains(error.code) {
-                .fatal
+                .fatal(error)
             } else {
-                .retry
+                nil
             }
         }
         .restart(RestartPolicy(maximumDelay: .seconds(5)))

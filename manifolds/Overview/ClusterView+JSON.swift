@@ -3,7 +3,7 @@ import JSON
 import RPC
 import Utilities
 
-// The response of `Overview.Next`; see docs/api.md.
+// The response of `Overview.Next`; see docs/leases/api.md.
 
 extension ClusterView {
     var cursor: Int64 { self.now.wholeMilliseconds }

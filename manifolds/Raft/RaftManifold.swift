@@ -27,7 +27,7 @@ extension Manifold {
         .classifying { error in
             // A restart of the worker cannot solve some problems, for example a missing or damaged log. Shut down the
             // engine in this case, so that an operator notices the problem.
-            if let error = error as? LogStoreError, !error.code.isRetryable { .fatal } else { .retry }
+            if let error = error as? LogStoreError, !error.code.isRetryable { .fatal(error) } else { nil }
         }
         .draining(upTo: options.handoverTimeout + .seconds(1))
     }

@@ -1,6 +1,7 @@
 package import DependencyEngine
 import Forwarding
 import HoldfastResources
+import LeaseRoutes
 import Leases
 import PeerLink
 package import Timing

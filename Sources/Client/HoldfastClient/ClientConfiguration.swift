@@ -1,14 +1,7 @@
 import FoundationEssentials
+import Glibc
 package import NIOSSL
 import Utilities
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// The controllers and the account that a client uses. Usually, the configuration is stored as a JSON file, and the
 /// environment variable `HOLDFAST_CONFIG` contains the path of this file.
@@ -68,9 +61,14 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
 
     /// Writes this configuration to `path`. A new file is readable only by its owner.
     package func write(to path: String) throws {
+        try rewriteText(Array(self.fileText().utf8), at: path, newMode: 0o600)
+    }
+
+    /// Returns the configuration as JSON that is easy to edit.
+    package func fileText() throws -> String {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-        try rewriteText(Array(encoder.encode(self)) + [10], at: path, newMode: 0o600)
+        return String(decoding: try encoder.encode(self), as: UTF8.self) + "\n"
     }
 
     /// Reads and checks the file that the environment variable `HOLDFAST_CONFIG` names.

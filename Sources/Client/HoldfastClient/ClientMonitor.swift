@@ -1,7 +1,7 @@
 import CoreMetrics
 import Logging
 
-/// Writes the log lines and records the metrics of a client. Thread-safe. `docs/client.md` describes the metrics.
+/// Writes the log lines and records the metrics of a client. Thread-safe. `docs/leases/client.md` describes the metrics.
 final class ClientMonitor: Sendable {
     /// Discards everything.
     static let none = ClientMonitor(logger: nil, metrics: NOOPMetricsHandler.instance)

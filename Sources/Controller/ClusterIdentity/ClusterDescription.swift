@@ -24,11 +24,28 @@ package struct ClusterController: Sendable, Hashable, Codable {
     }
 
     /// The contents of a new `holdfastd.json` for this controller.
-    package func configuration(faultInjection: Bool = false) -> String {
-        var text = #"{"data-directory": "data", "listen": "\#(self.address)""#
-        if let address = self.peerAddress { text += #", "peer-listen": "\#(address)""# }
-        if faultInjection { text += #", "fault-injection": true"# }
-        return text + "}\n"
+    package func configuration(faultInjection: Bool = false) throws -> String {
+        struct Settings: Encodable {
+            let dataDirectory = "data"
+            let listen: String
+            let peerListen: String?
+            let faultInjection: Bool?
+
+            enum CodingKeys: String, CodingKey {
+                case dataDirectory = "data-directory"
+                case listen
+                case peerListen = "peer-listen"
+                case faultInjection = "fault-injection"
+            }
+        }
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = .sortedKeys
+        let settings = Settings(
+            listen: self.address,
+            peerListen: self.peerAddress,
+            faultInjection: faultInjection ? true : nil
+        )
+        return String(decoding: try encoder.encode(settings), as: UTF8.self) + "\n"
     }
 
     private enum CodingKeys: String, CodingKey {

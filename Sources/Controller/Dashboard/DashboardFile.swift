@@ -1,9 +1,15 @@
+import CDashboard
 import Utilities
 
-/// A file of the web page that each controller serves. SwiftPM compiles the folder `Page` into the program.
+/// A file of the web page that each controller serves. `CDashboard` compiles the folder `Page` into the program.
 package struct DashboardFile: Sendable {
     package let type: String
     package let bytes: [UInt8]
+
+    private init(type: String, text: String) {
+        self.type = type
+        self.bytes = Array(text.utf8)
+    }
 
     /// The content security policy. The page can load only these files, and connect only to its own controller.
     package static let policy =
@@ -14,22 +20,19 @@ package struct DashboardFile: Sendable {
     package static let all: [String: DashboardFile] = [
         "/": .init(
             type: "text/html",
-            bytes: Array(
-                String(decoding: PackageResources.index_html, as: UTF8.self).replacing("VERSION", with: programVersion)
-                    .utf8
-            )
+            text: String(cString: dashboard_index_html).replacing("VERSION", with: programVersion)
         ),
-        "/style.css": .init(type: "text/css", bytes: PackageResources.style_css),
-        "/icon.svg": .init(type: "image/svg+xml", bytes: PackageResources.icon_svg),
+        "/style.css": .init(type: "text/css", text: String(cString: dashboard_style_css)),
+        "/icon.svg": .init(type: "image/svg+xml", text: String(cString: dashboard_icon_svg)),
         // Browsers request this path for the guide, which is not HTML.
-        "/favicon.ico": .init(type: "image/svg+xml", bytes: PackageResources.icon_svg),
-        "/operations.txt": .init(type: "text/plain", bytes: PackageResources.operations_md),
-        "/openapi.yaml": .init(type: "application/yaml", bytes: PackageResources.openapi_yaml),
-        "/app.js": .init(type: "text/javascript", bytes: PackageResources.app_js),
-        "/api.js": .init(type: "text/javascript", bytes: PackageResources.api_js),
-        "/dom.js": .init(type: "text/javascript", bytes: PackageResources.dom_js),
-        "/cluster.js": .init(type: "text/javascript", bytes: PackageResources.cluster_js),
-        "/leases.js": .init(type: "text/javascript", bytes: PackageResources.leases_js),
-        "/workers.js": .init(type: "text/javascript", bytes: PackageResources.workers_js),
+        "/favicon.ico": .init(type: "image/svg+xml", text: String(cString: dashboard_icon_svg)),
+        "/operations.txt": .init(type: "text/plain", text: String(cString: dashboard_operations_md)),
+        "/openapi.yaml": .init(type: "application/yaml", text: String(cString: dashboard_openapi_yaml)),
+        "/app.js": .init(type: "text/javascript", text: String(cString: dashboard_app_js)),
+        "/api.js": .init(type: "text/javascript", text: String(cString: dashboard_api_js)),
+        "/dom.js": .init(type: "text/javascript", text: String(cString: dashboard_dom_js)),
+        "/cluster.js": .init(type: "text/javascript", text: String(cString: dashboard_cluster_js)),
+        "/leases.js": .init(type: "text/javascript", text: String(cString: dashboard_leases_js)),
+        "/workers.js": .init(type: "text/javascript", text: String(cString: dashboard_workers_js)),
     ]
 }

@@ -1,8 +1,8 @@
 package import ClusterIdentity
 import EngineAgent
 import FoundationEssentials
+import HoldfastClient
 import HoldfastResources
-import JSON
 import Leases
 import RPC
 import RaftManifold
@@ -59,7 +59,14 @@ package struct Bootstrap: Sendable {
         try writePrivate(cluster.authority.certificate, to: "\(self.authorityDirectory)/ca.pem")
         try writePrivate(cluster.authority.privateKey, to: "\(self.authorityDirectory)/ca.key")
         // Write the client configuration last, because its existence means that the cluster is complete.
-        try writePrivate(self.clientConfiguration(of: cluster), to: self.clientFile)
+        let client = ClientConfiguration(
+            controllers: self.controllers.map(\.address),
+            caCertificate: cluster.authority.certificate,
+            account: ClusterBootstrap.administrator,
+            token: cluster.administratorToken,
+            model: cluster.model
+        )
+        try writePrivate(client.fileText(), to: self.clientFile)
     }
 
     private func restore(_ path: String, tokensAbove: FencingToken) throws -> (state: LeaseState, model: String) {
@@ -121,16 +128,6 @@ package struct Bootstrap: Sendable {
     /// A new cluster starts with this fencing token. So its tokens are larger than those of an earlier cluster with the
     /// same leases, unless the clock of this machine is wrong.
     private static var microsecondsSince1970: UInt64 { UInt64(max(Date().timeIntervalSince1970, 0) * 1_000_000) }
-
-    /// The client configuration as JSON, with one line for each setting so that it is easy to edit.
-    private func clientConfiguration(of cluster: ClusterBootstrap) -> String {
-        let settings: JSONObject = [
-            "controllers": .array(self.controllers.map { .string($0.address) }),
-            "account": .string(ClusterBootstrap.administrator), "token": .string(cluster.administratorToken),
-            "model": .string(cluster.model), "ca-certificate": .string(cluster.authority.certificate),
-        ]
-        return "{\n" + settings.map { "  \"\($0.key)\": \($0.value)" }.joined(separator: ",\n") + "\n}\n"
-    }
 
     private func makeDirectory(_ path: String) throws {
         do {

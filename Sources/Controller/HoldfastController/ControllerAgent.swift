@@ -19,6 +19,7 @@ import OperationHubManifold
 import OverviewManifold
 import PeerLinksManifold
 import Prometheus
+import RaftForwarderManifold
 import RaftManifold
 import Systemd
 import Utilities
@@ -65,15 +66,14 @@ package struct ControllerAgent: Sendable {
         }
         // The workers are declared before the plugins are loaded, but run only afterwards.
         let (watchedControl, setControl) = Watched.make(control)
-        var manifolds = Self.manifolds(
+        let graph = Self.graph(
             self.configuration,
             droppedLogLines: droppedLogLines,
             control: watchedControl,
             metrics: metrics,
             group: group
         )
-        if configuration.pluginDirectory != nil { manifolds += Manifold.pluginServices(metrics: metrics.factory) }
-        try await self.engine.install(manifolds)
+        try await self.engine.install(graph)
         let (settings, setSettings) = Watched.make(configuration.pluginSettings)
         self.setPluginSettings = setSettings
         if let directory = configuration.pluginDirectory {
@@ -90,14 +90,14 @@ package struct ControllerAgent: Sendable {
         setControl.set(control)
     }
 
-    /// Returns the controller's own manifolds, without those of plugins. docs/architecture.md describes how to add one.
-    private static func manifolds(
+    /// Returns the controller's own manifolds, without those of plugins. docs/contributing/architecture.md describes how to add one.
+    private static func graph(
         _ watched: Watched<ControllerConfiguration>,
         droppedLogLines: @escaping @Sendable () -> Int,
         control: Watched<EngineControl>,
         metrics: MetricRegistry,
         group: MultiThreadedEventLoopGroup
-    ) -> [Manifold] {
+    ) -> Graph {
         let configuration = watched.current
         var api = APIServerOptions(
             host: configuration.listen.host,
@@ -126,24 +126,25 @@ package struct ControllerAgent: Sendable {
             batchBytes: configuration.batchBytes,
             appendDelay: .milliseconds(configuration.faultInjectionAppendMilliseconds)
         )
-        return [
-            .dataDirectory(path: configuration.dataDirectory),
-            .identity(tls: { watched.current.tls }),
-            .peerLinks(),
-            .operationHub(),
-            .raft(options: raft),
-            .leaderFlag(),
-            .globalClockUpdater(),
-            .raftForwarder(),
-            .constant(.configuration, watched),
-            .slice(.leaseTransportKind, of: .configuration) { $0.leaseTransport },
-            .leaseTransport(),
-            .leaseManager(),
-            .apiServer(api),
-            .metrics(registry: metrics, version: programVersion),
-            .healthMonitor(droppedLogLines: droppedLogLines) { control.current.plugins?.rejections ?? [] },
-            .overview { await control.current.engine.report() },
-        ]
+        return Graph {
+            Manifold.dataDirectory(path: configuration.dataDirectory)
+            Manifold.identity(tls: { watched.current.tls })
+            Manifold.peerLinks()
+            Manifold.operationHub()
+            Manifold.raft(options: raft)
+            Manifold.leaderFlag()
+            Manifold.globalClockUpdater()
+            Manifold.raftForwarder()
+            Manifold.constant(.configuration, watched)
+            Manifold.slice(.leaseTransportKind, of: .configuration) { $0.leaseTransport }
+            Manifold.leaseTransport()
+            Manifold.leaseManager()
+            Manifold.apiServer(api)
+            Manifold.metrics(registry: metrics, version: programVersion)
+            Manifold.healthMonitor(droppedLogLines: droppedLogLines) { control.current.plugins?.rejections ?? [] }
+            Manifold.overview { await control.current.engine.report() }
+            if configuration.pluginDirectory != nil { Manifold.pluginServices(metrics: metrics.factory) }
+        }
     }
 
     /// Applies the settings of `file` that can change while the controller runs. Returns the names of the changed settings

@@ -7,7 +7,7 @@ package import HoldfastResources
 import JSON
 package import Logging
 import NIOCore
-import RPC
+import RPCServer
 package import Utilities
 
 /// The settings in the file of `holdfastd run --config`.
@@ -143,8 +143,9 @@ extension ControllerConfiguration {
     /// returns the names of the changed settings that need a restart of the controller.
     ///
     /// - Parameter file: the configuration that was read from the file again.
-    package func reloaded(from file: ControllerConfiguration) -> (configuration: ControllerConfiguration, needsRestart: [String])
-    {
+    package func reloaded(from file: ControllerConfiguration) -> (
+        configuration: ControllerConfiguration, needsRestart: [String]
+    ) {
         var new = self
         new.leaseTransport = file.leaseTransport
         new.logLevel = file.logLevel

@@ -1,11 +1,11 @@
-import Forwarding
+package import Forwarding
 import Leases
 import NIOCore
 import Utilities
 
 /// The error for bytes that are not a valid lease message.
-struct LeaseMessageError: Error, Hashable, CustomStringConvertible {
-    var description: String { "an invalid lease message: make sure that all controllers run the same version" }
+package struct LeaseMessageError: Error, Hashable, CustomStringConvertible {
+    package var description: String { "an invalid lease message: make sure that all controllers run the same version" }
 }
 
 extension LeaseRequest {
@@ -21,7 +21,7 @@ extension LeaseRequest {
     /// The request as bytes: first a header, and then the operations in the format of a log entry.
     ///
     /// The header has one record for each series of items with the same kind, remaining time and account.
-    func encoded(withAccounts: Bool = true) -> [UInt8] {
+    package func encoded(withAccounts: Bool = true) -> [UInt8] {
         func record(_ item: Item) -> (kind: Kind, remaining: UInt32, account: AccountID) {
             (item.operation == nil ? .read : .operation, item.remainingMilliseconds, item.account)
         }
@@ -43,7 +43,7 @@ extension LeaseRequest {
         return bytes
     }
 
-    init(decoding bytes: [UInt8]) throws {
+    package init(decoding bytes: [UInt8]) throws {
         var header = ByteBuffer(bytes: bytes)
         guard let (version, id, count) = header.readMultipleIntegers(as: (UInt8, UInt64, UInt16).self),
             FormatVersion.leaseMessage.readable.contains(version), count <= Self.countLimit
@@ -77,7 +77,7 @@ extension LeaseResponse {
 
     /// The response as bytes: first a header with the kind of each outcome, and then the results of all applied
     /// operations.
-    var encoded: [UInt8] {
+    package var encoded: [UInt8] {
         var header = ByteBuffer()
         header.writeMultipleIntegers(
             FormatVersion.leaseMessage.written,
@@ -104,7 +104,7 @@ extension LeaseResponse {
         return bytes
     }
 
-    init(decoding bytes: [UInt8]) throws {
+    package init(decoding bytes: [UInt8]) throws {
         var header = ByteBuffer(bytes: bytes)
         guard
             let (version, id, _, _, _, count) = header.readMultipleIntegers(

@@ -1,10 +1,10 @@
-import HoldfastResources
+package import HoldfastResources
 import NIOCore
-import PeerLink
+package import PeerLink
 
 /// Sends and receives messages with operations or their outcomes, over the connections to the other controllers.
-struct LeaseRoute: Sendable {
-    enum Content {
+package struct LeaseRoute: Sendable {
+    package enum Content {
         case requests, responses
 
         fileprivate var stream: PeerStream { self == .requests ? .leaseRequests : .leaseResponses }
@@ -13,14 +13,14 @@ struct LeaseRoute: Sendable {
 
     /// Sends a message to another controller, without blocking. Returns false if the message was certainly not sent,
     /// and true if it may arrive.
-    var send: @Sendable (_ message: [UInt8], _ peer: UInt64) -> Bool
+    package var send: @Sendable (_ message: [UInt8], _ peer: UInt64) -> Bool
     /// Passes all messages that arrive from now on to the given closure. To stop this, call the closure that is
     /// returned.
-    var receive: @Sendable (@escaping PeerLinks.Receiver) -> @Sendable () -> Void
+    package var receive: @Sendable (@escaping PeerLinks.Receiver) -> @Sendable () -> Void
     /// Runs work on the event loop of the connection to another controller.
-    var execute: @Sendable (_ peer: UInt64, _ work: @escaping @Sendable () -> Void) -> Void
+    package var execute: @Sendable (_ peer: UInt64, _ work: @escaping @Sendable () -> Void) -> Void
     /// Whether another controller can read requests that contain accounts.
-    var readsAccounts: @Sendable (_ peer: UInt64) -> Bool = { _ in true }
+    package var readsAccounts: @Sendable (_ peer: UInt64) -> Bool = { _ in true }
 }
 
 extension LeaseRoute {
@@ -28,7 +28,7 @@ extension LeaseRoute {
     ///
     /// - Parameter sending: the messages that this controller sends. If it sends requests, it receives responses. If it
     ///   sends responses, it receives requests.
-    init(_ kind: LeaseTransportKind, sending: Content, over links: PeerLinks) {
+    package init(_ kind: LeaseTransportKind, sending: Content, over links: PeerLinks) {
         let receiving: Content = sending == .requests ? .responses : .requests
         self.execute = { peer, work in links.eventLoop(for: peer).execute(work) }
         self.readsAccounts = { links.version(with: $0) >= 2 }

@@ -1,12 +1,5 @@
 package import Consensus
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#elseif canImport(Darwin)
-    import Darwin
-#endif
+import Glibc
 
 /// A log store that simulates a slower disk. Each write that appends entries takes at least the time `shortest`.
 ///

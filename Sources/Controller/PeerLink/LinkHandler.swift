@@ -1,12 +1,7 @@
 import ClusterIdentity
+import Glibc
 import Logging
 import NIOCore
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// One end of a connection between two controllers. It exchanges the first messages (`PeerHello`), assembles messages
 /// from frames, and closes the connection if the other controller stops sending.
@@ -71,11 +66,9 @@ final class LinkHandler: ChannelInboundHandler {
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
-        #if os(Linux)
-            let option = ChannelOptions.Types.SocketOption(level: .tcp, name: .init(rawValue: CInt(TCP_NOTSENT_LOWAT)))
-            // Ignore failures, because tests use channels without this option.
-            context.channel.setOption(option, value: Self.unsentBytesInKernel).whenFailure { _ in }
-        #endif
+        let option = ChannelOptions.Types.SocketOption(level: .tcp, name: .init(rawValue: CInt(TCP_NOTSENT_LOWAT)))
+        // Ignore failures, because tests use channels without this option.
+        context.channel.setOption(option, value: Self.unsentBytesInKernel).whenFailure { _ in }
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         self.pinging = context.eventLoop.scheduleRepeatedTask(
             initialDelay: Self.pingInterval,

@@ -6,7 +6,7 @@ package import Utilities
 /// The calls of one controller's clients, until each operation has an outcome. Decides when operations are sent to the leader.
 ///
 /// This type has no side effects. After each change, the caller completes the calls of `takeFinished`. When `deadline` has passed, it
-/// sends the result of `takeSubmissions`. docs/architecture.md explains the rules under "Flow control".
+/// sends the result of `takeSubmissions`. docs/contributing/architecture.md explains the rules under "Flow control".
 ///
 /// An operation is sent again if its outcome is unknown or the leader has changed. It keeps its id, so the replicas apply it only once.
 /// If an earlier attempt may be in the Raft log, a rejection is reported as *unknown* (guarantee 3).

@@ -43,7 +43,7 @@ import Leases
     package let retryAfterMilliseconds: UInt32
 }
 
-/// The operations that wait for the next log entry. docs/architecture.md describes their order, the limits and the
+/// The operations that wait for the next log entry. docs/contributing/architecture.md describes their order, the limits and the
 /// overload control.
 ///
 /// The queue has no lock, so the caller must guard it. It also has no clock: `now` is always the time since boot.

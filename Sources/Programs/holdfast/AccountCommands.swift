@@ -52,10 +52,10 @@ struct NewTokenOptions: ParsableArguments {
         var parameters = parameters
         parameters["name"] = .string(self.name)
         parameters["token"] = .string(new.token)
-        let answer: JSONValue
+        var answer: ChangedAccount
         do {
             do {
-                answer = try await callAccounts(method, parameters, as: own)
+                answer = try await callAccounts(method, parameters, as: own).decoded()
             } catch let error as LeaseClientError
                 where error.protocolCode == "already exists" && self.tokenFile == nil
                 && (self.save == nil || saved != nil)
@@ -63,15 +63,14 @@ struct NewTokenOptions: ParsableArguments {
                 // The command was repeated. It succeeds if the account matches the options and the saved token.
                 new.token = saved?.token ?? ""
                 parameters["token"] = .text(saved?.token)
-                answer = try await callAccounts(method, parameters, as: own)
+                answer = try await callAccounts(method, parameters, as: own).decoded()
             } catch let error as LeaseClientError where error.code == .unauthorized && self.isName(of: own.account) {
                 // The new token may have ended this command's own connection. Repeating the call shows whether it works.
                 guard !error.message.hasPrefix("permission denied"),
                     let repeated = try? await callAccounts(method, parameters, as: new)
                 else { throw error }
-                var object = repeated.object ?? [:]
-                object["changed"] = .bool(true)
-                answer = .object(object)
+                answer = try repeated.decoded()
+                answer.changed = true
             }
         } catch let error as LeaseClientError where error.isTransient {
             Terminal.printError(
@@ -86,24 +85,23 @@ struct NewTokenOptions: ParsableArguments {
             new,
             saved: saved,
             isRotation: method == "Rotate",
-            isOwn: answer["account"]?.string == own.account
+            isOwn: answer.account == own.account
         )
         return ExitStatus.success
     }
 
     /// Prints the result, and saves the account's configuration if it has changed.
     private func report(
-        _ answer: JSONValue,
+        _ answer: ChangedAccount,
         _ configuration: ClientConfiguration,
         saved: ClientConfiguration?,
         isRotation: Bool,
         isOwn: Bool
     ) throws {
-        let name = answer["account"]?.string ?? self.name
+        let name = answer.account
         var new = configuration
         new.account = String(name.prefix { $0 != ":" })
-        let models = answer["models"]?.array ?? []
-        new.model = models.first?["uuid"]?.string ?? new.model
+        new.model = answer.models?.first?.uuid ?? new.model
         // Running clients cannot change their model, and may reach the cluster through another address than this command.
         if let saved, isRotation || saved.token == new.token {
             (new.model, new.controllers, new.caCertificate) = (saved.model, saved.controllers, saved.caCertificate)
@@ -114,7 +112,7 @@ struct NewTokenOptions: ParsableArguments {
         }
         // A call with a new token has changed the account, even if the client has repeated it after a lost response.
         let hasNewToken = self.tokenFile == nil && !new.token.isEmpty && new.token != saved?.token
-        let isChanged = hasNewToken || answer["changed"] != false || self.save != nil && new != saved
+        let isChanged = hasNewToken || answer.changed != false || self.save != nil && new != saved
         let token = isChanged && self.tokenFile == nil ? new.token : nil
         var text =
             token.map { "token: \($0)\nThe cluster does not store the token, so it cannot show it again." }
@@ -248,4 +246,13 @@ struct ListAccounts: ClusterCommand {
         try self.output.print(answer, text: Terminal.table(["ACCOUNT", "ROLE", "MODELS"], rows))
         return ExitStatus.success
     }
+}
+
+/// The response to `Account.Add` and `Account.Rotate`.
+private struct ChangedAccount: Decodable {
+    struct Model: Decodable { let uuid: String }
+
+    let account: String
+    let models: [Model]?
+    var changed: Bool?
 }

@@ -15,6 +15,30 @@ struct CertificatesCommand: AsyncParsableCommand {
     )
 }
 
+/// A response of the `Certificates` facade.
+private struct ControllerCertificates: Decodable {
+    struct Certificate: Decodable {
+        let sha256: String
+        let expires: String
+
+        var shortFingerprint: String { String(self.sha256.prefix(12)) }
+        var lastDay: String { String(self.expires.prefix(10)) }
+    }
+
+    let id: UInt64
+    let certificate, issuer: Certificate
+    let authorities: [Certificate]
+    let renews: Bool
+    let trusted: String
+    let nextAuthority: String?
+
+    enum CodingKeys: String, CodingKey {
+        case id, certificate, issuer, authorities, renews
+        case trusted = "ca-certificate"
+        case nextAuthority = "next-authority"
+    }
+}
+
 extension ControllerConnection {
     @discardableResult
     fileprivate func certificates(_ method: String, _ parameters: JSONValue = [:]) async throws -> JSONValue {
@@ -25,14 +49,12 @@ extension ControllerConnection {
 extension OutputOptions {
     /// Prints responses of the `Certificates` facade. Fingerprints are shortened in the text.
     fileprivate func print(certificates answers: [JSONValue]) throws {
-        func short(_ certificate: JSONValue?) -> String { String(certificate?["sha256"]?.string?.prefix(12) ?? "") }
-        func date(_ certificate: JSONValue?) -> String { String(certificate?["expires"]?.string?.prefix(10) ?? "") }
-        let rows = answers.map { answer in
-            [
-                "\(answer["id"] ?? .null)", short(answer["certificate"]), date(answer["certificate"]),
-                answer["renews"] == true ? "automatic" : "needs ca.key", short(answer["issuer"]),
-                date(answer["issuer"]),
-                (answer["authorities"]?.array ?? []).map(short).joined(separator: ", "),
+        let rows = try answers.map { answer -> [String] in
+            let state: ControllerCertificates = try answer.decoded()
+            return [
+                "\(state.id)", state.certificate.shortFingerprint, state.certificate.lastDay,
+                state.renews ? "automatic" : "needs ca.key", state.issuer.shortFingerprint, state.issuer.lastDay,
+                state.authorities.map(\.shortFingerprint).joined(separator: ", "),
             ]
         }
         try self.print(
@@ -162,15 +184,16 @@ struct RotateAuthority: ClusterCommand {
             return answers
         }
         guard let first = controllers.first else { throw CommandError("the cluster has no controllers") }
-        let states = try await callAll("Show")
-        let next = Set(states.map { $0["next-authority"] })
+        let shown = try await callAll("Show")
+        let states: [ControllerCertificates] = try shown.map { try $0.decoded() }
+        let next = Set(states.map { $0.nextAuthority })
         // Continue only with an authority from this client's own earlier run. A thief with a stolen token could have added another.
-        let isPrepared = next.count == 1 && next != [nil] && states[0]["ca-certificate"]?.string == trusted
+        let isPrepared = next.count == 1 && next != [nil] && states[0].trusted == trusted
         guard self.finish else {
-            return isPrepared ? states : try await callAll("TrustAuthority", first.certificates("NewAuthority"))
+            return isPrepared ? shown : try await callAll("TrustAuthority", first.certificates("NewAuthority"))
         }
         // An earlier run may have failed after the last step was complete on some controllers.
-        let issuers = Set(states.map { $0["issuer"]?["sha256"] })
+        let issuers = Set<String?>(states.map { $0.issuer.sha256 })
         if issuers.count > 1 || next.subtracting([nil]) != issuers {
             guard isPrepared else {
                 throw CommandError(

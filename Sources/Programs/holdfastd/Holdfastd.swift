@@ -16,7 +16,7 @@ struct Holdfastd: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "holdfastd",
         abstract: "A controller that manages leadership leases with Raft.",
-        discussion: "operations.md, in /usr/share/doc/holdfast, describes the units, the settings and the alerts.",
+        discussion: "/usr/share/doc/holdfast/docs/cluster/operations.md describes the units, settings and alerts.",
         version: programVersion,
         subcommands: [
             RunCommand.self, CheckCommand.self, BootstrapCommand.self, RestoreCommand.self, AdoptCommand.self,

@@ -3,7 +3,7 @@ public import DependencyEngine
 
 /// A program that runs a graph of workers as a service, with the commands `run`, `check`, `unit`, `catalog`, `logs` and `engine`.
 ///
-/// Mark the type with `@main`. The agent bootstraps swift-log and swift-metrics, so do not do that yourself. `docs/agents.md` is the guide.
+/// Mark the type with `@main`. The agent bootstraps swift-log and swift-metrics, so do not do that yourself. `docs/agents/agents.md` is the guide.
 public protocol Agent: SendableMetatype {
     /// The type of the settings.
     associatedtype Settings: AgentSettings = NoSettings

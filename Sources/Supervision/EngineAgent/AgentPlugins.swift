@@ -7,7 +7,7 @@ import Utilities
 
 /// Installs the plugins of a directory in an engine: shared objects (`NAME.so`) and external programs (`NAME.program.json`).
 ///
-/// Thread-safe, but call `reload()` from only one task at a time. `docs/plugins.md` is the guide.
+/// Thread-safe, but call `reload()` from only one task at a time. `docs/agents/plugins.md` is the guide.
 public struct AgentPlugins: Sendable {
     /// The response to `engine plugins`.
     struct Report: Encodable, Sendable {

@@ -32,6 +32,7 @@ public struct Setting<Value: Equatable & Sendable>: Input {
     public var edges: [InputEdge] { [] }
 
     /// Returns the current value, and records that the manifold uses it.
+    @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Value {
         self.readers.add(values, reading: self.read)
     }

@@ -78,10 +78,8 @@ extension AgentSettings {
     }
 
     private static func decode(_ value: JSONValue) throws -> Self {
-        func decode(_ value: JSONValue) throws -> Self {
-            try JSONDecoder().decode(Self.self, from: Data(value.serialized))
-        }
-        do { return try decode(value) } catch DecodingError.dataCorrupted(let context) where context.codingPath.isEmpty
+        do { return try value.decoded() } catch DecodingError.dataCorrupted(let context)
+            where context.codingPath.isEmpty
         {
             // The decoder names no key if a number does not fit its type. So try each number while all others are 1.
             var keys: [String] = []
@@ -89,7 +87,9 @@ extension AgentSettings {
                 keys.append($0); return false
             }
             let key = keys.prefix(1_000).last { key in
-                do { _ = try decode(value.replacingNumbers { $0 != key }) } catch DecodingError.dataCorrupted(
+                do {
+                    _ = try value.replacingNumbers { $0 != key }.decoded(as: Self.self)
+                } catch DecodingError.dataCorrupted(
                     let context
                 ) { return context.codingPath.isEmpty } catch {}
                 return false

@@ -44,12 +44,16 @@ package enum Terminal {
     package static func table(_ header: [String], _ rows: [[String]]) -> String {
         // Replace control characters with spaces. Cells can contain text from other programs, and control characters in
         // it could break the table or change the settings of the terminal.
-        let rows = (header.isEmpty ? rows : [header] + rows).map { $0.map { $0.replacingControlCharacters } }
-        let widths = (0..<(rows.map(\.count).max() ?? 0)).map { column in
-            rows.map { column < $0.count ? $0[column].count : 0 }.max() ?? 0
+        let rows: [[String]] = (header.isEmpty ? rows : [header] + rows).map {
+            $0.map { $0.replacingControlCharacters }
+        }
+        let columns: Int = rows.map(\.count).max() ?? 0
+        var widths = [Int](repeating: 0, count: columns)
+        for row in rows {
+            for (column, cell) in row.enumerated() { widths[column] = max(widths[column], cell.count) }
         }
         var lines = rows.map { row in
-            let padded = zip(row, widths).dropLast().map { cell, width in
+            let padded = zip(row, widths).dropLast().map { (cell: String, width: Int) -> String in
                 cell + String(repeating: " ", count: width - cell.count + 2)
             }
             return padded.joined() + (row.last ?? "")

@@ -1,13 +1,6 @@
 import FoundationEssentials
+import Glibc
 import Utilities
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// Metrics of this process, such as its memory and processor time. They have the names that Prometheus recommends for
 /// all programs.
@@ -64,11 +57,7 @@ package struct ProcessMetrics: Sendable {
 
     private static func descriptorLimit() -> Double? {
         var limit = rlimit()
-        #if canImport(Glibc)
-            guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return nil }
-        #else
-            guard getrlimit(RLIMIT_NOFILE, &limit) == 0 else { return nil }
-        #endif
+        guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return nil }
         return Double(limit.rlim_cur)
     }
 

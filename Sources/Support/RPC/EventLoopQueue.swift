@@ -1,4 +1,4 @@
-import NIOCore
+package import NIOCore
 import NIOPosix
 import Utilities
 
@@ -6,7 +6,7 @@ import Utilities
 ///
 /// If several values are added while the event loop is busy, it then receives all of them together. So a connection
 /// can, for example, send several responses with one flush.
-final class EventLoopQueue<Value: Sendable>: Sendable {
+package final class EventLoopQueue<Value: Sendable>: Sendable {
     private struct State: Sendable {
         var values: [Value] = []
         var isScheduled = false
@@ -21,7 +21,7 @@ final class EventLoopQueue<Value: Sendable>: Sendable {
 
     /// Creates a queue that passes its values to `deliver`, in order and on `eventLoop`. The queue retains `deliver`
     /// until `close()` is called.
-    init(eventLoop: any EventLoop, deliver: @escaping @Sendable ([Value]) -> Void) {
+    package init(eventLoop: any EventLoop, deliver: @escaping @Sendable ([Value]) -> Void) {
         self.eventLoop = eventLoop
         self.state = Locked(State(deliver: deliver))
     }
@@ -32,7 +32,7 @@ final class EventLoopQueue<Value: Sendable>: Sendable {
     ///   wakes the receiver. For example, Raft adds the responses for a whole log entry in one task. Waking the receiver for the first
     ///   of them would cause many small writes.
     @discardableResult
-    func append(_ value: Value, expectingMore: Bool = false) -> Bool {
+    package func append(_ value: Value, expectingMore: Bool = false) -> Bool {
         let sender = expectingMore && !self.eventLoop.inEventLoop ? MultiThreadedEventLoopGroup.currentEventLoop : nil
         let (isOpen, mustSchedule) = self.state.withLock { state in
             guard state.deliver != nil else { return (false, false) }
@@ -59,7 +59,7 @@ final class EventLoopQueue<Value: Sendable>: Sendable {
     }
 
     /// Closes the queue, and returns the values that have not been delivered yet.
-    func close() -> [Value] {
+    package func close() -> [Value] {
         self.state.withLock { state in
             state.deliver = nil
             defer { state.values = [] }

@@ -1,18 +1,28 @@
-import NIOCore
+package import NIOCore
 
 /// The handlers that encode and decode HTTP on a connection, until the connection is upgraded to another protocol.
-struct HTTPCodec {
+package struct HTTPCodec {
     let encoder: any RemovableChannelHandler
     let decoder: any RemovableChannelHandler
     /// The handler before the decoder. Only a server has one.
-    var splitter: InputSplitter?
+    package var splitter: InputSplitter?
+
+    package init(
+        encoder: any RemovableChannelHandler,
+        decoder: any RemovableChannelHandler,
+        splitter: InputSplitter? = nil
+    ) {
+        self.encoder = encoder
+        self.decoder = decoder
+        self.splitter = splitter
+    }
 
     /// Replaces the HTTP handlers of a connection with the handlers of another protocol, which `configure` must add.
     /// The removed handlers are those of this codec and `context.handler`.
     ///
     /// Call this on the event loop, after the last HTTP message has been written. The new handlers may write
     /// immediately. They also receive all bytes that the other end sends after its last HTTP message.
-    func replace(
+    package func replace(
         context: ChannelHandlerContext,
         configure: @escaping (any Channel) -> EventLoopFuture<Void>
     ) -> EventLoopFuture<Void> {
@@ -40,12 +50,14 @@ struct HTTPCodec {
 ///
 /// The decoder cannot stop within a piece. One TLS record can contain 600 requests, which would block the event loop for
 /// milliseconds.
-final class InputSplitter: ChannelInboundHandler, RemovableChannelHandler {
-    typealias InboundIn = ByteBuffer
+package final class InputSplitter: ChannelInboundHandler, RemovableChannelHandler {
+    package typealias InboundIn = ByteBuffer
 
-    var isDropping = false
+    package var isDropping = false
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    package init() {}
+
+    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = Self.unwrapInboundIn(data)
         while !self.isDropping, bytes.readableBytes > 0,
             let piece = bytes.readSlice(length: min(bytes.readableBytes, 1_024))

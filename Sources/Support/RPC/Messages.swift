@@ -63,12 +63,12 @@ package struct RPCFailure: Error, Sendable, Hashable, CustomStringConvertible {
     /// Creates the error for a call that is malformed or has invalid parameters.
     package static func notValid(_ message: String) -> RPCFailure { RPCFailure(code: "not valid", message: message) }
 
-    static let shuttingDown = RPCFailure(
+    package static let shuttingDown = RPCFailure(
         code: "try again",
         message: "apiserver shutdown in progress, ask another controller"
     )
 
-    static let tooManyWaits = RPCFailure(
+    package static let tooManyWaits = RPCFailure(
         code: "try again",
         message: "this connection has too many waits, watches and lists; open another connection",
         info: ["retry-after-ms": 5_000]
@@ -104,7 +104,7 @@ package enum RPCResult: Sendable {
 }
 
 /// The spelling of a message's member names. A response uses the same spelling as its request.
-enum RPCSpelling: Sendable, Hashable {
+package enum RPCSpelling: Sendable, Hashable {
     /// Names such as `request-id` and `error-code`.
     case kebab
     /// Names such as `RequestId` and `ErrorCode`, which old clients use.
@@ -112,33 +112,33 @@ enum RPCSpelling: Sendable, Hashable {
 }
 
 /// A request or a response.
-struct RPCMessage: Sendable, Hashable {
-    var spelling = RPCSpelling.kebab
+package struct RPCMessage: Sendable, Hashable {
+    package var spelling = RPCSpelling.kebab
     /// The request. If this message is a response, only `request.id` is set. It is the id of the request that was
     /// answered.
-    var request = RPCRequest(id: 0, facade: "", version: 0, method: "")
+    package var request = RPCRequest(id: 0, facade: "", version: 0, method: "")
     var result: Result<JSONValue, RPCFailure> = .success([:])
 
     /// Whether this message is a request. Only requests have a facade or a method (the JSON members `type` and
     /// `request`).
-    var isRequest: Bool { !self.request.facade.isEmpty || !self.request.method.isEmpty }
+    package var isRequest: Bool { !self.request.facade.isEmpty || !self.request.method.isEmpty }
 }
 
 /// The error for a message that cannot be read.
-struct RPCMessageError: Error, Sendable, Hashable, CustomStringConvertible {
+package struct RPCMessageError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The message's id, if it could be read. Without an id, the error cannot be sent as a response.
-    var id: UInt64?
-    var spelling: RPCSpelling
-    var cause: JSONError
+    package var id: UInt64?
+    package var spelling: RPCSpelling
+    package var cause: JSONError
 
-    var description: String { self.cause.description }
+    package var description: String { self.cause.description }
 }
 
 // MARK: Reading
 
 extension RPCMessage {
     /// Reads one message. Members with unknown names are ignored, but they must be valid JSON.
-    static func parse(_ buffer: ByteBuffer, limits: JSONLimits) throws(RPCMessageError) -> RPCMessage {
+    package static func parse(_ buffer: ByteBuffer, limits: JSONLimits) throws(RPCMessageError) -> RPCMessage {
         let result: Result<RPCMessage, RPCMessageError> = buffer.withUnsafeReadableBytes { bytes in
             var parser = MessageParser()
             do throws(JSONError) {
@@ -243,7 +243,7 @@ private struct MessageParser {
 // MARK: Writing
 
 extension JSONWriter {
-    mutating func writeMessage(_ request: RPCRequest) {
+    package mutating func writeMessage(_ request: RPCRequest) {
         self.writeStaticString("{\"request-id\":")
         self.writeDecimal(request.id)
         self.writeStaticString(",\"type\":")
@@ -261,7 +261,7 @@ extension JSONWriter {
         self.writeStaticString("}")
     }
 
-    mutating func writeMessage(
+    package mutating func writeMessage(
         answering id: UInt64,
         with result: Result<RPCResult, RPCFailure>,
         spelling: RPCSpelling

@@ -4,10 +4,10 @@ package import NIOWebSocket
 /// The error for data that violates the WebSocket protocol or a limit. It contains the code and the reason to send in a
 /// close frame.
 package struct WebSocketViolation: Error, Sendable {
-    var code: WebSocketErrorCode
-    var reason: String
+    package var code: WebSocketErrorCode
+    package var reason: String
 
-    init(_ code: WebSocketErrorCode, _ reason: String) {
+    package init(_ code: WebSocketErrorCode, _ reason: String) {
         self.code = code
         self.reason = reason
     }
@@ -35,7 +35,7 @@ package final class WebSocket: ChannelInboundHandler {
     }
 
     /// The maximum size of a received message. A change applies from the next frame on.
-    var messageBytes: Int
+    package var messageBytes: Int
     private let framesPerMessage: Int
     private let role: Role
     private let buffers = ConnectionBuffers()
@@ -66,7 +66,7 @@ package final class WebSocket: ChannelInboundHandler {
     // MARK: Receiving
 
     /// The size of the received data that `next` has not returned yet.
-    var bufferedBytes: Int { self.buffers.received.readableBytes + self.partialMessage.readableBytes }
+    package var bufferedBytes: Int { self.buffers.received.readableBytes + self.partialMessage.readableBytes }
 
     /// Returns the next message or control frame, or `nil` if more bytes are needed.
     ///
@@ -145,7 +145,7 @@ package final class WebSocket: ChannelInboundHandler {
     // MARK: Sending
 
     /// Whether messages wait for `flush`.
-    var hasUnsentBytes: Bool { self.buffers.unsent.readableBytes > 0 }
+    package var hasUnsentBytes: Bool { self.buffers.unsent.readableBytes > 0 }
 
     /// Sends a text message, at the latest with the next `flush`.
     package func write(_ message: ByteBuffer) {
@@ -156,10 +156,10 @@ package final class WebSocket: ChannelInboundHandler {
 
     package func flush() { self.context?.flush() }
 
-    func sendPing() { self.send(.ping, ByteBuffer()) }
+    package func sendPing() { self.send(.ping, ByteBuffer()) }
 
     /// Sends a close frame, and drops all later frames. The reason is shortened to the protocol's limit of 123 bytes.
-    func sendClose(_ code: WebSocketErrorCode, reason: String) {
+    package func sendClose(_ code: WebSocketErrorCode, reason: String) {
         var (payload, reason) = (ByteBuffer(), reason)
         while reason.utf8.count > 123 { reason.removeLast() }
         payload.write(webSocketErrorCode: code)

@@ -1,12 +1,6 @@
-#if canImport(Darwin)
-    import Darwin
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
+import Glibc
 
-/// A value that is protected by a mutex. The mutex is not recursive. `docs/architecture.md` gives the order of nested locks.
+/// A value that is protected by a mutex. The mutex is not recursive. `docs/contributing/architecture.md` gives the order of nested locks.
 ///
 /// This is the only kind of lock in the package. The engine cannot use SwiftNIO's lock, and ThreadSanitizer reports false data
 /// races with `Synchronization.Mutex`.

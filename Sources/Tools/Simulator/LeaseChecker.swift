@@ -1,6 +1,6 @@
 import Leases
 
-/// Checks guarantees 1 to 4 of `docs/guarantees.md`. It checks each log entry once, when the first controller applies
+/// Checks guarantees 1 to 4 of `docs/leases/guarantees.md`. It checks each log entry once, when the first controller applies
 /// the entry.
 ///
 /// It keeps its own list of leases, with the holder and the end of each lease. It does not predict the results of

@@ -1,14 +1,9 @@
 import Consensus
 import FoundationEssentials
+import Glibc
 import LogStore
 import Testing
 import Utilities
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 @Suite struct LogStoreDamageTests {
     @Test("a changed byte is detected or has no effect", arguments: [UInt64.random(in: 0 ... .max)])

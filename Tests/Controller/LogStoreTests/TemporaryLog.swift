@@ -1,12 +1,7 @@
 import Consensus
 import FoundationEssentials
+import Glibc
 import LogStore
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// A Raft log in a temporary directory. The directory is deleted when this object is deallocated.
 final class TemporaryLog: Sendable {

@@ -6,7 +6,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 package import PeerLink
-import RPC
+import RPCServer
 import Utilities
 
 /// An API server that only accepts connections from other controllers. It listens on a real port with TLS.

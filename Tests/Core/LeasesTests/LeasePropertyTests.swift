@@ -2,7 +2,7 @@ import Testing
 
 @testable import Leases
 
-/// Applies random batches. Checks the results against the guarantees in `docs/guarantees.md` and against a simple
+/// Applies random batches. Checks the results against the guarantees in `docs/leases/guarantees.md` and against a simple
 /// reference model. The argument of each test case is its seed.
 @Suite struct LeasePropertyTests {
     static let seeds = Array(1...8) as [UInt64]

@@ -7,6 +7,7 @@ import NIOPosix
 import NIOSSL
 import PeerLink
 import RPC
+import RPCServer
 import Testing
 import Utilities
 

@@ -12,7 +12,7 @@ import Testing
         let agent = try TestServices()
         let source = Live<ControllerIdentity>.standalone()
         let error = #expect(throws: Verdict.self) { _ = try CurrentIdentity(from: source.live) }
-        guard case .missing("identity") = error else {
+        guard case .park = error else {
             Issue.record("\(String(describing: error))")
             return
         }

@@ -6,6 +6,7 @@ import JSON
 import Leases
 import Logging
 import RPC
+import RPCServer
 import TestSupport
 import Testing
 

@@ -4,7 +4,7 @@ import NIOCore
 import NIOHTTP1
 import NIOSSL
 import PeerLink
-import RPC
+import RPCServer
 import Testing
 import Utilities
 

@@ -3,7 +3,7 @@ import HoldfastResources
 import Leases
 import Testing
 
-@testable import LeaseTransportManifold
+@testable import LeaseRoutes
 
 @Suite struct LeaseMessagesTests {
     private static func item(_ command: LeaseCommand?, _ number: UInt64 = 1, remaining: UInt32 = 9) -> LeaseRequest.Item

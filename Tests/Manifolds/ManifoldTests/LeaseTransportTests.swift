@@ -10,7 +10,9 @@ import Testing
 import Timing
 import Utilities
 
+@testable import LeaseRoutes
 @testable import LeaseTransportManifold
+@testable import RaftForwarderManifold
 
 private let second = Leader(id: 2, address: "controller-2:17070")
 private let third = Leader(id: 3, address: "controller-3:17070")

@@ -7,8 +7,10 @@ import Testing
 import Utilities
 
 @testable import LeaseManagerManifold
+@testable import LeaseRoutes
 @testable import LeaseTransportManifold
 @testable import OperationHubManifold
+@testable import RaftForwarderManifold
 
 /// Applies all queued operations immediately, like the leader of a cluster with one controller.
 private final class ApplyingConsumer: OperationConsumer {

@@ -21,7 +21,7 @@ import Utilities
         health: Deferred<Watched<Health>>.standalone().handle
     )
 
-    @Test func `docs/metrics.md lists exactly the metrics that exist`() throws {
+    @Test func `docs/cluster/metrics.md lists exactly the metrics that exist`() throws {
         let documented = try Self.documented
         #expect(Set(documented).count == documented.count, "a metric is listed twice")
         let text = String(decoding: Exposition.text(of: self.sources.families), as: UTF8.self)
@@ -31,7 +31,7 @@ import Utilities
         #expect(try ScrapedMetrics(text).queryNames == Set(documented).subtracting(bridged))
     }
 
-    @Test func `docs/metrics.md lists exactly the metrics that the engine reports`() async throws {
+    @Test func `docs/cluster/metrics.md lists exactly the metrics that the engine reports`() async throws {
         let registry = MetricRegistry(prefix: "holdfast_")
         let engine = Engine(
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
@@ -131,10 +131,10 @@ import Utilities
         )
     }
 
-    /// The names of all metrics in the tables of `docs/metrics.md`.
+    /// The names of all metrics in the tables of `docs/cluster/metrics.md`.
     private static var documented: [String] {
         get throws {
-            try Self.text(of: "docs/metrics.md").split(separator: "\n")
+            try Self.text(of: "docs/cluster/metrics.md").split(separator: "\n")
                 .compactMap { line in line.hasPrefix("| `") ? line.dropFirst(3).split(separator: "`").first : nil }
                 .map(String.init)
         }

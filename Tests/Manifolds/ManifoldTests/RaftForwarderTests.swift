@@ -5,7 +5,8 @@ import TestSupport
 import Testing
 import Utilities
 
-@testable import LeaseTransportManifold
+@testable import LeaseRoutes
+@testable import RaftForwarderManifold
 
 @Suite(.timeLimit(.minutes(10))) struct RaftForwarderTests {
     private let clock = VirtualClock()

@@ -11,6 +11,7 @@ import Testing
 @testable import LeaseTransportManifold
 @testable import OperationHubManifold
 @testable import PeerLinksManifold
+@testable import RaftForwarderManifold
 
 /// Runs several manifolds of the agent in an engine, to test that they work together. Simple workers provide their
 /// other inputs.

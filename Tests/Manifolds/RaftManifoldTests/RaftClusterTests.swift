@@ -1,5 +1,6 @@
 import ClusterIdentity
 import Consensus
+import Glibc
 import HoldfastResources
 import Leases
 import PeerTesting
@@ -7,12 +8,6 @@ import Testing
 import Utilities
 
 @testable import RaftManifold
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 @Suite(.serialized, .timeLimit(.minutes(2))) struct RaftClusterTests {
     @Test("three controllers elect one leader and apply the same operations")

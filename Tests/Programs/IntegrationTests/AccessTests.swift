@@ -75,7 +75,7 @@ import Testing
                 fails holdfast cluster certificates rotate-authority --ca-file missing/ca.pem
                 for n in 1 2; do holdfast cluster certificates rotate-authority --ca-file ca-$n.pem; done
                 cmp ca-1.pem ca-2.pem
-                \(try shell.codeBlock("Replace the authority", in: "operations"))
+                \(try shell.codeBlock("Replace the authority", in: "cluster/operations"))
                 await '[ $(cat ?/log | grep -c "connected to another controller") -ge 12 ]'
                 await holdfast lease claim other --holder b
                 HOLDFAST_CONFIG=old.json holdfast status | grep 'clocks of both hosts'
@@ -118,7 +118,7 @@ import Testing
     @Test("curl can use leases as the documentation shows, and the status tells the outcome")
     func curl() async throws {
         try await Shell.with { shell in
-            let example = try shell.codeBlock("Plain HTTPS", in: "api").replacing(
+            let example = try shell.codeBlock("Plain HTTPS", in: "leases/api").replacing(
                 "127.0.0.1:17070",
                 with: shell.cluster.controllers[0].address
             )

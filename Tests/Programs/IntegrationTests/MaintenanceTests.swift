@@ -61,7 +61,7 @@ extension TestCluster {
         try await self.leader()
         let client = try LeaseClient(.load(path: self.clientFile))
         // Most leases are in a session, because debug builds are too slow to extend each of them.
-        let singles = ProcessInfo.processInfo.environment["HOLDFAST_SINGLE_LEASES"].flatMap { Int($0) } ?? 100
+        let singles = 100
         let (granted, continuation) = AsyncStream.makeStream(of: [HeldLease].self)
         let session = Task {
             defer { continuation.finish() }

@@ -2,7 +2,7 @@ import ClusterIdentity
 import Foundation
 import Testing
 
-/// Tests what `docs/network.md` describes.
+/// Tests what `docs/cluster/network.md` describes.
 @Suite(.serialized, .timeLimit(.minutes(10))) struct NetworkTests {
     @Test(
         "behind one address, status shows all controllers, and a frozen one ends no lease",
@@ -10,7 +10,7 @@ import Testing
         arguments: ["HAProxy", "nginx", "DNS"]
     )
     func sharedAddress(kind: String) async throws {
-        let configuration = kind == "DNS" ? "" : try Project.codeBlock(kind, in: "network")
+        let configuration = kind == "DNS" ? "" : try Project.codeBlock(kind, in: "cluster/network")
         try await Container.run(
             #"""
             dpkg -i holdfast.deb
@@ -28,7 +28,7 @@ import Testing
             esac
             echo 'multi on' >/etc/host.conf
             printf '127.0.1.%s leases.test\n' \#(kind == "DNS" ? "1 2 3" : "9") >>/etc/hosts
-            sed -i 's/"controllers": .*/"controllers": ["leases.test:17070"],/' client.json
+            sed -zi 's/"controllers"[^]]*]/"controllers": ["leases.test:17070"]/' client.json
             await '[ $(holdfast status | grep -c "leader\|follower") = 3 ]'
             curl -sk --interface 127.0.0.77 --user nobody:wrong -d {} https://leases.test:17070/lease/check
             logged 'from 127.0.0.77 failed'

@@ -1,8 +1,10 @@
 import Testing
 
-/// Tests the installed package and the commands in `docs/operations.md`.
+/// Tests the installed package and the commands in `docs/cluster/operations.md`.
 @Suite(.serialized, .enabled(if: canCreateNamespaces)) struct PackageTests {
-    private func documented(_ heading: String) throws -> String { try Project.codeBlock(heading, in: "operations") }
+    private func documented(_ heading: String) throws -> String {
+        try Project.codeBlock(heading, in: "cluster/operations")
+    }
 
     @Test("the package is installed, upgraded without losing a lease, and removed without losing data")
     func lifeCycle() async throws {

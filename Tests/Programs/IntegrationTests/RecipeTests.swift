@@ -19,14 +19,14 @@ func runScheduler(client: LeaseClient, address: String) async throws {
     }
 }
 
-/// Runs the code blocks in `docs/recipes.md`.
+/// Runs the code blocks in `docs/leases/recipes.md`.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct RecipeTests {
     @Test("the cron job runs once and prints nothing, even if one host is late")
     func cron() async throws {
         try await Shell.with { shell in
             _ = try await shell.run("holdfast account add app --role user --save app.json >/dev/null")
             try shell.addProgram("send-report", "echo sent")
-            let crontab = try shell.codeBlock("A cron job on three hosts", in: "recipes")
+            let crontab = try shell.codeBlock("A cron job on three hosts", in: "leases/recipes")
             try shell.addProgram("host", "set -a\n" + crontab.replacingOccurrences(of: "0 * * * * ", with: ""))
             _ = try await shell.run("env -i ./host & env -i ./host; wait; env -i ./host")
             #expect(shell.text("output") == "sent\n")
@@ -43,7 +43,7 @@ func runScheduler(client: LeaseClient, address: String) async throws {
             cluster 1
             systemctl start holdfastd@1
             tee /etc/systemd/system/{a,b}.service <<'END'
-            \(try Project.codeBlock("A systemd service with one active instance", in: "recipes"))
+            \(try Project.codeBlock("A systemd service with one active instance", in: "leases/recipes"))
             END
             mkdir -p /etc/holdfast
             holdfast account add app --role user --save /etc/holdfast/app.json
@@ -67,7 +67,7 @@ func runScheduler(client: LeaseClient, address: String) async throws {
         try await Shell.with { shell in
             try shell.addProgram(
                 "release",
-                shell.codeBlock("A script with several steps under one tenure", in: "recipes")
+                shell.codeBlock("A script with several steps under one tenure", in: "leases/recipes")
             )
             try shell.addProgram("deploy", "echo $3 >>tokens")
             _ = try await shell.run("release & release; wait")
@@ -80,7 +80,7 @@ func runScheduler(client: LeaseClient, address: String) async throws {
     @Test("the Swift program publishes its address while it leads")
     func swiftProgram() async throws {
         try await Shell.with { shell in
-            let recipe = try shell.codeBlock("A Swift program that leads", in: "recipes")
+            let recipe = try shell.codeBlock("A Swift program that leads", in: "leases/recipes")
             #expect(try String(contentsOfFile: #filePath, encoding: .utf8).contains(recipe))
             let program = Task { [client = shell.client] in try await runScheduler(client: client, address: "host:1") }
             try await eventually { try await shell.client.check("scheduler", timeout: .seconds(60)).value == "host:1" }
@@ -92,7 +92,7 @@ func runScheduler(client: LeaseClient, address: String) async throws {
     @Test("the storage rejects the token of an earlier holder")
     func storage() async throws {
         try await Shell.with { shell in
-            try shell.addProgram("increment", shell.codeBlock("Storage that checks tokens", in: "recipes"))
+            try shell.addProgram("increment", shell.codeBlock("Storage that checks tokens", in: "leases/recipes"))
             let earlier = try await shell.client.withLease("counter") { $0.token }
             for _ in 0..<2 { #expect(try await shell.run("holdfast lease run counter -- increment") == 0) }
             #expect(try await shell.run("HOLDFAST_TOKEN=\(earlier) increment") != 0)

@@ -19,7 +19,7 @@ import Testing
         let alerts = try Project.text("Packaging/monitoring/alerts.yml").matches(of: /alert: (\w+)/).map {
             String($0.1)
         }
-        let page = try Project.text("docs/operations.md") + Project.text("docs/api.md")
+        let page = try Project.text("docs/cluster/operations.md") + Project.text("docs/leases/api.md")
         #expect(
             (alerts + JournalEvents.messageIDs.keys + ControllerConfiguration.keys).filter { !page.contains("`\($0)`") }
                 == []

@@ -4,6 +4,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import RPC
+import RPCServer
 import TestSupport
 import Testing
 

@@ -5,6 +5,7 @@ import TestSupport
 import Testing
 
 @testable import RPC
+@testable import RPCServer
 
 @Suite(.timeLimit(.minutes(5))) struct AddressTests {
     private let loop = MultiThreadedEventLoopGroup.singleton.any()

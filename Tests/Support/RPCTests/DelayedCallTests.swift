@@ -4,6 +4,7 @@ import NIOEmbedded
 import Testing
 
 @testable import RPC
+@testable import RPCServer
 
 @Suite("Calls that may wait for others")
 struct DelayedCallTests {

@@ -5,6 +5,7 @@ import Testing
 import Utilities
 
 @testable import RPC
+@testable import RPCServer
 
 @Suite("Passing requests to a handler")
 struct DispatcherTests {

@@ -4,6 +4,7 @@ import NIOPosix
 import Testing
 
 @testable import RPC
+@testable import RPCServer
 
 @Suite struct EventLoopQueueTests {
     @Test("values from another event loop wait for the end of its task, but do not delay the receiver's own values")

@@ -2,6 +2,7 @@ import NIOCore
 import NIOEmbedded
 import NIOWebSocket
 import RPC
+import RPCServer
 
 extension ByteBuffer {
     /// Appends one frame that contains `payload` as a complete message.

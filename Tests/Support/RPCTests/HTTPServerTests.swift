@@ -10,6 +10,7 @@ import Testing
 import Utilities
 
 @testable import RPC
+@testable import RPCServer
 
 @Suite("The server with valid and invalid clients", .timeLimit(.minutes(10)))
 struct HTTPServerTests {

@@ -4,6 +4,7 @@ import Utilities
 
 @testable import JSON
 @testable import RPC
+@testable import RPCServer
 
 @Suite("JSON")
 struct JSONTests {

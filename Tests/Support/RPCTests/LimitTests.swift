@@ -9,6 +9,7 @@ import Testing
 import Utilities
 
 @testable import RPC
+@testable import RPCServer
 
 @Suite("The limits of the server", .timeLimit(.minutes(10)))
 struct LimitTests {

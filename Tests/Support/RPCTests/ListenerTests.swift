@@ -4,6 +4,7 @@ import Testing
 import Utilities
 
 @testable import RPC
+@testable import RPCServer
 
 @Suite("The listening socket", .timeLimit(.minutes(10)))
 struct ListenerTests {

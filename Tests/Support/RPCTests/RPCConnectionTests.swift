@@ -4,10 +4,12 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOWebSocket
+import TestSupport
 import Testing
 import Utilities
 
 @testable import RPC
+@testable import RPCServer
 
 @Suite("Calls over a real connection", .timeLimit(.minutes(10)))
 struct RPCConnectionTests {

@@ -5,8 +5,10 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOWebSocket
+import TestSupport
 
 @testable import RPC
+@testable import RPCServer
 
 /// A server on a free port of the loopback interface, and clients for it.
 struct ServerFixture {

@@ -4,6 +4,7 @@ import NIOWebSocket
 import Testing
 
 @testable import RPC
+@testable import RPCServer
 
 @Suite("WebSocket frames")
 struct WebSocketTests {

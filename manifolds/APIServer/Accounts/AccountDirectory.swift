@@ -5,6 +5,7 @@ import HoldfastResources
 import Leases
 import Logging
 import RPC
+import RPCServer
 import Utilities
 
 /// The accounts that this controller has applied, and the clients that are logged in with them. Thread-safe.

@@ -2,6 +2,7 @@ import DequeModule
 import Fairness
 import Leases
 import RPC
+import RPCServer
 import Utilities
 
 /// What all accounts use together on this controller. Thread-safe.

@@ -2,7 +2,7 @@ import ClusterIdentity
 import HoldfastResources
 import Leases
 
-/// What an account may do. docs/api.md lists the permissions.
+/// What an account may do. docs/leases/api.md lists the permissions.
 enum Role: String, Sendable, CaseIterable {
     /// A Juju application or one of its units.
     case agent

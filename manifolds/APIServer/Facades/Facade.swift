@@ -2,6 +2,7 @@ import HoldfastResources
 import JSON
 import NIOCore
 import RPC
+import RPCServer
 import Utilities
 
 /// A group of API methods with a name and a version. As in Juju, clients name the facade, its version and the method in
@@ -91,7 +92,7 @@ struct FacadeCall: Sendable {
     /// This token is cancelled when the connection closes or the server stops.
     let waitCancellation: CancellationToken
     let eventLoop: any EventLoop
-    /// Call this when the client calls `Pinger.Ping`. The connection of an agent is closed if the controller does not ping
+    /// Call this when the client calls `Pinger.Ping`. The connection of an agent is closed if the agent does not ping
     /// regularly.
     let pinged: @Sendable () -> Void
 

@@ -2,6 +2,7 @@ import DependencyEngine
 import HoldfastResources
 import Leases
 import RPC
+import RPCServer
 
 extension Facade {
     /// `Lease` version 1, with which clients use leases. Most calls have a list of items, and each item gets its own

@@ -173,8 +173,9 @@ extension FacadeCall {
         else {
             throw .notValid("the address must be HOST:PORT, in ASCII")
         }
-        var files: JSONObject = ["holdfastd.json": .string(new.configuration()), "data/joining": ""]
+        var files: JSONObject = ["data/joining": ""]
         do {
+            files["holdfastd.json"] = .string(try new.configuration())
             for (path, text) in try identity.certificates.identityFiles(for: cluster, now: Date()) {
                 files["data/\(path)"] = .string(text)
             }

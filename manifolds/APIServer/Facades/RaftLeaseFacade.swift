@@ -4,6 +4,7 @@ import JSON
 import Leases
 import NIOCore
 import RPC
+import RPCServer
 import Utilities
 
 extension Facade {

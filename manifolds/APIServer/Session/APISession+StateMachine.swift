@@ -1,5 +1,5 @@
 package import NIOCore
-import RPC
+import RPCServer
 
 /// The limits of one connection.
 package struct SessionLimits: Sendable, Hashable {

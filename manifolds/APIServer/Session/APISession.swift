@@ -7,6 +7,7 @@ import NIOCore
 import NIOHTTP1
 import NIOSSL
 import RPC
+import RPCServer
 import Utilities
 
 /// The session of one client connection. It handles the log-in, passes calls to the API methods (see `Facade`), and

@@ -2,8 +2,9 @@ import JSON
 import NIOCore
 import NIOHTTP1
 import RPC
+import RPCServer
 
-/// A call of a facade's method as a plain HTTP request. docs/openapi.yaml describes these calls.
+/// A call of a facade's method as a plain HTTP request. docs/leases/openapi.yaml describes these calls.
 struct HTTPCall: Sendable {
     /// The methods with a list of items. The body of the request contains the fields of one item.
     private static let bulkMethods = ["Claim", "Extend", "Revoke", "Check", "Wait", "Resolve", "Pin", "Unpin"]

@@ -1,4 +1,4 @@
-// The connection to the controller that serves this page. docs/api.md describes the protocol.
+// The connection to the controller that serves this page. docs/leases/api.md describes the protocol.
 
 /** A call that has failed. `code` is the API's error code, or 'closed' if there was no response. */
 export class Failure extends Error {

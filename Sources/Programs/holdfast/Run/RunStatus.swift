@@ -4,7 +4,7 @@ import FoundationEssentials
 import Glibc
 import HoldfastClient
 
-/// The contents of the file for `lease run --status-file`. `docs/lease-run.md` describes it.
+/// The contents of the file for `lease run --status-file`. `docs/leases/lease-run.md` describes it.
 struct RunStatus: Encodable {
     enum State: String, Encodable {
         case waiting, held, released, lost, busy, interrupted, failed, killed

@@ -1,6 +1,6 @@
 import Dispatch
 import Glibc
-import NIOCore
+package import NIOCore
 import NIOPosix
 import Utilities
 
@@ -51,7 +51,8 @@ package final class HostResolver: Sendable {
 
     /// Returns the IP addresses of a host, or none. With `takesTurn`, each call begins with another one, because they can be
     /// different controllers. Otherwise they have the order that the system prefers.
-    func addresses(of name: String, on loop: any EventLoop, takesTurn: Bool = true) -> EventLoopFuture<[String]> {
+    package func addresses(of name: String, on loop: any EventLoop, takesTurn: Bool = true) -> EventLoopFuture<[String]>
+    {
         guard !name.isIPAddress else { return loop.makeSucceededFuture([name]) }
         let answered = loop.makePromise(of: Void.self)
         let host = self.hosts.withLock { hosts in

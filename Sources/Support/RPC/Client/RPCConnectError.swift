@@ -1,15 +1,8 @@
+import Glibc
 import NIOCore
 package import NIOHTTP1
 import NIOPosix
 import NIOSSL
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// The error for a failed attempt to connect to a controller.
 package struct RPCConnectError: Error, Sendable, CustomStringConvertible {

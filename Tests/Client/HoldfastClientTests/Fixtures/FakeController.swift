@@ -5,6 +5,8 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import RPC
+import RPCServer
+import TestSupport
 import Utilities
 
 @testable import HoldfastClient

@@ -6,6 +6,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import RPC
+import RPCServer
 import Utilities
 
 @testable import APIServerManifold

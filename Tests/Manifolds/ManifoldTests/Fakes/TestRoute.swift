@@ -2,7 +2,7 @@ import HoldfastResources
 import PeerLink
 import Utilities
 
-@testable import LeaseTransportManifold
+@testable import LeaseRoutes
 
 /// Transports messages between two controllers in memory. Controller 2 is a follower and sends requests. Controller 1
 /// is the leader and responds to them. Messages for which `loses` returns true are lost.

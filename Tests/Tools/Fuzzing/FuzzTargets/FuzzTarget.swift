@@ -6,7 +6,7 @@ import JSON
     import ClusterIdentity
     import Consensus
     import Glibc
-    @testable import LeaseTransportManifold
+    @testable import LeaseRoutes
     @testable import Leases
     import Logging
     import NIOCore
@@ -14,6 +14,7 @@ import JSON
     import NIOHTTP1
     @testable import PeerLink
     import RPC
+    import RPCServer
 
     /// Code that reads external input. `run` stops the program if the code crashes or breaks a rule.
     package enum FuzzTarget: String, CaseIterable, Sendable {

@@ -11,6 +11,7 @@ import Utilities
     import NIOCore
     import NIOPosix
     @testable import RPC
+    @testable import RPCServer
 
     /// Runs the API's methods with a lease state in memory.
     final class InMemoryAPI: LeaseService, EngineAccess {

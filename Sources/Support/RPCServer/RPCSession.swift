@@ -3,6 +3,7 @@ import JSON
 import Logging
 import NIOCore
 import NIOWebSocket
+import RPC
 import Utilities
 
 /// Receives JSON-RPC requests on a WebSocket and sends the responses. This is the server's end of the connection.

@@ -1,12 +1,5 @@
+import Glibc
 package import NIOCore
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#elseif canImport(Darwin)
-    import Darwin
-#endif
 
 /// The limits that the server sets for its clients. All sizes are in bytes.
 package struct HTTPServerLimits: Sendable, Hashable {

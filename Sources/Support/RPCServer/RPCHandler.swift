@@ -2,6 +2,7 @@ package import JSON
 package import NIOCore
 import NIOHTTP1
 package import NIOSSL
+package import RPC
 import Synchronization
 
 /// Answers the requests that arrive on one connection. Each connection has its own handler. So a handler can store data

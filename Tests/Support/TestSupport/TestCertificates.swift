@@ -1,7 +1,7 @@
 /// Keys and certificates for tests. They are valid for a hundred years.
-enum TestCertificates {
-    /// The certificate authority of the test cluster.
-    static let authority = """
+package enum TestCertificates {
+    /// The CA of the test cluster.
+    package static let authority = """
         -----BEGIN CERTIFICATE-----
         MIIBijCCATGgAwIBAgIUJ+qzMI4zztcy3RaDEAmZ9HZFfCowCgYIKoZIzj0EAwIw
         EjEQMA4GA1UEAwwHVGVzdCBDQTAgFw0yNjExMjIxODQzMjBaGA8yMTI2MTAyOTE4
@@ -17,7 +17,7 @@ enum TestCertificates {
 
     /// The certificate of a controller, which it uses as a server and as a client. It contains the names
     /// `juju-apiserver`, `controller-1` and `localhost`, and the address 127.0.0.1.
-    static let controller = """
+    package static let controller = """
         -----BEGIN CERTIFICATE-----
         MIIB1TCCAXugAwIBAgIUBvU/CU6/nr0WSnRl8UwJlyJrknkwCgYIKoZIzj0EAwIw
         EjEQMA4GA1UEAwwHVGVzdCBDQTAgFw0yNjExMjIxODQzMjBaGA8yMTI2MTAyOTE4
@@ -33,11 +33,26 @@ enum TestCertificates {
         """
 
     /// The key of `controller`.
-    static let controllerKey = """
+    package static let controllerKey = """
         -----BEGIN PRIVATE KEY-----
         MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgan329Q6zkOI5Aw4U
         rEmDCgFZc67ceu6W9WqKz/2A75ehRANCAASlfMXW1XXwG6He65EMpbEbovZJXkVl
         wWknbDNeJ8JdxdIjioFmBTdqzDxZnM55tzqAnFZqhDOXaAxJk6KYchlf
         -----END PRIVATE KEY-----
+        """
+
+    /// A CA that the test cluster does not trust.
+    package static let foreignAuthority = """
+        -----BEGIN CERTIFICATE-----
+        MIIBgjCCASegAwIBAgIUZTYmy9wUnp/UOSm/PLdQ8BLbq1kwCgYIKoZIzj0EAwIw
+        FTETMBEGA1UEAwwKRm9yZWlnbiBDQTAgFw0yNjExMjIxODQzMjBaGA8yMTI2MTAy
+        OTE4NDMyMFowFTETMBEGA1UEAwwKRm9yZWlnbiBDQTBZMBMGByqGSM49AgEGCCqG
+        SM49AwEHA0IABMA3gh3yTjd8TOyXoK/SlW4hQiYlQab6NNH7daD7B/avMlijwIWB
+        RgiMeBfwsXsf+StK5k4Cp2kOC7icPBripSyjUzBRMB0GA1UdDgQWBBSl+PGgsIFF
+        W/5ksXdZOBJ3vK2VojAfBgNVHSMEGDAWgBSl+PGgsIFFW/5ksXdZOBJ3vK2VojAP
+        BgNVHRMBAf8EBTADAQH/MAoGCCqGSM49BAMCA0kAMEYCIQCn+Out6WtpDEr5bADG
+        K1c+pqZQ+gk1BEsDMRzMv9+UEQIhAKrJdu4bKFDdVzEBdcLwF/VScGRqwCDp89LH
+        mwg14BSU
+        -----END CERTIFICATE-----
         """
 }
