@@ -22,5 +22,10 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
-      - run: apt-get update && apt-get install -y --no-install-recommends make procps
+      - run: apt-get update && apt-get install -y --no-install-recommends make procps zstd
+      # A cache cannot be updated, so a new one is saved only when the manifest or this file (and thus the image) changes.
+      - uses: actions/cache@v4
+        with:
+          path: .build
+          key: build-${{ runner.arch }}-${{ hashFiles('Package.swift', '.github/workflows/test.yml') }}
       - run: .ci/run
