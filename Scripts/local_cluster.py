@@ -2,12 +2,13 @@
 import contextlib, json, random, select, socket, subprocess, threading, time
 
 
-def wait_for(description, condition, seconds=40):
+def wait_for(description, condition, seconds=40, interval=0.02):
     end = time.monotonic() + seconds
-    while not condition():
+    while not (value := condition()):
         if time.monotonic() > end:
             raise AssertionError(f"timed out: {description}")
-        time.sleep(0.02)
+        time.sleep(interval)
+    return value
 
 
 def in_background(function, *arguments):
@@ -49,16 +50,25 @@ class Link:
 
 
 class Cluster:
-    def __init__(self, folder, cleanup):
+    """Starts the controllers 1 to 3, which the exit stack `cleanup` kills. `options` are passed to `holdfastd bootstrap`."""
+
+    def __init__(self, folder, cleanup, *options, hosts=("127.0.0.1",) * 3):
+        self.folder, self.cleanup, self.controllers = folder, cleanup, [None] * 3
         with contextlib.ExitStack() as sockets:
-            self.ports = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(6)]
-        self.ports, peer_ports = self.ports[:3], self.ports[3:]
-        options = [f"--controller={index + 1}=127.0.0.1:{port},127.0.0.1:{peer_ports[index]}" for index, port in enumerate(self.ports)]
-        subprocess.run(["holdfastd", "bootstrap", "--directory", folder, *options], check=True, capture_output=True)
+            ports = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(6)]
+        self.ports, self.peer_ports = ports[:3], ports[3:]
+        members = [f"--controller={n + 1}={host}:{ports[n]},{host}:{ports[n + 3]}" for n, host in enumerate(hosts)]
+        subprocess.run(["holdfastd", "bootstrap", "--directory", folder, *members, *options], check=True, capture_output=True)
         self.configuration = json.loads((folder / "client.json").read_text())
-        self.controllers = []
-        for number in "123":
-            process = subprocess.Popen(["holdfastd", "run", "--config", folder / number / "holdfastd.json"], stderr=subprocess.DEVNULL)
-            cleanup.enter_context(process)
-            cleanup.callback(process.kill)
-            self.controllers.append(process)
+        for id in (1, 2, 3):
+            self.start(id)
+
+    def spawn(self, *command, **options):
+        """Starts a process, and appends its output to `cluster.log` in the folder."""
+        with open(self.folder / "cluster.log", "ab") as log:
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **options)
+        self.cleanup.callback(self.cleanup.enter_context(process).kill)
+        return process
+
+    def start(self, id, *wrapper, **options):
+        self.controllers[id - 1] = self.spawn(*wrapper, "holdfastd", "run", "--config", self.folder / f"{id}/holdfastd.json", **options)

@@ -1,12 +1,15 @@
 """Three real controllers and a real browser, for the tests, the screenshots and the benchmark of the dashboard."""
-import contextlib, json, os, pathlib, signal, socket, subprocess, tempfile
+import contextlib, json, os, pathlib, signal, subprocess, sys, tempfile
 
 from selenium import webdriver
 from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.support.wait import WebDriverWait
 
-PROGRAMS = pathlib.Path(os.environ.get("HOLDFAST_PROGRAMS", ".build/debug")).resolve()
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[3] / "Scripts"))
+import local_cluster
+
+os.environ["PATH"] = os.path.abspath(os.environ.get("HOLDFAST_PROGRAMS", ".build/debug")) + os.pathsep + os.environ["PATH"]
 WAIT = int(os.environ.get("HOLDFAST_WAIT", 60))
 
 
@@ -18,27 +21,20 @@ def eventually(condition, description):
         raise AssertionError(description()) from error
 
 
-class Cluster(contextlib.ExitStack):
+class Cluster(local_cluster.Cluster, contextlib.ExitStack):
     def __init__(self):
-        super().__init__()
-        self.folder, self.processes = self.enter_context(tempfile.TemporaryDirectory()), {}
-        with contextlib.ExitStack() as sockets:
-            ports = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(6)]
-        self.addresses = {id: f"127.0.0.1:{ports[id - 1]}" for id in (1, 2, 3)}
-        options = [f"--controller={id}={address},127.0.0.1:{ports[id + 2]}" for id, address in self.addresses.items()]
-        subprocess.run([PROGRAMS / "holdfastd", "bootstrap", "--fault-injection", "--directory", self.folder, *options], check=True, capture_output=True)
+        contextlib.ExitStack.__init__(self)
+        super().__init__(pathlib.Path(self.enter_context(tempfile.TemporaryDirectory())), self, "--fault-injection")
+        self.addresses, self.token = dict(enumerate(self.configuration["controllers"], 1)), self.configuration["token"]
         self.environment = os.environ | {"HOLDFAST_CONFIG": f"{self.folder}/client.json"}
-        self.token = json.loads(pathlib.Path(self.environment["HOLDFAST_CONFIG"]).read_text())["token"]
-        for id in self.addresses: self.start(id)
         eventually(lambda: self.run("cluster", "transfer", "1").returncode == 0, lambda: "controller 1 does not become the leader")
 
     def start(self, id, *wrapper):
-        command = [*wrapper, PROGRAMS / "holdfastd", "run", "--config", f"{self.folder}/{id}/holdfastd.json"]
-        self.processes[id] = subprocess.Popen(command, stderr=subprocess.DEVNULL)
+        super().start(id, *wrapper)
         self.callback(self.kill, id)
 
     def kill(self, id):
-        process = self.processes[id]
+        process = self.controllers[id - 1]
         if process.poll() is not None: return
         # A wrapper cleans up and ends when its child has ended.
         children = pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
@@ -46,7 +42,7 @@ class Cluster(contextlib.ExitStack):
         process.wait()
 
     def run(self, *arguments):
-        return subprocess.run([PROGRAMS / "holdfast", *arguments, "--format", "json"], capture_output=True, env=self.environment)
+        return subprocess.run(["holdfast", *arguments, "--format", "json"], capture_output=True, env=self.environment)
 
     def holdfast(self, *arguments):
         result = self.run(*arguments)
@@ -56,7 +52,7 @@ class Cluster(contextlib.ExitStack):
     def load(self, arguments):
         """Runs `leaseclaimer`, and returns its result."""
         output = pathlib.Path(self.folder, "load.json")
-        subprocess.run([PROGRAMS / "leaseclaimer", "run", "--output", output, *arguments.split()], capture_output=True, env=self.environment)
+        subprocess.run(["leaseclaimer", "run", "--output", output, *arguments.split()], capture_output=True, env=self.environment)
         return json.loads(output.read_text())
 
 
