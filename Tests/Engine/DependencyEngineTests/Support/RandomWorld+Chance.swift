@@ -4,7 +4,6 @@ import Utilities
 
 /// The random graphs, errors and requests of a `RandomWorld`.
 extension RandomWorld {
-
     /// Declares a random manifold, for example `m3` for the index 3. Except for deferred inputs, it uses only manifolds
     /// with a smaller index. So no cycle can occur.
     mutating func randomDeclaration(_ index: Int) -> Manifold {
@@ -72,7 +71,7 @@ extension RandomWorld {
     /// Returns the failure that the machine receives for `error`. Some errors get a random `Verdict`, as if the
     /// manifold had a closure that classifies its errors.
     mutating func classified(_ error: any Error) -> MachineFailure {
-        guard self.chance(0.3) else { return MachineFailure(error) }
+        guard !self.isHealed, self.chance(0.3) else { return MachineFailure(error) }
         let verdict = self.randomError() as? Verdict
         return MachineFailure(error) { _ in verdict }
     }
