@@ -297,15 +297,8 @@ let package = Package(
                 "ClusterIdentity", "CommandLineSupport", "CProcess", "EngineAgent", "DependencyEngine",
                 "DependencyEngineTools", "EnginePlugins", "HoldfastController", argumentParser, lifecycle, logging,
             ],
-            // Plugins share the agent's engine, and know the build they fit by its id.
-            linking: [
-                .unsafeFlags(
-                    [
-                        "-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1",
-                    ],
-                    .when(platforms: [.linux])
-                )
-            ]
+            // Plugins share the controller's engine, and know the build they fit by its id.
+            linking: [.unsafeFlags(["-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1"])]
         ),
         executable(
             "Sources/Programs/holdfast",

@@ -75,12 +75,7 @@ struct JujuInstallation {
                 let admin = try LeaseClient(cluster.configuration)
                 try await Self.addModels(models, admin)
                 for first in stride(from: 0, to: 3_000 * count, by: 1_000) {
-                    try await ManyLeasesBenchmark.call(
-                        { try await $0.claim($1, timeout: .seconds(20)) },
-                        for: first..<first + 1_000,
-                        in: "m\(first / 3_000 % models)",
-                        through: admin
-                    )
+                    try await admin.claimAll(first..<first + 1_000, in: "m\(first / 3_000 % models)")
                 }
                 return try await Self.memory(cluster)
             }
@@ -192,5 +187,25 @@ private struct Unit: Sendable {
             try await Task.sleep(for: .seconds(60))
             _ = try await client.call(facade: "Pinger", version: 1, method: "Ping")
         }
+    }
+}
+
+extension LeaseClient {
+    /// Claims the leases with these numbers, and repeats the claims that an overloaded cluster has not applied.
+    fileprivate func claimAll(_ numbers: Range<Int>, in model: String) async throws {
+        var open = numbers.map {
+            ClaimRequest(Lease("many-\($0)", model: model), holder: "bench/\($0 % 1_000)/0", for: .seconds(3_600))
+        }
+        for _ in 0..<200 {
+            let results = try await self.claim(open, timeout: .seconds(20))
+            open = zip(open, results).filter { $0.1.outcome != .applied }.map { request, result in
+                var request = request
+                if result.outcome != .unknown { request.operation = OperationID() }
+                return request
+            }
+            if open.isEmpty { return }
+            try await Task.sleep(for: .milliseconds(200), clock: .continuous)
+        }
+        throw BenchmarkError("\(open.count) leases were not granted")
     }
 }

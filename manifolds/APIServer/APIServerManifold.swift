@@ -13,7 +13,7 @@ package struct APIServerOptions: Sendable {
     /// A listening socket from systemd, which is used instead of `host` and `port`.
     package var socket: Int32?
     /// The event loops on which connections run. The API server does not shut them down, because other parts of the
-    /// agent use them too.
+    /// controller use them too.
     package var group: any EventLoopGroup
     package var engine: any EngineAccess
     /// The controller's version, which clients receive when they log in or request the status.

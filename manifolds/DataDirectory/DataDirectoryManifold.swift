@@ -7,7 +7,7 @@ extension Manifold {
     /// Provides the controller's data directory, and locks it so that no second controller can use it.
     ///
     /// The worker waits while the directory is missing, is not writable, or is in use. Its file system may not be mounted yet,
-    /// or the previous agent may still be stopping. The engine shuts down if the Raft log was copied; see `LogOrigin`.
+    /// or the previous controller may still be stopping. The engine shuts down if the Raft log was copied; see `LogOrigin`.
     ///
     /// - Parameter path: an absolute path.
     package static func dataDirectory(path: String) -> Manifold {
@@ -46,7 +46,7 @@ struct DataDirectoryError: Error, CustomStringConvertible {
 final class DirectoryLock: Sendable {
     private let descriptor: Int32
 
-    /// Acquires the lock, or throws an error immediately if another agent has it.
+    /// Acquires the lock, or throws an error immediately if another controller has it.
     ///
     /// Also writes the id of this process to the file `lock`. A second controller shows this id in its error message.
     init(directory: String) throws(DataDirectoryError) {
@@ -63,7 +63,7 @@ final class DirectoryLock: Sendable {
         guard descriptor >= 0 else {
             let reason = String(cString: strerror(errno))
             throw DataDirectoryError(
-                description: "cannot open \(path) (\(reason)): make \(directory) writable for the agent's user"
+                description: "cannot open \(path) (\(reason)): make \(directory) writable for the controller's user"
             )
         }
         guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
@@ -73,8 +73,8 @@ final class DirectoryLock: Sendable {
             close(descriptor)
             throw DataDirectoryError(
                 description:
-                    "\(directory) is in use by another agent\(owner.isEmpty ? "" : " (process \(owner))"): stop "
-                    + "that agent first, or use another directory"
+                    "\(directory) is in use by another controller\(owner.isEmpty ? "" : " (process \(owner))"): stop "
+                    + "that controller first, or use another directory"
             )
         }
         let text = Array("\(getpid())\n".utf8)

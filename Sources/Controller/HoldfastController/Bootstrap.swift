@@ -34,9 +34,12 @@ package struct Bootstrap: Sendable {
     /// Whether an earlier call of `write` has created a cluster with these addresses.
     package var isWritten: Bool {
         guard self.backup == nil,
-            let file = try? JSONValue.parse(Array(Data(contentsOf: URL(filePath: self.clientFile))))
+            let file = try? JSONDecoder().decode(
+                ClientConfiguration.self,
+                from: Data(contentsOf: URL(filePath: self.clientFile))
+            )
         else { return false }
-        return file["controllers"] == .array(self.controllers.map { .string($0.address) })
+        return file.controllers == self.controllers.map(\.address)
     }
 
     /// Writes `ID/holdfastd.json` and `ID/data/` for each controller, where `ID` is the controller's id. Also writes

@@ -39,7 +39,7 @@ enum LogFile {
         for name in [path, path + "-wal", path + "-shm", path + "-journal"] where unlink(name) != 0 && errno != ENOENT {
             throw LogStoreError(
                 .permission,
-                "\(name) cannot be removed (\(Self.reason())): give the agent's user the right to write its directory"
+                "\(name) cannot be removed (\(Self.reason())): give the controller's user the right to write its directory"
             )
         }
     }

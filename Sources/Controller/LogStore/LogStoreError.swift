@@ -89,7 +89,7 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
     static func permission(_ path: String, cause: (any Error)? = nil) -> LogStoreError {
         LogStoreError(
             .permission,
-            "the log \(path) cannot be opened for reading and writing: give the agent's user both rights for it and for its "
+            "the log \(path) cannot be opened for reading and writing: give the controller's user both rights for it and for its "
                 + "directory",
             cause: cause
         )
@@ -105,13 +105,13 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
         case SQLITE_FULL:
             return LogStoreError(
                 .diskFull,
-                "the disk with the log \(path) is full: free some space, and the agent continues by itself",
+                "the disk with the log \(path) is full: free some space, and the controller continues by itself",
                 cause: error
             )
         case SQLITE_BUSY, SQLITE_LOCKED:
             return LogStoreError(
                 .inUse,
-                "another process uses the log \(path): stop the other agent first",
+                "another process uses the log \(path): stop the other controller first",
                 cause: error
             )
         case SQLITE_PERM, SQLITE_READONLY, SQLITE_CANTOPEN, SQLITE_AUTH: return .permission(path, cause: error)

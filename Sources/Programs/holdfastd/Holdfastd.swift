@@ -39,7 +39,7 @@ struct RunCommand: AsyncParsableCommand {
         abstract: "Run a controller until SIGTERM or SIGINT."
     )
 
-    @Option(help: "The agent's configuration, a JSON file.")
+    @Option(help: "The controller's configuration, a JSON file.")
     var config: String
 
     @concurrent
@@ -56,7 +56,7 @@ struct CheckCommand: AsyncParsableCommand {
             "Exit status: 0 if everything is valid, 78 otherwise. This loads the plugins without starting their workers, so run it as the controller's user."
     )
 
-    @Option(help: "The agent's configuration, a JSON file.")
+    @Option(help: "The controller's configuration, a JSON file.")
     var config: String
 
     @Flag(help: "Also verify the data directory, without changing it. The controller must be stopped.")
@@ -172,7 +172,7 @@ struct AdoptCommand: ParsableCommand {
             """
     )
 
-    @Option(help: "The agent's configuration, a JSON file.")
+    @Option(help: "The controller's configuration, a JSON file.")
     var config: String
 
     func run() throws {
@@ -259,7 +259,7 @@ struct ManifoldsCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The format of the graph.", valueName: formats))
     var format = "mermaid"
 
-    @Option(help: "The agent's configuration, for its plugins.")
+    @Option(help: "The controller's configuration, for its plugins.")
     var config: String?
 
     @concurrent

@@ -1,4 +1,4 @@
-"""Three real controllers and a real browser, for the tests, the screenshots and the benchmark of the dashboard."""
+"""Three real controllers and a real browser, for the tests and the screenshots of the dashboard."""
 import contextlib, json, os, pathlib, signal, subprocess, sys, tempfile
 
 from selenium import webdriver
@@ -50,22 +50,18 @@ class Cluster(local_cluster.Cluster, contextlib.ExitStack):
         return json.loads(result.stdout)
 
     def load(self, arguments):
-        """Runs `leaseclaimer`, and returns its result."""
-        output = pathlib.Path(self.folder, "load.json")
-        subprocess.run(["leaseclaimer", "run", "--output", output, *arguments.split()], capture_output=True, env=self.environment)
-        return json.loads(output.read_text())
+        """Runs `leaseclaimer`."""
+        subprocess.run(["leaseclaimer", "run", *arguments.split()], capture_output=True, env=self.environment)
 
 
 class Browser(webdriver.Chrome):
-    def __init__(self, is_idle=False):
-        """With `is_idle`, the browser takes no processor time from the controllers, as if it ran on another machine."""
+    def __init__(self):
         options = webdriver.ChromeOptions()
         # Chromium's sandbox does not work for root or in most containers.
         for argument in ["--headless", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1280,900"]: options.add_argument(argument)
         options.accept_insecure_certs = True
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
         service = Service("/usr/bin/chromedriver")
-        if is_idle: service.popen_kw = {"preexec_fn": lambda: os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))}
         super().__init__(service=service, options=options)
 
     def find(self, selector): return self.find_element("css selector", selector)

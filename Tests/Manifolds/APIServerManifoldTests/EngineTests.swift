@@ -148,7 +148,7 @@ import Testing
         try await engine.install([.apiServer(options)])
         let running = Task { try await engine.run() }
         try await engine.settled()
-        #expect(try await engine.why("apiserver").reason == "missing: identity")
+        #expect(try await engine.why("apiserver").reason == "it has no identity yet")
         try await engine.install([Self.fake(.identity, agent.identity)])
         try await engine.ready(["apiserver"])
         #expect(await engine.report()["apiserver"]?.failureCount == 0)

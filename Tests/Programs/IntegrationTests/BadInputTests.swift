@@ -16,7 +16,7 @@ import Testing
     func inUse() async throws {
         try await Shell.with { shell in
             try shell.start("exec holdfastd run --config 1/holdfastd.json")
-            try await shell.waitForOutput("is in use by another agent (process ")
+            try await shell.waitForOutput("is in use by another controller (process ")
             let isServing = "holdfast engine why raft --socket 1/data/engine.socket | grep 'raft: ready'"
             #expect(try await shell.run(isServing) == 0)
             #expect(shell.cluster.terminate(1) == 0)

@@ -49,7 +49,7 @@ extension Facade.Method {
             if injectsFault, !call.services.faultInjection {
                 throw RPCFailure(
                     code: "forbidden",
-                    message: "fault injection is off: set \"fault-injection\": true in the agent's configuration"
+                    message: "fault injection is off: set \"fault-injection\": true in the controller's configuration"
                 )
             }
             let fields = try Fields(call.parameters, knowing: known)

@@ -5,7 +5,7 @@
 public enum Verdict: Error, Sendable, CustomStringConvertible {
     /// Trying again would not help. The text is the reason. The manifold stays down until you
     /// call `Engine.resume(_:)` or one of its inputs, even a deferred one, becomes ready again. This is not counted as
-    /// a failure.
+    /// a failure. If `Manifold.classifying(_:)` returns it, the original error is logged and reported.
     case park(String)
     /// The worker must restart immediately. The text is the reason. The workers that use the output of this worker
     /// restart too. This is not counted as a failure.
