@@ -1,4 +1,5 @@
 import HoldfastResources
+import RPC
 import RPCServer
 import Synchronization
 import Utilities

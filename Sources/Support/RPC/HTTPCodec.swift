@@ -2,8 +2,8 @@ package import NIOCore
 
 /// The handlers that encode and decode HTTP on a connection, until the connection is upgraded to another protocol.
 package struct HTTPCodec {
-    let encoder: any RemovableChannelHandler
-    let decoder: any RemovableChannelHandler
+    package let encoder: any RemovableChannelHandler
+    package let decoder: any RemovableChannelHandler
     /// The handler before the decoder. Only a server has one.
     package var splitter: InputSplitter?
 

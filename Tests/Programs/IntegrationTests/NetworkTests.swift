@@ -92,7 +92,7 @@ import Testing
                 await get company.pem localhost
                 holdfast lease list
                 cp client.json company.json
-                sed -i "s/127.0.0.1/localhost/; s|-----BEGIN.*|$(sed 's/$/\\\\n/' company.pem | tr -d '\n')\"|" company.json
+                sed -i "s/127.0.0.1/localhost/; s|-----BEGIN.*\"|$(sed 's/$/\\\\n/' company.pem | tr -d '\n')\"|" company.json
                 export HOLDFAST_CONFIG=company.json
                 holdfast lease run db -- work a &
                 await [ -e a ]

@@ -2,6 +2,7 @@ import HoldfastResources
 import JSON
 import Leases
 import RPC
+import RPCServer
 import Utilities
 
 /// A client that has logged in, and the operations that its role permits. Thread-safe.

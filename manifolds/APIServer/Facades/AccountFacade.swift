@@ -3,6 +3,7 @@ import HoldfastResources
 import JSON
 import Leases
 import RPC
+import RPCServer
 
 extension Facade {
     /// `Account` version 1, with which administrators manage accounts.

@@ -1,6 +1,7 @@
 import HoldfastResources
 import JSON
 import RPC
+import RPCServer
 
 extension Facade {
     /// `Engine` version 1, with which operators query and control this controller's workers.

@@ -1,6 +1,7 @@
 import ClusterIdentity
 import JSON
 import RPC
+import RPCServer
 import Utilities
 
 extension Facade {

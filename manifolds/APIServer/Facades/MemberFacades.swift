@@ -5,6 +5,7 @@ import HoldfastResources
 import JSON
 import Leases
 import RPC
+import RPCServer
 import Utilities
 
 extension Facade {

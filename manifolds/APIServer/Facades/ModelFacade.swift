@@ -4,6 +4,7 @@ import HoldfastResources
 import JSON
 import Leases
 import RPC
+import RPCServer
 
 extension Facade {
     /// `Model` version 1. Users list their models, and administrators change models and grants. All calls can be repeated.

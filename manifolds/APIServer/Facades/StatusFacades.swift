@@ -6,6 +6,7 @@ import JSON
 import Leases
 import NIOCore
 import RPC
+import RPCServer
 
 extension Facade {
     /// `Pinger` version 1. Agents call it regularly to keep their connection open.
