@@ -50,7 +50,8 @@ extension EngineMachine {
                 ? self.nodes[id].readySince.map { max(now - $0, .zero).inMilliseconds } : nil,
             abandoned: self.nodes[id].abandonedCount,
             declaredAt: manifold?.site,
-            origin: manifold.map { $0.value.origin ?? "built in" }
+            origin: manifold.map { $0.value.origin ?? "built in" },
+            standby: self.nodes[id].isActiveElsewhere ? true : nil
         )
     }
 
@@ -129,6 +130,8 @@ extension EngineMachine {
         case .running(.starting): return "its start function runs" + self.earlierFailures(id)
         case .running(.started) where self.nodes[id].manifold?.releasesInputs == true:
             return "its work is not done yet" + self.earlierFailures(id)
+        case .running(.started(let waitingFor)) where self.nodes[id].isStandby:
+            return "is a standby; waits for \(waitingFor ?? "its turn")" + self.earlierFailures(id)
         case .running(.started(let waitingFor)):
             if case .probed = self.nodes[id].readiness {
                 let answer = waitingFor.map { "its probe fails: \($0)" } ?? "its probe has not answered yet"

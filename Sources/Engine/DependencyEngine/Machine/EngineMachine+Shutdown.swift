@@ -2,6 +2,8 @@
 /// phase, all workers stop. Each worker stops before the workers whose output it uses, unless the shutdown has a
 /// time limit that is almost over.
 struct ShutdownProgress: Sendable {
+    /// The manifolds that must end before the first phase begins; see `Manifold.stopsFirst`.
+    var stoppingFirst: Set<ManifoldID> = []
     /// The manifolds that the engine waits for in the first phase. They have a `drainDeadline`, and their workers have
     /// not finished their current work yet.
     var drainingManifolds: Set<ManifoldID> = []
@@ -38,7 +40,7 @@ extension EngineMachine {
             self.missingNamesCheckAt = nil
             self.reportEngineState(reason)
             self.limitShutdown()
-            if kind == .graceful { self.drainAll() } else { self.forceShutdown() }
+            if kind == .graceful { self.beginGracefulShutdown() } else { self.forceShutdown() }
         case .draining where self.shutdown.waitsAfterDrain:
             self.shutdown.waitsAfterDrain = false
             self.limitShutdown()
@@ -64,9 +66,27 @@ extension EngineMachine {
     var hasDrained: Bool {
         switch self.state {
         case .idle, .running: false
+        case .draining where !self.shutdown.stoppingFirst.isEmpty: false
         case .draining: self.shutdown.drainingManifolds.isEmpty || self.shutdown.drainEndsAt == nil
         case .stopping, .stopped: true
         }
+    }
+
+    private mutating func beginGracefulShutdown() {
+        let first = self.nodes.indices.filter {
+            self.nodes[$0].hasInstance && self.nodes[$0].manifold?.stopsFirst == true
+        }
+        self.shutdown.stoppingFirst = Set(first)
+        for id in first { self.requestStop(id, .shutdown) }
+        if first.isEmpty { self.drainAll() }
+    }
+
+    /// Continues the shutdown if it has waited for the end of this manifold's worker.
+    mutating func stopWaitingForEnd(of id: ManifoldID) {
+        if self.state == .draining, self.shutdown.stoppingFirst.remove(id) != nil, self.shutdown.stoppingFirst.isEmpty {
+            self.drainAll()
+        }
+        self.stopWaitingForDrain(of: id)
     }
 
     private mutating func drainAll() {

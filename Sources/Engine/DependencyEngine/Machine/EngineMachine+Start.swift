@@ -34,6 +34,7 @@ extension EngineMachine {
         self.endSettling(id)
         self.nodes[id].hasLostMember = false
         self.nodes[id].generation += 1
+        self.nodes[id].extendedUntil = .zero
         self.setState(id, .running(.starting))
         for index in self.nodes[id].inputs.indices where self.nodes[id].inputs[index].kind != .deferred {
             let provider = self.nodes[id].inputs[index].provider
@@ -59,13 +60,22 @@ extension EngineMachine {
         self.startIfPossible(id)
     }
 
-    mutating func startReturned(_ id: ManifoldID) {
+    mutating func startReturned(_ id: ManifoldID, isStandby: Bool) {
         self.nodes[id].startCount += 1
+        if isStandby {
+            self.setState(id, .running(.started(waitingFor: nil)))
+            self.nodes[id].isStandby = true
+        } else {
+            self.awaitReadiness(id)
+        }
+        if !self.nodes[id].isReady { self.report(.started, id) }
+    }
+
+    mutating func awaitReadiness(_ id: ManifoldID) {
         let readiness = self.nodes[id].readiness
         guard readiness != .started else { return self.becomeReady(id) }
         self.setState(id, .running(.started(waitingFor: nil)))
         if let deadline = readiness.deadline { self.setStateTimer(id, after: deadline) }
-        self.report(.started, id)
     }
 
     /// Runs the worker that a cancelled start function has returned, so that it can clean up. The worker has the same time

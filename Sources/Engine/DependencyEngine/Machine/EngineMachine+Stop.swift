@@ -68,7 +68,9 @@ extension EngineMachine {
         if self.shutdown.isForced {
             self.cancel(id)
         } else {
-            self.setStateTimer(id, after: self.nodes[id].stopDeadlines.graceful)
+            // A worker that stops before the others drain keeps its time for draining.
+            let drainTime = self.shutdown.stoppingFirst.isEmpty ? nil : self.nodes[id].manifold?.drainDeadline
+            self.setStateTimer(id, after: self.nodes[id].stopDeadlines.graceful + (drainTime ?? .zero))
         }
     }
 
@@ -152,7 +154,7 @@ extension EngineMachine {
         self.endSettling(id)
         self.setDown(id, self.nodes[id].hold)
         if wasReady { self.notifyLiveDependents(of: id) }
-        self.stopWaitingForDrain(of: id)
+        self.stopWaitingForEnd(of: id)
         let unusedProviders = self.releaseInputs(id)
         self.removeFormerMembers(id)
         return unusedProviders

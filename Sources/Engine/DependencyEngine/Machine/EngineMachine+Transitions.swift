@@ -48,10 +48,19 @@ extension EngineMachine {
     /// its inputs are ready. `requestStop` moves it from `running` to `stopping` when an input stops or changes.
     mutating func transition(_ id: ManifoldID, on trigger: Trigger) {
         switch (self.nodes[id].state, trigger) {
+        // The worker has asked for more time.
+        case (.running(.started), .timeout) where self.extraTime(id) > .zero:
+            self.setStateTimer(id, after: self.extraTime(id))
+        case (.stopping(_, let stop), .timeout) where stop.progress == .requested && self.extraTime(id) > .zero:
+            self.setStateTimer(id, after: self.extraTime(id))
+
         // To `running`, or to its next phase
         case (.down, .timeout): self.endBackoff(id)
-        case (.running(.starting), .worker(.started)): self.startReturned(id)
-        case (.running(.started), .worker(.waits(let what))):
+        case (.running(.starting), .worker(.started)): self.startReturned(id, isStandby: false)
+        case (.running(.starting), .worker(.standby)): self.startReturned(id, isStandby: true)
+        case (.running(.started), .worker(.started)) where self.nodes[id].isStandby: self.awaitReadiness(id)
+        case (.running(.started), .worker(.waits(let what, let isActiveElsewhere))):
+            self.nodes[id].isActiveElsewhere = isActiveElsewhere
             self.nodes[id].state = .running(.started(waitingFor: what))
         case (.running(.started), .worker(.ready)): self.becomeReady(id)
 
@@ -59,8 +68,11 @@ extension EngineMachine {
         case (.running(.starting), .timeout): self.failSlowStart(id)
         case (.running(.started(let what)), .timeout): self.failNotReady(id, waitingFor: what)
         case (.running, .fail(let failure)): self.failRunning(id, failure, .failed)
+        case (.running, .worker(.isStuck(let problem))):
+            self.failRunning(id, MachineFailure(kind: .failed, message: problem), .failed)
         case (.running, .worker(.requestsBounce(let reason))): self.workerRequestsBounce(id, reason)
-        case (.stopping(.starting, let stop), .worker(.started)): self.cancelledStartReturned(id, stop)
+        case (.stopping(.starting, let stop), .worker(.started)), (.stopping(.starting, let stop), .worker(.standby)):
+            self.cancelledStartReturned(id, stop)
         case (.stopping(_, let stop), .timeout) where stop.progress != .cancelled: self.cancelSlowStop(id)
 
         // To `down`
@@ -80,6 +92,7 @@ extension EngineMachine {
         // The state stays the same.
         case (.stopping, .fail(let failure)): self.endIfFatal(id, failure)
         case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
+        case (_, .worker(.needsTime(let time))): self.nodes[id].extendedUntil = self.now + time
         case (_, .worker(.warns(let problem))): self.report(.warning, id, reason: problem)
         case (_, .worker), (_, .fail), (.running(.ready), .timeout): break
         }

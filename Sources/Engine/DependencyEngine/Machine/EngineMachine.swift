@@ -115,6 +115,7 @@ package struct EngineMachine: Sendable {
         self.changeNode(id) {
             $0.state = state
             $0.stateTimer = nil
+            ($0.isStandby, $0.isActiveElsewhere) = (false, false)
         }
     }
 
@@ -193,6 +194,8 @@ extension EngineMachine {
             self.timers.removeAll { !machine.isSet($0) }
         }
     }
+
+    func extraTime(_ id: ManifoldID) -> Duration { self.nodes[id].extendedUntil - self.now }
 
     mutating func failSlowStart(_ id: ManifoldID) {
         let message = "its start did not end within \(self.startDeadline(id))"

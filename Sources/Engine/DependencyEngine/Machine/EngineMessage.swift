@@ -17,9 +17,11 @@ package enum EngineMessage: Sendable {
 
 /// What a start function or a worker reports to the engine.
 package enum WorkerMessage: Sendable {
-    /// The start function returned a worker. The output is nil if the worker is not ready yet.
+    /// The start function returned a worker, or a standby has ended. The output is nil if the worker is not ready yet.
     case started(output: (any Output)?)
     case ready(output: (any Output)?)
+    /// The start function returned a worker that begins as a standby; see `StandbyWorker`.
+    case standby
     case finishedDraining
     /// The worker returned without an error.
     case ended
@@ -30,10 +32,16 @@ package enum WorkerMessage: Sendable {
     /// The worker requests a restart, because something outside the engine has changed. The text is the reason.
     indirect case requestsBounce(String)
     /// The worker is not ready yet, and reports what it waits for.
-    indirect case waits(for: String)
+    indirect case waits(for: String, isActiveElsewhere: Bool = false)
     /// Something is wrong with the worker, but it continues to run. The text continues a sentence that begins with the
     /// name of the manifold.
     indirect case warns(String)
+    /// See `WorkerContext.extendTimeLimit(by:)`.
+    indirect case needsTime(Duration)
+    /// See `WorkerContext.expectHeartbeats(within:)`.
+    indirect case heartbeatLimit(Duration)
+    /// The worker still runs, but has failed. The text describes the problem.
+    indirect case isStuck(String)
 }
 
 /// A request to change the state of one manifold. The methods of `Engine` with the same names send these requests.

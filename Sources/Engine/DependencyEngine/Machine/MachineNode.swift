@@ -96,6 +96,12 @@ package struct MachineNode: Sendable {
     /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
     /// members may stop soon too, so the engine waits for the settle window before the next start.
     var hasLostMember = false
+    /// Whether the worker waits for its turn; see `StandbyWorker`.
+    var isStandby = false
+    /// Whether the standby has reported that another instance does the work.
+    var isActiveElsewhere = false
+    /// Until when the worker has asked for more time to become ready or to stop.
+    var extendedUntil = Duration.zero
 
     /// How often a manifold with this name was started. This number also identifies the latest worker.
     package var generation = 0

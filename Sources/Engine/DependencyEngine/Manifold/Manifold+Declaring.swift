@@ -236,6 +236,7 @@ extension Manifold {
         // Most workers are not a `ReportingWorker`. Check this once for each declaration, so that their starts can skip
         // the cast below, which is slow.
         let canReport = W.self is any ReportingWorker.Type
+        let canWait = W.self is any StandbyWorker.Type
         return { worker in
             var probe: (@Sendable @concurrent () async throws -> Void)?
             if let ready { probe = { try await ready(worker) } }
@@ -245,7 +246,8 @@ extension Manifold {
                 worker: worker,
                 output: { TypedOutput(provides(worker)) },
                 probe: probe,
-                report: report
+                report: report,
+                isStandby: canWait && (worker as? any StandbyWorker)?.beginsAsStandby == true
             )
         }
     }

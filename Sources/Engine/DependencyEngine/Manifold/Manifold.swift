@@ -14,17 +14,21 @@ public struct Manifold: Sendable {
         let probe: (@Sendable @concurrent () async throws -> Void)?
         /// Asks the worker for details about itself. Nil if the worker is not a `ReportingWorker`.
         let report: (@Sendable @concurrent () async -> [String: String])?
+        /// See `StandbyWorker`.
+        let isStandby: Bool
 
         init(
             worker: any Worker,
             output: @escaping @Sendable () -> any Output,
             probe: (@Sendable @concurrent () async throws -> Void)? = nil,
-            report: (@Sendable @concurrent () async -> [String: String])? = nil
+            report: (@Sendable @concurrent () async -> [String: String])? = nil,
+            isStandby: Bool = false
         ) {
             self.worker = worker
             self.output = output
             self.probe = probe
             self.report = report
+            self.isStandby = isStandby
         }
     }
 
@@ -56,6 +60,8 @@ public struct Manifold: Sendable {
     package var liveness: Liveness?
     /// Whether the manifold was declared with `quarantinable()`.
     package var isQuarantinable = false
+    /// Whether a graceful shutdown stops this manifold and its dependents before it asks any other worker to drain.
+    package var stopsFirst = false
     /// If this is set, the manifold is installed as parked.
     package var parkReason: String?
 

@@ -73,6 +73,8 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     /// The file name of the plugin that declares the manifold, or `built in` if the manifold was compiled into the
     /// program. Nil if no manifold of this name is installed.
     public var origin: String?
+    /// True while the worker waits for a lease that another holder has. It is then healthy, but not ready. Otherwise nil.
+    public var standby: Bool?
     /// What a `ReportingWorker` reports about itself. Only `Engine.detailedReport(within:)` asks for these details.
     public var details: [String: String]?
     /// Why `details` is missing, for example because the worker did not answer in time.
@@ -84,12 +86,12 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
 
     /// Whether the manifold is down after an error, or because a required input is not installed.
     public var isFailing: Bool {
-        self.state != .ready
+        self.state != .ready && self.standby != true
             && (self.lastError != nil || self.inputs.contains { $0.kind == .required && $0.state == .unknown })
     }
 
     enum CodingKeys: String, CodingKey {
-        case name, state, reason, inputs, groups, generation, attempt, abandoned, origin, details, parent
+        case name, state, reason, inputs, groups, generation, attempt, abandoned, origin, standby, details, parent
         case failingNested = "failing-nested"
         case memberOf = "member-of"
         case startCount = "start-count"

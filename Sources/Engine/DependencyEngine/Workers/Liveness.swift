@@ -31,22 +31,37 @@ public enum Liveness: Sendable, Hashable {
 }
 
 extension WorkerHandle {
+    /// The manifold's check, unless the worker has set its own time limit for heartbeats.
+    var liveness: Liveness? {
+        if case .probed = self.manifold.liveness { return self.manifold.liveness }
+        guard let limit = self.tasks.state.withLock({ $0.heartbeatLimit }) else { return self.manifold.liveness }
+        return limit == .zero ? nil : .heartbeat(within: max(limit, .milliseconds(1)))
+    }
+
+    /// Expects the next heartbeat no earlier than after `time`.
+    func postponeHeartbeat(by time: Duration) {
+        guard case .heartbeat(let limit) = self.liveness else { return }
+        let due = self.engine.clock.elapsed + time
+        self.tasks.state.withLock { $0.lastHeartbeat = max($0.lastHeartbeat, due - limit) }
+    }
+
     /// Makes the worker fail when its liveness check does. Returns earlier if the task is cancelled.
     func checkLiveness(of started: Manifold.StartedWorker) async {
+        let liveness = self.liveness
         let problem: String? =
-            switch self.manifold.liveness {
+            switch liveness {
             case .probed(let interval, let failures):
                 try? await self.failedProbe(of: started, every: interval, failures: failures)
             case .heartbeat(let limit): try? await self.missedHeartbeat(within: limit)
             case nil: nil
             }
-        guard let problem else { return }
+        guard let problem, liveness == self.liveness else { return }
         self.engine.onThread { engine in
             if engine.livenessStart(of: self) != nil {
                 engine.process(
                     .fail(
                         self.id,
-                        MachineFailure(kind: .failed, message: problem, stuckFor: self.manifold.liveness?.detectionTime)
+                        MachineFailure(kind: .failed, message: problem, stuckFor: liveness?.detectionTime)
                     )
                 )
             }
@@ -60,7 +75,8 @@ extension WorkerHandle {
             let start = await self.engine.livenessStart(of: self) ?? clock.elapsed
             let deadline = max(begin, start, self.tasks.state.withLock { $0.lastHeartbeat }) + limit
             guard clock.elapsed < deadline else { return "it sent no heartbeat for \(limit)" }
-            try await clock.sleep(until: .init(offset: deadline))
+            // A heartbeat ends a postponement, so the deadline can become earlier.
+            try await clock.sleep(until: .init(offset: min(deadline, clock.elapsed + limit)))
         }
     }
 

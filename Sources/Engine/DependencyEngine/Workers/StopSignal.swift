@@ -59,6 +59,8 @@ struct WorkerTasks: Sendable {
         var probeTask: Task<Void, Never>?
         /// A time of the engine's clock.
         var lastHeartbeat = Duration.zero
+        /// See `WorkerContext.expectHeartbeats(within:)`.
+        var heartbeatLimit: Duration?
         /// The error with which the start function or the worker has ended.
         var error: (any Error)?
         /// Asks the worker for details about itself. Nil if no worker is running, or if it is not a `ReportingWorker`.

@@ -44,6 +44,13 @@ public protocol ReportingWorker: Worker {
     @concurrent func report() async -> [String: String]
 }
 
+/// A worker that can begin by waiting for its turn, for example for a lease. It calls `WorkerContext.endStandby()` when the turn has come.
+///
+/// Its probes and time limits begin only then.
+package protocol StandbyWorker: Worker {
+    var beginsAsStandby: Bool { get }
+}
+
 /// What a running worker receives from the engine. It can be used from any task.
 public struct WorkerContext: Sendable {
     /// The manifold's name.
@@ -174,6 +181,23 @@ extension WorkerContext {
     package func bounce(_ reason: String) {
         self.send(.requestsBounce(reason))
     }
+
+    /// Reports what a `StandbyWorker` waits for. It is healthy only while another instance is known to do the work.
+    package func waits(for what: String, isActiveElsewhere: Bool) {
+        self.send(.waits(for: what, isActiveElsewhere: isActiveElsewhere))
+    }
+
+    /// Ends the wait of a `StandbyWorker`. The readiness of the manifold applies from now on.
+    package func endStandby() { self.send(.started(output: nil)) }
+
+    /// Gives the worker at least this much time from now to become ready, to stop, or to send its next heartbeat.
+    package func extendTimeLimit(by time: Duration) { self.send(.needsTime(time)) }
+
+    /// Replaces the time limit for heartbeats, or turns it off if `limit` is zero. Has no effect if the liveness is probed.
+    package func expectHeartbeats(within limit: Duration) { self.send(.heartbeatLimit(limit)) }
+
+    /// Makes the engine stop the worker, and count a failure.
+    package func fail(_ problem: String) { self.send(.isStuck(problem)) }
 
     /// Reports that the worker is ready, and provides `output` to other manifolds. The manifold's own `provides:`
     /// closure is not used.

@@ -113,17 +113,32 @@ final class WorkerHandle: TaskExecutor {
             state.report = started.report
             return state.hasSecondTask
         }
-        self.send(.started(output: self.readiness == .started ? started.output() : nil))
-        self.startChecks(started)
+        if started.isStandby { self.send(.standby) } else { self.reportStart(started) }
         if needsSecondTask { self.createTask(for: started) }
         return needsSecondTask ? nil : started
+    }
+
+    private func reportStart(_ started: Manifold.StartedWorker) {
+        self.send(.started(output: self.readiness == .started ? started.output() : nil))
+        self.startChecks(started)
     }
 
     @inline(never)
     private func context(_ started: Manifold.StartedWorker) -> WorkerContext {
         WorkerContext(log: self.log, logger: .current, stop: StopSignal(state: self.tasks)) { message in
-            guard case .ready(let output) = message else { return self.sendUnlessEnded(message) }
-            if self.readiness.isSignalled { self.sendUnlessEnded(.ready(output: output ?? started.output())) }
+            switch message {
+            case .ready(let output):
+                if self.readiness.isSignalled { self.sendUnlessEnded(.ready(output: output ?? started.output())) }
+            case .started: self.reportStart(started)
+            case .heartbeatLimit(let limit):
+                self.tasks.state.withLock { $0.heartbeatLimit = limit }
+                self.cancelProbe()
+                self.startChecks(started)
+            case .needsTime(let time):
+                self.postponeHeartbeat(by: time)
+                self.sendUnlessEnded(message)
+            default: self.sendUnlessEnded(message)
+            }
         }
     }
 
@@ -183,7 +198,7 @@ extension WorkerHandle {
     /// when the worker ends or is asked to stop. Without a probe, the worker is ready immediately.
     private func startChecks(_ started: Manifold.StartedWorker) {
         let pause: Duration? = if case .probed(let pause, _) = self.readiness { pause } else { nil }
-        guard pause != nil || self.manifold.liveness != nil else { return }
+        guard pause != nil || self.liveness != nil else { return }
         if pause != nil, started.probe == nil { self.send(.ready(output: started.output())) }
         // This task is not detached, so that it inherits the worker's logger as `Logger.current`.
         let task = Task(executorPreference: self) {

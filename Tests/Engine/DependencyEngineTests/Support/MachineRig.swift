@@ -33,7 +33,7 @@ struct MachineRig {
         self.keep(self.machine.handle(message, now: self.now))
     }
 
-    private mutating func send(_ message: WorkerMessage, from name: String) {
+    mutating func send(_ message: WorkerMessage, from name: String) {
         self.send(.worker(self.id(name), generation: self.node(name).generation, message))
     }
 

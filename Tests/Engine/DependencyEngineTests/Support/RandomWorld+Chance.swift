@@ -29,7 +29,7 @@ extension RandomWorld {
         let isMember = index < self.size / 2 && self.chance(0.3)
         let isCollector = index >= self.size / 2 && self.chance(0.2)
         let isSignalled = self.chance(0.2)
-        return declare(
+        var manifold = declare(
             "m\(index)",
             needs: needs,
             optional: optional,
@@ -43,6 +43,8 @@ extension RandomWorld {
             // Some manifolds are jobs, as `Manifold.job` declares them.
             releasesInputs: isSignalled && self.chance(0.5)
         )
+        manifold.stopsFirst = self.chance(0.05)
+        return manifold
     }
 
     private mutating func randomPolicy() -> RestartPolicy {

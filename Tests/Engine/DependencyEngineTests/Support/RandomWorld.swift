@@ -12,7 +12,8 @@ import Utilities
 struct RandomWorld {
     /// What a simulated worker or start function does next.
     enum Event {
-        case startReturns, startThrows(any Error), signals, drains, ends((any Error)?), asksForBounce, waits
+        case startReturns, startThrows(any Error), signals, drains, ends((any Error)?), asksForBounce, waits,
+            endsStandby
     }
 
     struct Instance {
@@ -111,12 +112,16 @@ struct RandomWorld {
             guard !instance.isRunning else { return }
             self.instances[key]?.isRunning = true
             if instance.stopRequests > 0, !instance.isDeaf { self.schedule(key, .ends(nil)) }
-            self.schedule(key, .signals)
+            let isStandby = self.chance(0.1)
+            self.schedule(key, isStandby ? .endsStandby : .signals)
             if self.chance(0.2) { self.schedule(key, .waits) }
             if !self.isHealed && self.chance(0.1) { self.schedule(key, .asksForBounce, within: .seconds(10)) }
             if !self.isHealed && self.chance(0.3) {
                 self.schedule(key, .ends(self.chance(0.1) ? nil : self.randomError()), within: .seconds(20))
             }
+            self.send(isStandby ? .standby : .started(output: nil), from: key)
+        case .endsStandby:
+            self.schedule(key, .signals)
             self.send(.started(output: nil), from: key)
         case .startThrows(let error):
             guard !instance.isRunning else { return }

@@ -1,0 +1,38 @@
+import Testing
+
+@testable import DependencyEngine
+
+@Suite struct MachineStandbyTests {
+    @Test("the time to become ready begins after the standby, and the worker can extend it")
+    func readyTime() throws {
+        var rig = try MachineRig([
+            declare("a", readiness: .signalled(within: .seconds(10))), declare("b", needs: ["a"]),
+        ])
+        rig.send(.standby, from: "a")
+        #expect(rig.report["a"]?.standby == nil)
+        rig.send(.waits(for: "a lease", isActiveElsewhere: true), from: "a")
+        rig.advance(.seconds(600))
+        #expect(rig.report["a"]?.standby == true && rig.state("b") == .waiting && rig.machine.isSettled)
+        rig.started("a")
+        rig.send(.needsTime(.seconds(30)), from: "a")
+        rig.advance(.seconds(29))
+        #expect(rig.state("a") == .started && rig.report["a"]?.standby == nil)
+        rig.advance(.seconds(1))
+        #expect(rig.state("a") == .stopping)
+    }
+
+    @Test("no worker drains until those that stop first have ended, even if they ask for more time")
+    func stopsFirst() throws {
+        var leases = declare("leases")
+        leases.stopsFirst = true
+        var rig = try MachineRig([declare("raft", draining: .seconds(1)), leases, declare("holder", needs: ["leases"])])
+        rig.started("raft", "leases", "holder")
+        _ = rig.take()
+        rig.send(.shutdown(.graceful))
+        rig.send(.needsTime(.seconds(60)), from: "holder")
+        rig.advance(.seconds(59))
+        #expect(rig.take() == ["retract holder", "stop holder"])
+        rig.ended("holder", "leases")
+        #expect(rig.take().last == "drain raft")
+    }
+}
