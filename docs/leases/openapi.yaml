@@ -296,6 +296,7 @@ paths:
       description: >-
         Ends with `free` when the lease is free. With `holder`, it also ends with `granted` when this candidate has the lease.
         With `token` instead, it also ends with `changed` when a later tenure has begun.
+        Add `revoking` to the token to get `changed` also after an ordinary revoke or a request for a hand-over.
         No outcome permits work: only a following claim or extension gives a safe time.
       requestBody:
         required: true
@@ -312,6 +313,7 @@ paths:
                 holder: {$ref: "#/components/schemas/OptionalName"}
                 instance: {$ref: "#/components/schemas/Instance"}
                 token: {$ref: "#/components/schemas/Token"}
+                revoking: {type: boolean}
                 timeout-ms: {$ref: "#/components/schemas/LongTimeout"}
       responses:
         "200":

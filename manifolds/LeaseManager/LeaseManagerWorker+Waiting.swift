@@ -33,7 +33,7 @@ extension LeaseManagerWorker {
         self.eventRequests.add(1, ordering: .sequentiallyConsistent)
         // If the wait is over according to this replica, ask the leader, because the replica may be behind. Otherwise,
         // wait for the event that reports a change.
-        let current = self.raft.current?.read { $0.lease(key)?.grant }
+        let current = self.raft.current?.read { $0.lease(key) }
         if current.map({ condition.isMet(by: $0, of: key) }) ?? true { self.askLeaderWhetherFree(key, for: number) }
     }
 
@@ -45,7 +45,7 @@ extension LeaseManagerWorker {
         let number = number ?? self.waiters.lastNumber
         self.whenCurrent(deadline: self.now + Outbox.longestTimeout) { result in
             guard case .success(let raft) = result else { return self.waiters.addUnconfirmed(key) }
-            self.waiters.update([(key, raft.read { $0.lease(key)?.grant })], upTo: number)
+            self.waiters.update([(key, raft.read { $0.lease(key) })], upTo: number)
         }
     }
 
@@ -67,7 +67,9 @@ extension LeaseManagerWorker {
         for await entry in events {
             self.watchers.receive(entry)
             guard self.waiters.count > 0 else { continue }
-            let keys = entry.gap ? self.waiters.keys : self.waiters.awaited(of: Self.keys(changedBy: entry.events))
+            let keys =
+                entry.gap
+                ? self.waiters.keys : self.waiters.awaited(of: Self.keys(changedBy: entry.events).union(entry.revoking))
             self.wakeWaiters(of: keys, from: raft)
         }
     }
@@ -87,7 +89,7 @@ extension LeaseManagerWorker {
     func wakeWaiters(of keys: [LeaseKey], from raft: any RaftService) {
         for start in stride(from: 0, to: keys.count, by: Self.lookupLimit) {
             let some = keys[start..<min(start + Self.lookupLimit, keys.count)]
-            self.waiters.update(raft.read { state in some.map { ($0, state.lease($0)?.grant) } })
+            self.waiters.update(raft.read { state in some.map { ($0, state.lease($0)) } })
         }
     }
 

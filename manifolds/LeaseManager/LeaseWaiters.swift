@@ -75,14 +75,14 @@ final class LeaseWaiters: Sendable {
         return rounded == exact ? exact : rounded + .milliseconds(250)
     }
 
-    /// Wakes clients after a lookup of their leases. A lease without a grant is free.
+    /// Wakes clients after a lookup of their leases. Nil means that a lease is free.
     ///
     /// - Parameter number: the number of the last client that may be woken because a lease is free. For clients that began
     ///   to wait later, the lookup may be too old. `nil` allows all clients.
-    func update(_ grants: [(key: LeaseKey, grant: Grant?)], upTo number: UInt64? = nil) {
+    func update(_ leases: [(key: LeaseKey, lease: Lease?)], upTo number: UInt64? = nil) {
         self.change { state in
-            grants.flatMap { key, grant in
-                grant.map { state.queue.leaseIsHeld(key, by: $0) }
+            leases.flatMap { key, lease in
+                lease.map { state.queue.leaseIsHeld(key, by: $0) }
                     ?? state.queue.leaseIsFree(key, confirmedUpTo: number ?? state.queue.lastNumber)
             }
         }

@@ -128,8 +128,8 @@ struct WaitQueue: Sendable {
     }
 
     /// Records that a lease is held. Wakes the clients whose condition is met.
-    mutating func leaseIsHeld(_ key: LeaseKey, by grant: Grant) -> [Delivery] {
-        self.wake(key, .conditionMet) { $0.condition.isMet(by: grant, of: key) }
+    mutating func leaseIsHeld(_ key: LeaseKey, by lease: Lease) -> [Delivery] {
+        self.wake(key, .conditionMet) { $0.condition.isMet(by: lease, of: key) }
     }
 
     private mutating func wake(_ key: LeaseKey, _ outcome: WaitOutcome, where shouldWake: (Waiter) -> Bool)

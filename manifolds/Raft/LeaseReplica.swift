@@ -74,6 +74,7 @@ struct LeaseMachine: ReplicatedStateMachine {
         /// One result for each operation. Empty if no client of this controller waits for the results.
         var results: [OperationResult] = []
         var events: [LeaseEvent]
+        var revoking: [LeaseKey] = []
         /// The global time before the log entry was applied.
         var timeBefore: GlobalTime
         /// The global time after the log entry was applied.
@@ -99,6 +100,7 @@ struct LeaseMachine: ReplicatedStateMachine {
             var output = Output(
                 results: results,
                 events: events,
+                revoking: self.replica.read { $0.newlyRevoking },
                 timeBefore: timeBefore,
                 timeAfter: self.replica.globalTime
             )

@@ -117,7 +117,8 @@ final class EventBroadcaster: Sendable {
     func publish(_ events: LeaseEvents) {
         let buffers = self.state.withLock { state -> [EventBuffer] in
             state.lastIndex = max(state.lastIndex, events.index)
-            return events.events.isEmpty && !events.gap ? [] : (state.readers ?? []).compactMap(\.buffer)
+            return events.events.isEmpty && events.revoking.isEmpty && !events.gap
+                ? [] : (state.readers ?? []).compactMap(\.buffer)
         }
         for buffer in buffers { buffer.append(events) }
     }

@@ -90,7 +90,9 @@ extension RaftShell {
     ///   proposed it, or this one in an earlier term.
     func applied(_ index: LogIndex, _ tag: UInt64?, _ output: LeaseMachine.Output) {
         if let state = output.stateToCompare { self.computeDigest(of: state, at: index) }
-        self.parts.events.publish(LeaseEvents(index: index, events: output.events, gap: false))
+        self.parts.events.publish(
+            LeaseEvents(index: index, events: output.events, revoking: output.revoking, gap: false)
+        )
         self.waiters.applied(index)
         let now = Uptime.sinceBoot()
         let batch = tag.flatMap { self.inFlight.remove($0) }

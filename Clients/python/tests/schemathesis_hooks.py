@@ -8,6 +8,7 @@ import schemathesis
 DESCRIBED_RULES = re.compile(
     r'\d bytes|"(duration-ms|holder)" is required|omit "duration-ms"|needs an instance|"hand-over" requires|use either'
     r'|"not-after-ms" (is for|must be at most)|ms ahead|used for another command|must be a cursor|when no "namespace"'
+    r'|"revoking" needs'
 )
 
 

@@ -49,14 +49,17 @@ package enum WaitCondition: Sendable, Hashable {
     case held(by: Holder)
     /// The lease has a larger token than this number, or is a session with a larger version. Holders wait for this, to
     /// notice a forced revoke immediately. Tokens and versions come from the same sequence of numbers.
-    case changed(since: UInt64)
+    /// With `orRevoking`, an ordinary revoke or a request for a hand-over ends the wait too.
+    case changed(since: UInt64, orRevoking: Bool = false)
 
     /// Whether the condition is true for a held lease.
-    package func isMet(by grant: Grant, of key: LeaseKey) -> Bool {
+    package func isMet(by lease: Lease, of key: LeaseKey) -> Bool {
         switch self {
         case .free: false
-        case .held(let holder): grant.holder == holder
-        case .changed(let number): grant.token.rawValue > number || key.isSession && grant.sessionVersion > number
+        case .held(let holder): lease.holder == holder
+        case .changed(let number, let orRevoking):
+            lease.token.rawValue > number || key.isSession && lease.sessionVersion > number
+                || orRevoking && lease.isRevoking && (key.isSession || lease.token.rawValue == number)
         }
     }
 }

@@ -47,14 +47,17 @@ package struct RaftStatus: Sendable, Hashable {
 package struct LeaseEvents: Sendable {
     package var index: UInt64
     package var events: [LeaseEvent]
+    /// See `LeaseState.newlyRevoking`.
+    package var revoking: [LeaseKey]
     /// Whether changes that happened before those in `events` may be missing in the stream. This happens if the reader
     /// of the stream was too slow, or if this controller installed a snapshot of the leader. Also true in the first
     /// element of each stream.
     package var gap: Bool
 
-    package init(index: UInt64, events: [LeaseEvent], gap: Bool) {
+    package init(index: UInt64, events: [LeaseEvent], revoking: [LeaseKey] = [], gap: Bool) {
         self.index = index
         self.events = events
+        self.revoking = revoking
         self.gap = gap
     }
 }

@@ -280,8 +280,18 @@ import Utilities
                 }
             case 3: queue.leaseIsFree(name, confirmedUpTo: queue.lastNumber).deliver()
             case 4:
-                queue.leaseIsHeld(name, by: Grant(holder: "a", token: FencingToken(1), remainingMilliseconds: 1))
-                    .deliver()
+                queue.leaseIsHeld(
+                    name,
+                    by: Lease(
+                        holder: "a",
+                        token: FencingToken(1),
+                        end: .zero,
+                        remainingMilliseconds: 1,
+                        isPinned: false,
+                        isRevoking: false
+                    )
+                )
+                .deliver()
             default:
                 now += .milliseconds(60)
                 queue.expire(now: now).deliver()

@@ -209,7 +209,11 @@ enum LeaseReads {
     static func wait(_ call: FacadeCall, _ reply: RPCReply) throws(RPCFailure) {
         let bulk = try BulkParameters(call.parameters, timeouts: LeaseCallLimits.waitMilliseconds)
         let (waits, invalid) = InvalidItems.decode(bulk.items) { value throws(RPCFailure) in
-            let item = try LeaseItem(value, knowing: ["holder", "instance", "token"], models: call.client.models)
+            let item = try LeaseItem(
+                value,
+                knowing: ["holder", "instance", "token", "revoking"],
+                models: call.client.models
+            )
             return (key: item.key, condition: try item.waitCondition())
         }
         call.whenFree(waits, timeout: bulk.timeout) { result in

@@ -105,12 +105,16 @@ struct LeaseItem: Sendable {
     }
 
     /// With `holder`, a wait also ends when this holder has the lease. With `token`, it also ends when the lease has a
-    /// larger token, or is a session with a larger version.
+    /// larger token, or is a session with a larger version. With `revoking` too, it also ends when the holder must give up the lease.
     func waitCondition() throws(RPCFailure) -> WaitCondition {
         let hasHolder = self.fields.raw("holder") != nil || self.fields.raw("instance") != nil
-        guard let token = try self.fields.token() else { return hasHolder ? .held(by: try self.holder()) : .free }
+        let orRevoking = try self.fields.flag("revoking") ?? false
+        guard let token = try self.fields.token() else {
+            guard !orRevoking else { throw .notValid("\"revoking\" needs a \"token\"") }
+            return hasHolder ? .held(by: try self.holder()) : .free
+        }
         guard !hasHolder else { throw .notValid("use either \"holder\" or \"token\"") }
-        return .changed(since: token.rawValue)
+        return .changed(since: token.rawValue, orRevoking: orRevoking)
     }
 
     static let claimFields: [String] = [

@@ -25,6 +25,7 @@ extension LeaseState {
         let groups = batch.operations.groups.map { OperationGroup($0, batch) }
         var results: [OperationResult] = []
         if answering { results.reserveCapacity(all.count) }
+        self.newlyRevoking = []
         var events = self.advance(to: batch.clock, limit: batch.expiryLimit)
         if !all.isEmpty { self.durationPercent = batch.durationPercent }
         var lookups: [LeaseLookup] = []

@@ -84,6 +84,7 @@ extension LeaseState {
     /// has passed.
     mutating func markRevoking(_ slot: Int) {
         let lease = self.table.leases[slot]
+        self.newlyRevoking.append(self.table.key(lease.isInSession ? Int(lease.end) : slot))
         if lease.isInSession { self.changeVersion(ofSession: Int(lease.end)) }
         self.table.markRevoking(slot)
     }

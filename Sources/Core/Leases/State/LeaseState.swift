@@ -36,6 +36,8 @@ package struct LeaseState: Sendable {
     /// Statistics about extensions: how much time was left when a lease was extended, in seconds. Each controller
     /// collects its own values, and snapshots do not contain them.
     package internal(set) var extensionSlack = Distribution(bounds: Distribution.leaseSeconds)
+    /// The leases whose holders the latest log entry has asked to give them up, or the sessions of these leases. Snapshots omit this.
+    package internal(set) var newlyRevoking: [LeaseKey] = []
     /// The `LeaseBatch.durationPercent` of the latest entry with operations, for `assess`. Snapshots do not contain it.
     var durationPercent = 100
 
