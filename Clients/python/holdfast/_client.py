@@ -116,6 +116,7 @@ class Client(BaseClient):
             if runner.pid == os.getpid():
                 background_loop().call_soon_threadsafe(runner.release)
                 futures.wait([runner.ended], runner.release_timeout)
+                runner.warn_unless_released()
 
     def elect(self, name: str, lead: Callable[[Lease], T], **options: Unpack[LeaseOptions]) -> T:
         """Calls `lead` whenever this program becomes the leader.
@@ -176,6 +177,7 @@ class AsyncClient(BaseClient):
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(runner.release_timeout):
                         await asyncio.wrap_future(runner.ended)
+                runner.warn_unless_released()
 
     async def elect(self, name: str, lead: Callable[[Lease], Awaitable[T]], **options: Unpack[LeaseOptions]) -> T:
         """Like `Client.elect`. If the lease is lost, `lead` is cancelled. Cancel the task to resign."""

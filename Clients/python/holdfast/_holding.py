@@ -30,6 +30,8 @@ class Terms:
         self.duration = duration
         self.claims_directly = claims_directly
         self.claim_duration = min(duration, 4)
+        # A claim can be applied after its sender has given up, and then blocks the lease for this long.
+        self.longest_claim = min(duration, 30)
         self.grace = min(duration / 10, 5) if grace is None else grace
         self.renew_after = duration / 3 if duration < 10 else duration / 2
         # Four attempts to extend the lease fit into the time until the program must stop.
@@ -100,14 +102,16 @@ class Holding:
         self.lacks_answer = False
         # Whether the lease may be free or belong to this client, so that no candidacy is needed.
         self.may_be_available = True
-        # Whether the cluster may have granted the lease for its whole duration.
-        self.may_have_duration = False
+        # Whether the cluster may have granted the lease for `longest_claim` or longer.
+        self.may_have_long_grant = False
         # The number of claims that have made this client the holder or a candidate, or may still do so.
         self.effective_claims = 0
         # The attempt with a direct claim that the cluster may still apply, or 0.
         self.unresolved_claim = 0
         # Revokes up to this attempt may have been applied before a direct claim.
         self.last_early_revoke = 0
+        # Whether the cluster has confirmed that this client neither holds the lease nor will get it.
+        self.is_free = False
 
     @property
     def deadline(self) -> float:
@@ -130,7 +134,7 @@ class Holding:
                     self.may_be_available = True
                     self._continue(now)
         if self._time_limit() <= now:
-            actions += self._end() if self.phase == "releasing" else ["give-up", *self._release(now)]
+            actions += self._end(is_free=False) if self.phase == "releasing" else ["give-up", *self._release(now)]
         if self.next_attempt <= now:
             actions.append(self._make_attempt(now))
         if (needed := self._needed_wait()) and self._next_wait_time() <= now:
@@ -148,17 +152,17 @@ class Holding:
         request: Request = "extend"
         match self.phase:
             case "claiming" if self.terms.claims_directly and self.may_be_available and not self.unresolved_claim:
-                request, self.unresolved_claim = "claim", self.attempts
+                request, duration, self.unresolved_claim = "claim", self.terms.longest_claim, self.attempts
                 self.effective_claims += 1
             case "claiming":
-                request = "candidate" if self.waiting else "claim"
-                # If the cluster is too slow for short claims, request the whole duration.
-                if self.expired_grants < 3:
-                    duration = self.terms.claim_duration
+                # Only a candidacy has a priority. A client that does not wait withdraws it if the lease is held.
+                request = "candidate" if self.waiting or not self.terms.claims_directly else "claim"
+                # If the cluster is too slow for short claims, request more time.
+                duration = self.terms.claim_duration if self.expired_grants < 3 else self.terms.longest_claim
                 self.effective_claims += 1
-                self.may_have_duration |= duration == self.terms.duration
+                self.may_have_long_grant |= duration == self.terms.longest_claim
             case "granted":
-                self.may_have_duration = True
+                self.may_have_long_grant = True
             case "holding":
                 interval, timeout = self.terms.attempt_interval, self.terms.attempt_interval * 4
             case _ if not self.unresolved_claim:
@@ -190,7 +194,7 @@ class Holding:
         is_answered = attempt.number == self.unresolved_claim and outcome != "unknown"
         if is_answered or (self.unresolved_claim and (attempt.request, outcome) == ("resolve", "not-held")):
             self.unresolved_claim = 0
-            self.may_have_duration |= outcome == "granted"
+            self.may_have_long_grant |= outcome == "granted"
             if self.phase == "releasing":
                 self._continue(now)
                 return [] if self.effective_claims else self._end()
@@ -273,10 +277,10 @@ class Holding:
         else:
             self._continue(now)
         # A short claim ends soon without a revoke. No lease expires while the cluster has no leader.
-        is_long = self.may_have_duration or self.unresolved_claim
+        is_long = self.may_have_long_grant or self.unresolved_claim
         self.phase, self.release_limit = "releasing", now + (self.terms.duration + 60 if is_long else 2)
         return []
 
-    def _end(self) -> list[Action]:
-        self.phase, self.next_attempt = "ended", inf
+    def _end(self, is_free: bool = True) -> list[Action]:
+        self.phase, self.next_attempt, self.is_free = "ended", inf, is_free
         return ["end"]

@@ -87,6 +87,12 @@ class Runner:
             self.lease._safe_until = 0
         self.handle("release")
 
+    def warn_unless_released(self) -> None:
+        """Call this on any thread, when the program no longer waits for the release."""
+        if not self.holding.is_free:
+            action = "revoke" if self.lease else "withdraw the claim of"
+            log(logging.WARNING, "could not %s the lease %s; it may stay held until it expires", action, self.name)
+
     def _fail(self, error: HoldfastError) -> None:
         if not self.acquired.done():
             self.acquired.set_exception(error)

@@ -148,3 +148,16 @@ def test_a_configuration_must_be_small_and_private(cluster, size, mode, problem)
     file.chmod(mode)
     with pytest.raises(holdfast.ConfigurationError, match=problem) if problem else contextlib.nullcontext():
         holdfast.Client(file)
+
+
+def test_a_failed_withdrawal_is_logged(cluster, client, network, name, caplog):
+    def wait():
+        with holdfast.Client(network.file) as other, other.lease(name, timeout=5):
+            pass
+
+    with client.lease(name), ThreadPoolExecutor() as pool:
+        waiting = pool.submit(wait)
+        wait_for("a candidate", lambda: "1 waiting" in cluster.admin("lease", "check", name))
+        network.set("silent")
+        assert isinstance(waiting.exception(), holdfast.HoldfastError)
+    assert f"could not withdraw the claim of the lease {name}" in caplog.text

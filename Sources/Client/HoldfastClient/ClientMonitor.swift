@@ -1,5 +1,6 @@
 import CoreMetrics
 import Logging
+import Utilities
 
 /// Writes the log lines and records the metrics of a client. Thread-safe. `docs/leases/client.md` describes the metrics.
 final class ClientMonitor: Sendable {
@@ -7,6 +8,8 @@ final class ClientMonitor: Sendable {
     static let none = ClientMonitor(logger: nil, metrics: NOOPMetricsHandler.instance)
 
     let logger: Logger?
+    /// The latest result of `withdrawalFailed`.
+    let lastFailedWithdrawal = Locked<String?>(nil)
     private let held: Meter
     private let tenures: Counter
     private let losses: Counter
@@ -45,6 +48,15 @@ final class ClientMonitor: Sendable {
     func attemptFailed(for lease: Lease, _ reason: String) {
         self.failedAttempts.increment()
         self.logger?.debug("attempt failed", metadata: ["lease": "\(lease)", "reason": "\(reason)"])
+    }
+
+    /// Logs a warning, and returns it.
+    func withdrawalFailed(for lease: Lease) -> String {
+        let warning =
+            "could not withdraw the claim of the lease \(lease); if it is granted, the lease stays held until it expires"
+        self.logger?.warning("\(warning)")
+        self.lastFailedWithdrawal.withLock { $0 = warning }
+        return warning
     }
 
     func stoppedUsing(_ address: String) {

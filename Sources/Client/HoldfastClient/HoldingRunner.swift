@@ -3,7 +3,7 @@ import RPC
 import Timing
 import Utilities
 
-/// The operations with which one lease is held. `ControllerOperations` sends them to a controller. The agent performs them
+/// The operations with which one lease is held. `ControllerOperations` sends them to a controller. A controller performs them
 /// without a connection, for its plugins.
 package protocol HoldingOperations: Sendable {
     func claim(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult
@@ -12,7 +12,10 @@ package protocol HoldingOperations: Sendable {
     /// Ensures that a claim is not applied after this call has returned. Throws if the cluster has not confirmed this.
     func resolve(_ claim: ClaimRequest, timeout: Duration) async throws
     /// Waits for an event of the lease of `claim`. Returns false if the event has not happened in time.
-    func wait(for event: LeaseHolding.Wait, of claim: ClaimRequest, timeout: Duration) async throws -> Bool
+    ///
+    /// - Parameter orRevoking: whether an ordinary revoke or a request for a hand-over also counts as a change.
+    func wait(for event: LeaseHolding.Wait, orRevoking: Bool, of claim: ClaimRequest, timeout: Duration) async throws
+        -> Bool
     /// Stops using the controller that has received the latest operation.
     func useAnotherController() async
 }
@@ -20,10 +23,16 @@ package protocol HoldingOperations: Sendable {
 extension HoldingOperations {
     /// Claims a lease and extends it until it is released, without log lines and metrics; see `LeaseClient.hold`.
     /// All claims are short, so `resolve` is never called.
-    package func hold(_ lease: Lease, as contender: Contender, waiting: Duration?) async throws -> HeldLease {
+    package func hold(
+        _ lease: Lease,
+        as contender: Contender,
+        waiting: Duration?,
+        onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
+    ) async throws -> HeldLease {
         var terms = contender.terms
         terms.claimsDirectly = false
-        return try await HoldingRunner(contender.claim(of: lease), terms, waiting: waiting, self, .none).hold()
+        return try await HoldingRunner(contender.claim(of: lease), terms, waiting: waiting, self, .none, onWait: onWait)
+            .hold()
     }
 }
 
@@ -39,6 +48,8 @@ actor HoldingRunner {
     private var holding: LeaseHolding
     private var held: HeldLease?
     private var waitReason: WaitReason?
+    /// How many claims in a row have found a holder whose time has passed. Only a pin keeps a lease in that state.
+    private var overdueAnswers = 0
     /// Receives the lease or an error. Nil as soon as `hold` has its result.
     private var acquisition: FirstResult<HeldLease>?
     private var timer: Timers.ID?
@@ -59,6 +70,9 @@ actor HoldingRunner {
         _ monitor: ClientMonitor,
         onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
     ) {
+        var claim = claim
+        // The holder must not lose its lease to a client that does not wait for it.
+        if waiting == .zero { claim.requestsHandover = false }
         self.claim = claim
         self.terms = terms
         self.operations = operations
@@ -83,8 +97,11 @@ actor HoldingRunner {
             return held
         } catch {
             self.held?.end(because: "it was released", isLoss: false)
-            _ = await self.release(within: LeaseClient.defaultTimeout)
-            throw error
+            guard await !self.release(within: LeaseClient.defaultTimeout) else { throw error }
+            let warning = self.monitor.withdrawalFailed(for: self.claim.lease)
+            guard var failure = error as? LeaseClientError else { throw error }
+            failure.message += "; \(warning)"
+            throw failure
         }
     }
 
@@ -114,7 +131,12 @@ actor HoldingRunner {
         case .wait(let event):
             self.wait?.cancel()
             self.wait = Task {
-                let hasHappened = try? await self.operations.wait(for: event, of: self.claim, timeout: .seconds(60))
+                let hasHappened = try? await self.operations.wait(
+                    for: event,
+                    orRevoking: self.held?.isRevoked == false,
+                    of: self.claim,
+                    timeout: .seconds(60)
+                )
                 if !Task.isCancelled { self.handle(.waitEnded(event, hasHappened: hasHappened ?? false)) }
             }
         case .hold(let token, let safeUntil, let version):
@@ -126,7 +148,11 @@ actor HoldingRunner {
             }
             self.held = held
             self.acquisition.take()?.complete(.success(held))
-        case .reportRevoking: self.held?.markRevoked()
+        case .reportRevoking:
+            guard let held = self.held, !held.isRevoked else { return }
+            held.markRevoked()
+            // The revoke has ended the wait, but a forced one can follow.
+            self.perform(.wait(.changed(since: max(held.token, UInt64(held.status.sessionVersion)))))
         case .lose(let reason): self.held?.end(because: reason)
         case .giveUp:
             let reason = self.waitReason ?? .unavailable("no controller has answered")
@@ -161,7 +187,8 @@ actor HoldingRunner {
             answer = .failed("\(error)", retryAfter: failure?.retryAfter, mayBeApplied: false)
         }
         switch (answer, attempt.request) {
-        case (.held(let holder, let token), _): self.report(.held(by: holder, token: token))
+        case (.held(let holder, let token), _):
+            self.report(self.overdueAnswers > 1 ? .pinned(to: holder) : .held(by: holder, token: token))
         case (.failed(let reason, _, _), _):
             self.monitor.attemptFailed(for: self.claim.lease, reason)
             self.report(.unavailable(reason))
@@ -181,7 +208,10 @@ actor HoldingRunner {
                 (request.priority, request.requestsHandover) = (nil, false)
                 self.directClaims[attempt.number] = request
             }
-            return try await self.operations.claim(request, timeout: attempt.timeout).answer
+            let result = try await self.operations.claim(request, timeout: attempt.timeout)
+            let isOverdue = result.outcome == .held && result.expiresIn == .zero && result.holder != ""
+            self.overdueAnswers = isOverdue ? self.overdueAnswers + 1 : 0
+            return result.answer
         case .extend(let token):
             (request.token, request.operation, request.mayWait) = (token, .forOneAttempt(), attempt.mayWait)
             return try await self.operations.extend(request, timeout: attempt.timeout).answer
@@ -262,13 +292,20 @@ struct ControllerOperations: HoldingOperations {
         return try await self.client.attempt(method, request, on: connection, timeout: timeout)
     }
 
-    func wait(for event: LeaseHolding.Wait, of claim: ClaimRequest, timeout: Duration) async throws -> Bool {
+    func wait(for event: LeaseHolding.Wait, orRevoking: Bool, of claim: ClaimRequest, timeout: Duration) async throws
+        -> Bool
+    {
         let expected =
             switch event {
             case .granted: CheckRequest(claim.lease, holder: claim.holder, instance: claim.instance)
             case .changed(let number): CheckRequest(claim.lease, token: number)
             }
-        return try await self.client.wait(for: expected, timeout: timeout)
+        do { return try await self.client.wait(for: expected, orRevoking: orRevoking, timeout: timeout) } catch let
+            error as LeaseClientError where orRevoking && error.code == .notValid
+        {
+            // Controllers of release 0.5 reject that field.
+            return try await self.client.wait(for: expected, timeout: timeout)
+        }
     }
 
     func useAnotherController() async {

@@ -74,6 +74,8 @@ func newInstance() -> String { String(UInt64.random(in: .min ... .max), radix: 3
 public enum WaitReason: Sendable, Hashable, CustomStringConvertible {
     /// Another holder has the lease, with this fencing token.
     case held(by: String, token: UInt64)
+    /// The time of this holder has passed, but a pin keeps the lease from expiring.
+    case pinned(to: String)
     /// The cluster cannot be reached, or cannot grant leases at present. The text describes the problem.
     case unavailable(String)
 
@@ -81,24 +83,32 @@ public enum WaitReason: Sendable, Hashable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .held(let holder, _): "held by \(holder)"
+        case .pinned(let holder):
+            "pinned to \(holder), whose time has passed; an operator can end that with 'holdfast lease unpin'"
         case .unavailable(let problem): problem
         }
     }
 
+    package var hasHolder: Bool { if case .unavailable = self { false } else { true } }
+
     /// The error for a contender that has waited for too long.
     func error(for lease: Lease) -> LeaseClientError {
         switch self {
-        case .held: LeaseClientError(.leaseHeld, "the lease \(lease) is \(self)")
+        case .held, .pinned: LeaseClientError(.leaseHeld, "the lease \(lease) is \(self)")
         case .unavailable: LeaseClientError(.timedOut, "the lease \(lease) was not granted in time: \(self)")
         }
     }
 }
 
 extension LeaseClient {
+    /// A warning about the latest claim that `hold` could not withdraw.
+    package var lastFailedWithdrawal: String? { self.monitor.lastFailedWithdrawal.withLock { $0 } }
+
     /// Claims a lease, and extends it until you call `HeldLease.release()` or close the client.
     ///
     /// While another holder has the lease, the contender is a candidate for it. Two calls never hold the lease at the same
-    /// time, even with the same contender. If the call throws an error, the client withdraws its claim.
+    /// time, even with the same contender. If the call throws an error, the client withdraws its claim. If that fails,
+    /// the error and the log say so, and a claim without an answer blocks the lease for at most 30 s.
     ///
     /// - Parameters:
     ///   - lease: the lease to hold.

@@ -51,6 +51,9 @@ extension LeaseClient {
     public func claim(_ request: ClaimRequest, slots count: Int, timeout: Duration = LeaseClient.defaultTimeout)
         async throws -> LeaseResult
     {
+        guard request.priority == nil else {
+            throw LeaseClientError(.notValid, "a claim of a slot cannot have a priority: use hold(_:slots:)")
+        }
         let own = try await self.slot(
             of: request.lease,
             count: count,
@@ -59,7 +62,7 @@ extension LeaseClient {
         )
         var (request, remaining) = (request, try (own.map { [$0] } ?? []) + request.lease.slots(count))
         while true {
-            (request.lease, request.operation, request.priority) = (remaining.removeFirst(), OperationID(), nil)
+            (request.lease, request.operation) = (remaining.removeFirst(), OperationID())
             let result = try await self.claim(request, timeout: timeout)
             if result.outcome != .held || remaining.isEmpty { return result }
         }

@@ -76,8 +76,10 @@ public final class LeaseSession: Sendable {
     ) async throws -> HeldLease {
         var request = self.request(for: lease)
         request.value = value
-        // A client that does not wait must not become a candidate. Otherwise, the holder could lose the lease for nothing.
-        if waiting != .zero { (request.priority, request.requestsHandover) = (priority, requestsHandover) }
+        // Only a candidacy has a priority. The holder must not lose its lease to a client that does not wait for it.
+        if waiting != .zero || priority != 0 {
+            (request.priority, request.requestsHandover) = (priority, requestsHandover && waiting != .zero)
+        }
         let deadline = waiting.map { ContinuousClock.now + $0 }
         try await self.beginClaim(of: lease, until: deadline)
         // Whether the latest claim may still be applied.
@@ -110,7 +112,11 @@ public final class LeaseSession: Sendable {
                 if case .held = reason {
                     let operations = ControllerOperations(client: self.client)
                     let timeout = min(remaining, self.duration)
-                    if (try? await operations.wait(for: .granted, of: request, timeout: timeout)) != nil { continue }
+                    if (try? await operations.wait(for: .granted, orRevoking: false, of: request, timeout: timeout))
+                        != nil
+                    {
+                        continue
+                    }
                 }
                 try await Task.sleep(for: min(pause, remaining), clock: .continuous)
             }

@@ -11,7 +11,10 @@ package struct HoldingTerms: Sendable, Hashable {
     package let duration: Duration
     /// The duration of a candidacy. It is short, so that the lease is free soon if the client is killed while it waits.
     package var claimDuration: Duration
-    /// Whether the client claims a lease that may be free for its whole duration, which saves one operation. Such a claim has no
+    /// The duration of a direct claim. A claim can be applied after its sender has given up, and then blocks the lease for this long.
+    /// A longer lease is extended before the program uses it.
+    package var longestClaim: Duration
+    /// Whether the client claims a lease that may be free for `longestClaim`, which usually saves one operation. Such a claim has no
     /// priority. Otherwise all claims have `claimDuration`, and an extension follows the grant.
     package var claimsDirectly = true
     /// Whether another client probably holds the lease. The first claim is then a candidacy.
@@ -24,6 +27,7 @@ package struct HoldingTerms: Sendable, Hashable {
     package init(duration: Duration, grace: Duration? = nil, renewAfter: Duration? = nil) {
         self.duration = duration
         self.claimDuration = min(duration, .seconds(4))
+        self.longestClaim = min(duration, .seconds(30))
         self.grace = grace ?? min(duration / 10, .seconds(5))
         // Extend short leases earlier, so that there is time for an election and for attempts at other controllers.
         self.renewAfter = renewAfter ?? (duration < .seconds(10) ? duration / 3 : duration / 2)

@@ -117,10 +117,10 @@ package struct LeaseHolding: Sendable {
     private var safeUntil = Uptime.zero
     private var sessionVersion: UInt64 = 0
     private var lastWait: (wait: Wait, sent: Uptime, isActive: Bool)?
-    private var mayHaveDuration = false
+    private var mayHaveLongGrant = false
 
-    /// Whether the cluster may have granted the lease for its whole duration.
-    package var hasRequestedDuration: Bool { self.mayHaveDuration || self.unresolvedClaim != nil }
+    /// Whether the cluster may have granted the lease for `longestClaim` or longer.
+    package var hasRequestedLongGrant: Bool { self.mayHaveLongGrant || self.unresolvedClaim != nil }
 
     /// Creates the state before the first claim.
     ///
@@ -177,18 +177,19 @@ package struct LeaseHolding: Sendable {
         var mayWait = false
         switch self.phase {
         case .claiming where self.terms.claimsDirectly && self.mayBeAvailable && self.unresolvedClaim == nil:
-            request = .claim(self.terms.duration, asCandidate: false)
+            request = .claim(self.terms.longestClaim, asCandidate: false)
             self.unresolvedClaim = self.attempts + 1
             self.effectiveClaims += 1
         case .claiming:
-            // If the cluster is too slow for short claims, request the whole duration.
-            let duration = self.expiredGrants < 3 ? self.terms.claimDuration : self.terms.duration
-            request = .claim(duration, asCandidate: self.waiting != .zero)
+            // If the cluster is too slow for short claims, request more time.
+            let duration = self.expiredGrants < 3 ? self.terms.claimDuration : self.terms.longestClaim
+            // Only a candidacy has a priority. A client that does not wait withdraws it if the lease is held.
+            request = .claim(duration, asCandidate: self.waiting != .zero || !self.terms.claimsDirectly)
             self.effectiveClaims += 1
-            if duration == self.terms.duration { self.mayHaveDuration = true }
+            if duration >= self.terms.longestClaim { self.mayHaveLongGrant = true }
         case .granted(let token):
             request = .extend(token: token)
-            self.mayHaveDuration = true
+            self.mayHaveLongGrant = true
         case .holding(let token):
             request = .extend(token: token)
             (interval, timeout) = (self.terms.attemptInterval, self.terms.attemptInterval * 4)
@@ -239,7 +240,7 @@ package struct LeaseHolding: Sendable {
         }
         if let claim = self.unresolvedClaim, self.resolves(claim, answer, to: attempt) {
             self.unresolvedClaim = nil
-            if case .granted = answer { self.mayHaveDuration = true }
+            if case .granted = answer { self.mayHaveLongGrant = true }
             if case .releasing = self.phase {
                 (self.nextAttempt, self.lacksAnswer) = (now, false)
                 return self.effectiveClaims == 0 ? self.end(isFree: true) : []
@@ -345,7 +346,7 @@ package struct LeaseHolding: Sendable {
         // A short claim ends soon without a revoke. A lease can outlast its duration, because it does not expire while
         // the cluster has no leader.
         self.phase = .releasing(
-            until: now + (self.hasRequestedDuration ? self.terms.duration + .seconds(60) : .seconds(2))
+            until: now + (self.hasRequestedLongGrant ? self.terms.duration + .seconds(60) : .seconds(2))
         )
         return []
     }

@@ -343,12 +343,14 @@ struct Check: ClusterCommand {
 
     func execute() async throws -> Int32 {
         let status = try await withClient { client in
-            try await client.check(
-                self.slots.lease(self.options.lease, holder: self.holder, instance: self.instance, client),
-                holder: self.holder,
-                instance: self.instance,
-                token: self.token
-            )
+            let requests = try self.options.lease.slots(self.slots.slots).map {
+                CheckRequest($0, holder: self.holder, instance: self.instance, token: self.token)
+            }
+            guard requests.count == 1 || self.holder != nil else {
+                throw LeaseClientError(.notValid, "--slots requires --holder")
+            }
+            let statuses = try await client.check(requests)
+            return statuses.first(where: \.matches) ?? statuses[0]
         }
         var text = "\(status.lease): free\(status.isPinned ? ", pinned" : "")"
         if let holder = status.holder {

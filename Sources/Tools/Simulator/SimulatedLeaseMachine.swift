@@ -60,7 +60,8 @@ extension SimulatedLeaseMachine {
         case .grantHeld: return try self.applyGrantingAll(batch)
         case .expirePinned: try self.unpinExpired(batch.clock)
         case .forgetVote, .reportEarly, .hastyClock, .carelessHolder, .ignoreSessionVersion, .hurriedNever,
-            .laggingClock, .omitInstance, .forgetRelease, .keepController, .ignoreVersions, .ignoreDamage:
+            .laggingClock, .omitInstance, .forgetRelease, .claimWholeDuration, .keepController, .ignoreVersions,
+            .ignoreDamage:
             break
         }
         return try self.state.apply(entry: batch.encoded())

@@ -14,6 +14,9 @@ final class SimulatedProgram {
         case input(LeaseHolding.Event)
     }
 
+    /// The lease that is held for longer than a claim may ask for.
+    static let longLease = LeaseKey(namespace: "lease", model: "simulated", name: "long-job")
+
     let index: Int
     let holder: Holder
     let key: LeaseKey
@@ -32,16 +35,26 @@ final class SimulatedProgram {
     var lostController: Int?
     var frozenUntil: UInt64 = 0
     var isKilled = false
+    var hasSeenGrant = false
     /// When the program was cancelled or killed, or when it lost the lease.
     var endedAt: UInt64?
     /// The tenure that the program uses, when it was last extended, and until when it is safe, in virtual time.
     var tenure: (token: UInt64, extendedAt: UInt64, safeUntil: UInt64)?
 
-    init(index: Int, name: String, key: LeaseKey, controllers: Int, now: UInt64, random: inout SeededGenerator) {
+    init(
+        index: Int,
+        name: String,
+        key: LeaseKey,
+        controllers: Int,
+        claimsWholeDuration: Bool,
+        now: UInt64,
+        random: inout SeededGenerator
+    ) {
         self.index = index
         self.holder = Holder(name, instance: "run-\(index)")
         self.key = key
-        var terms = HoldingTerms(duration: .seconds(random.choose([2, 5, 5, 8, 12])))
+        var terms = HoldingTerms(duration: .seconds(key == Self.longLease ? 45 : random.choose([2, 5, 5, 8, 12])))
+        if claimsWholeDuration { terms.longestClaim = terms.duration }
         terms.claimsDirectly = random.chance(permille: 800)
         self.terms = terms
         self.clock = SimulatedClock(random: &random)
@@ -63,6 +76,7 @@ extension Simulation {
     private var healthyAt: UInt64 { self.healAt + 5_000 }
 
     func startPrograms() {
+        for number in 0..<2 { self.startProgram("program-\(number)", SimulatedProgram.longLease) }
         for number in 0..<6 {
             self.startProgram(
                 "program-\(number % 2)",
@@ -79,6 +93,7 @@ extension Simulation {
                 name: name,
                 key: key,
                 controllers: self.controllers.count,
+                claimsWholeDuration: self.options.sabotage == .claimWholeDuration,
                 now: start,
                 random: &self.random
             )
@@ -95,7 +110,9 @@ extension Simulation {
         case .timer(let number):
             guard number == program.timerNumber else { return }
             try self.drive(program, .timer)
-        case .reply(let id, let reply): try self.drive(program, .answered(program.attempts[Int(id.low)], reply.answer))
+        case .reply(let id, let reply):
+            if case .granted = reply.answer { program.hasSeenGrant = true }
+            try self.drive(program, .answered(program.attempts[Int(id.low)], reply.answer))
         case .input(let input): try self.drive(program, input)
         }
         // A fault can follow each step. During its release, a program can only lose its controller.
@@ -246,13 +263,19 @@ extension Simulation {
                 at: self.arrival()
             )
         }
+        if let lease = controller.node?.machine.state.lease(SimulatedProgram.longLease),
+            lease.remainingMilliseconds > 30_000,
+            self.programs.contains(where: { !$0.hasSeenGrant && $0.holder == lease.holder })
+        {
+            throw Violation("\(lease.holder) blocks its lease for more than 30 s, although it has not seen a grant")
+        }
         guard self.now > self.healthyAt + 5_000, controller === self.leader else { return }
         for program in self.programs {
             // A killed program cannot revoke. If it has requested the whole duration, the lease lasts that long.
             // An overload can have made it four times as long.
             guard let endedAt = program.endedAt else { continue }
             let granted = UInt64(program.terms.duration.wholeMilliseconds) * 4
-            let allowed = 5_000 + (program.isKilled && program.holding.hasRequestedDuration ? granted : 0)
+            let allowed = 5_000 + (program.isKilled && program.holding.hasRequestedLongGrant ? granted : 0)
             guard self.now > max(endedAt, self.healthyAt) + allowed,
                 controller.node?.machine.state.lease(program.key)?.holder == program.holder
             else { continue }

@@ -74,6 +74,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case omitInstance = "omit-instance"
     /// Cancelled programs do not release their leases.
     case forgetRelease = "forget-release"
+    /// The first claim of a long lease asks for its whole duration.
+    case claimWholeDuration = "claim-whole-duration"
     /// Programs keep using a controller that does not answer.
     case keepController = "keep-controller"
     /// Leaders change the members although a controller still has the older version.

@@ -81,6 +81,7 @@ import Testing
         "faults of programs that use the client library are detected",
         arguments: [
             (Sabotage.omitInstance, "is not new"), (.forgetRelease, "abandoned"), (.keepController, "lost its lease"),
+            (.claimWholeDuration, "has not seen a grant"),
         ]
     )
     func programs(sabotage: Sabotage, message: String) {

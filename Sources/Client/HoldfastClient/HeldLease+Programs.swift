@@ -1,0 +1,38 @@
+package import Utilities
+
+// What `lease run` and workers need to run an external program under a lease.
+extension HeldLease {
+    /// The environment variable with the tokens under which a program runs. A nested `lease run` must not wait for their leases.
+    package static let outerTokens = "HOLDFAST_OUTER_TOKENS"
+
+    package var programEnvironment: [String: String] {
+        [
+            "HOLDFAST_LEASE": self.lease.name, "HOLDFAST_HOLDER": self.holder, "HOLDFAST_TOKEN": "\(self.token)",
+            Self.outerTokens: "\(self.token)",
+        ]
+    }
+
+    package var programDeadlines: ProgramDeadlines {
+        // Read the clocks in this order. If the process is stopped in between, the deadlines are then too early, not too late.
+        let (status, uptime, now) = (self.status, Uptime.sinceBoot(), ContinuousClock.now)
+        let safeUntil = uptime + (status.safeUntil - now)
+        // Finding and killing the processes takes some time.
+        let kill = safeUntil - .milliseconds(100)
+        guard status.endReason == nil else {
+            // Another holder may already have the lease.
+            return ProgramDeadlines(stop: .zero, kill: min(kill, uptime + min(self.grace, .milliseconds(500))))
+        }
+        return ProgramDeadlines(stop: status.isRevoked ? .zero : min(kill, safeUntil - self.grace), kill: kill)
+    }
+
+    /// Explains why one of the `programDeadlines` has passed.
+    package var lossDescription: String {
+        "the lease \(self.lease) was lost: \(self.status.endReason ?? self.expiryReason)"
+    }
+
+    /// Releases the lease. Returns a warning if the next holder may have to wait for it.
+    package func releaseOrWarning() async -> String? {
+        await self.release() || self.safeUntil <= .now
+            ? nil : "could not revoke the lease \(self.lease); it becomes free when it expires"
+    }
+}
