@@ -12,9 +12,10 @@ let settings: [SwiftSetting] = [
 
 // MARK: Dependencies by the name of their product
 
-/// A product that the engine does not need. SwiftPM does not download its package if the trait is disabled.
-func optionalProduct(_ name: String, _ package: String, trait: String = "Controller") -> Target.Dependency {
-    .product(name: name, package: package, condition: .when(traits: [trait]))
+/// A product that the engine does not need. SwiftPM does not download its package unless `Controller` or one of
+/// `traits` is enabled.
+func optionalProduct(_ name: String, _ package: String, traits: String...) -> Target.Dependency {
+    .product(name: name, package: package, condition: .when(traits: Set(traits + ["Controller"])))
 }
 
 /// A system library that only the controller needs. SwiftPM does not search for it if the trait is disabled.
@@ -22,7 +23,7 @@ func controllerSystemLibrary(_ name: String) -> Target.Dependency {
     .target(name: name, condition: .when(traits: ["Controller"]))
 }
 
-let argumentParser = optionalProduct("ArgumentParser", "swift-argument-parser", trait: "EngineAgent")
+let argumentParser = optionalProduct("ArgumentParser", "swift-argument-parser", traits: "EngineAgent")
 let deque = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
 let heap = Target.Dependency.product(name: "HeapModule", package: "swift-collections")
 let histogram = optionalProduct("Histogram", "hdrhistogram-swift")
@@ -34,17 +35,15 @@ let lifecycleTestKit = Target.Dependency.product(
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let metrics = Target.Dependency.product(name: "CoreMetrics", package: "swift-metrics")
 let metricsTestKit = Target.Dependency.product(name: "MetricsTestKit", package: "swift-metrics")
-let nioCore = optionalProduct("NIOCore", "swift-nio", trait: "Networking")
+let nioCore = optionalProduct("NIOCore", "swift-nio", traits: "Client", "EngineAgent")
 let nioEmbedded = optionalProduct("NIOEmbedded", "swift-nio")
-let nioHTTP1 = optionalProduct("NIOHTTP1", "swift-nio", trait: "Networking")
-let nioPosix = optionalProduct("NIOPosix", "swift-nio", trait: "Networking")
-let nioSSL = optionalProduct("NIOSSL", "swift-nio-ssl", trait: "Client")
-let nioWebSocket = optionalProduct("NIOWebSocket", "swift-nio", trait: "Client")
+let nioHTTP1 = optionalProduct("NIOHTTP1", "swift-nio", traits: "Client", "EngineAgent")
+let nioPosix = optionalProduct("NIOPosix", "swift-nio", traits: "Client", "EngineAgent")
+let nioSSL = optionalProduct("NIOSSL", "swift-nio-ssl", traits: "Client")
+let nioWebSocket = optionalProduct("NIOWebSocket", "swift-nio", traits: "Client")
 let openSSL = controllerSystemLibrary("COpenSSL")
 let raft = controllerSystemLibrary("CRaft")
 let sqlite = controllerSystemLibrary("CSQLite")
-let subprocess = optionalProduct("Subprocess", "swift-subprocess", trait: "EngineAgent")
-let system = optionalProduct("SystemPackage", "swift-system", trait: "EngineAgent")
 let systemd = Target.Dependency.target(name: "CSystemd")
 let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift-service-lifecycle")
 
@@ -108,25 +107,17 @@ let package = Package(
         .library(name: "ControllerServices", targets: ["ControllerServices"]),
         .library(name: "Systemd", targets: ["Systemd"]),
         .library(name: "HoldfastClient", targets: ["HoldfastClient"]),
-        .library(name: "HoldfastLeadership", targets: ["HoldfastLeadership"]),
+        .library(name: "HoldfastLeadership", targets: ["HoldfastLeadership", "ProcessWorkers"]),
         .executable(name: "holdfastd", targets: ["holdfastd"]),
         .executable(name: "holdfast", targets: ["holdfast"]),
         .executable(name: "leaseclaimer", targets: ["leaseclaimer"]),
     ],
     traits: [
         .default(enabledTraits: ["Controller"]),
-        .trait(
-            name: "Controller",
-            description: "The controller holdfastd and its commands.",
-            enabledTraits: ["EngineAgent", "Client"]
-        ),
-        .trait(
-            name: "EngineAgent",
-            description: "The library that turns a graph of workers into a service.",
-            enabledTraits: ["Networking"]
-        ),
-        .trait(name: "Client", description: "The client library for leases.", enabledTraits: ["Networking"]),
-        .trait(name: "Networking", description: "SwiftNIO. The other traits enable this one."),
+        // No trait enables others, because that causes needless builds; see findings/traits-rebuild-at-random.sh.
+        .trait(name: "Controller", description: "The controller holdfastd, its commands and all libraries."),
+        .trait(name: "EngineAgent", description: "The library that turns a graph of workers into a service."),
+        .trait(name: "Client", description: "The client library for leases."),
     ],
     dependencies: [
         // The engine needs these packages. The versions are the oldest that work, to avoid conflicts with the needs of
@@ -142,8 +133,6 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
-        .package(url: "https://github.com/apple/swift-system", from: "1.5.0"),
-        .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2", traits: []),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],
     targets: [
@@ -179,7 +168,7 @@ let package = Package(
         library("Sources/Support/CommandLineSupport", [argumentParser]),
         library("Sources/Support/JSON", [nioCore]),
         library("Sources/Support/Listening", [logging, nioCore, nioPosix]),
-        library("Sources/Support/Processes"),
+        library("Sources/Support/Processes", ["CProcess"]),
         library("Sources/Support/Timing", [heap]),
         library("Sources/Support/Prometheus", [metrics]),
         library("Sources/Support/RPC", ["JSON", nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]),
@@ -205,7 +194,7 @@ let package = Package(
         .target(name: "CWorkerGuard", path: "Sources/Supervision/CWorkerGuard"),
         library(
             "Sources/Supervision/ProcessWorkers",
-            ["CProcess", "CWorkerGuard", "DependencyEngine", "Processes", logging, subprocess, system]
+            ["CProcess", "CWorkerGuard", "DependencyEngine", "Processes", deque, logging, nioCore, nioPosix]
         ),
         library(
             "Sources/Supervision/AgentCommands",
@@ -215,7 +204,8 @@ let package = Package(
             "Sources/Supervision/EngineAgent",
             [
                 "AgentCommands", "CommandLineSupport", "CProcess", "DependencyEngine", "DependencyEngineTools", "JSON",
-                "CCrash", "EnginePlugins", "Listening", "ProcessWorkers", "Prometheus", "Systemd", argumentParser,
+                "CCrash", "EnginePlugins", "Listening", "Processes", "ProcessWorkers", "Prometheus", "Systemd",
+                argumentParser,
                 logging, metrics, nioCore, nioHTTP1, nioPosix, unixSignals,
             ]
         ),
@@ -232,7 +222,10 @@ let package = Package(
             "Sources/Client/HoldfastClient",
             ["Holding", "JSON", "RPC", "Timing", logging, metrics, nioCore, nioPosix, nioSSL]
         ),
-        library("Sources/Client/HoldfastLeadership", ["DependencyEngine", "HoldfastClient"]),
+        library(
+            "Sources/Client/HoldfastLeadership",
+            ["DependencyEngine", "HoldfastClient", "ProcessWorkers", logging]
+        ),
 
         // Controller
         library("Sources/Controller/LogStore", ["CFileIdentity", "Checksum", "Consensus", sqlite]),
@@ -257,7 +250,8 @@ let package = Package(
             [
                 "ControllerServices", "APIServerManifold", "ClusterIdentity", "Consensus", "DataDirectoryManifold",
                 "DependencyEngine", "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold",
-                "HealthMonitorManifold", "HoldfastClient", "HoldfastResources", "Holding", "IdentityManifold",
+                "HealthMonitorManifold", "HoldfastClient", "HoldfastLeadership", "ProcessWorkers", "HoldfastResources",
+                "Holding", "IdentityManifold",
                 "LeaderFlagManifold", "LeaseManagerManifold", "Leases", "LogStore", "LeaseTransportManifold",
                 "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink", "PeerLinksManifold",
                 "Prometheus", "RaftForwarderManifold", "RaftManifold", "JSON", "RPC", "RPCServer", "EngineAgent",
@@ -362,7 +356,7 @@ let package = Package(
         // Tests: Supervision
         tests(
             "Tests/Supervision/ProcessWorkersTests",
-            ["DependencyEngine", "DependencyEngineTesting", "ProcessWorkers", logging]
+            ["DependencyEngine", "DependencyEngineTesting", "Processes", "ProcessWorkers", logging]
         ),
         executable("Tests/Supervision/shop", ["DependencyEngine", "EngineAgent", logging]),
         tests(
@@ -436,7 +430,8 @@ let package = Package(
             "Tests/Programs/IntegrationTests",
             [
                 "ControllerServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine", "EnginePlugins",
-                "HoldfastController", "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "MetricsClient",
+                "HoldfastController", "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "ProcessWorkers",
+                "MetricsClient",
                 "Prometheus", "JSON", "RPC", logging, metrics, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),

@@ -12,7 +12,7 @@ extension Manifold {
     ///
     /// If the lease is lost or the engine shuts down, the engine first stops the workers that need the resource. Then the
     /// lease is released. These workers should end within `Contender.grace`. After that, only the fencing token protects
-    /// what they change. While another program leads, `Engine.why` names it.
+    /// what they change. While another program leads, the manifold is a healthy standby, and `Engine.why` names the leader.
     public static func leadership<each I: Input>(
         _ resource: Resource<HeldLease>,
         needs input: repeat each I,
@@ -36,7 +36,8 @@ extension Manifold {
 }
 
 /// Waits for the lease, and is ready for one tenure.
-private struct LeadershipWorker: Worker {
+private struct LeadershipWorker: StandbyWorker {
+    let beginsAsStandby = true
     let election: Election
     let held = Locked<HeldLease?>(nil)
 
@@ -49,8 +50,11 @@ private struct LeadershipWorker: Worker {
     func run(_ context: WorkerContext) async throws {
         context.waits(for: "the lease \(self.election.lease)")
         try await context.untilStopped {
-            let held = try await self.election.hold { context.waits(for: "the lease \(self.election.lease): \($0)") }
+            let held = try await self.election.hold {
+                context.waits(for: "the lease \(self.election.lease): \($0)", isActiveElsewhere: $0.hasHolder)
+            }
             self.held.withLock { $0 = held }
+            context.endStandby()
             context.ready()
             context.bounce("the lease \(held.lease) was lost: \(try await held.untilLost())")
         }

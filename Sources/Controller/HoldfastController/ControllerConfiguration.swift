@@ -129,8 +129,9 @@ extension ControllerConfiguration {
         guard Set(addresses).count == addresses.count else {
             throw ConfigurationError("\"listen\", \"peer-listen\" and \"metrics-listen\" must be different")
         }
-        func absolute(_ path: String) -> String { URL(filePath: path, relativeTo: parent).standardizedFileURL.path }
-        self.dataDirectory = absolute(self.dataDirectory)
+        self.dataDirectory = URL(filePath: self.dataDirectory, relativeTo: parent).standardizedFileURL.path
+        // Keep the links in the other paths, because a deployment may change them while the controller runs.
+        func absolute(_ path: String) -> String { URL(filePath: path, relativeTo: parent).absoluteURL.path }
         self.pluginDirectory = self.pluginDirectory.map(absolute)
         self.tls.certificate = self.tls.certificate.map(absolute)
         self.tls.key = self.tls.key.map(absolute)

@@ -1,27 +1,39 @@
 import APIServerManifold
+import ClusterIdentity
 import ControllerServices
+import EngineAgent
 import HoldfastClient
+import HoldfastLeadership
 import HoldfastResources
 import Holding
 import JSON
 import Leases
 import NIOCore
+import ProcessWorkers
 import RPC
 import Utilities
 
 /// The leases of the cluster, for plugins. All operations use this controller's lease manager.
 ///
 /// `HoldingOperations` extends a held lease in the same way as for clients.
-struct PluginLeases: LeaseAccess, HoldingOperations {
+struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations {
     private static let namespace = "lease"
     private static let longestList = 10_000
     private static let timeout = LeaseClient.defaultTimeout
 
     let service: any LeaseService
-    /// The cluster's only model.
-    let model: String
+    let identity: ControllerIdentity
+
+    /// The UUID of the model `controller`.
+    private var model: String { self.identity.model }
 
     // MARK: For plugins
+
+    func program(_ program: Program, holding name: String, for duration: Duration) -> Program {
+        let lease = HoldfastClient.Lease(name, namespace: Self.namespace)
+        let contender = Contender(holder: "controller-\(self.identity.id)", for: duration)
+        return program.holding(lease) { try await self.hold(lease, as: contender, waiting: nil, onWait: $0) }
+    }
 
     func withLease<Value: Sendable>(
         _ name: String,
@@ -126,12 +138,14 @@ struct PluginLeases: LeaseAccess, HoldingOperations {
     /// Does nothing, because plugins use only their own controller.
     func useAnotherController() {}
 
-    func wait(for event: LeaseHolding.Wait, of claim: ClaimRequest, timeout: Duration) async throws -> Bool {
+    func wait(for event: LeaseHolding.Wait, orRevoking: Bool, of claim: ClaimRequest, timeout: Duration) async throws
+        -> Bool
+    {
         let key = self.key(of: claim.lease)
         let condition: WaitCondition =
             switch event {
             case .granted: .held(by: Holder(claim.holder, instance: claim.instance))
-            case .changed(let number): .changed(since: number)
+            case .changed(let number): .changed(since: number, orRevoking: orRevoking)
             }
         let result = await self.result { cancellation, completion in
             self.service.whenFree(key, or: condition, timeout: timeout, cancellation: cancellation, completion)

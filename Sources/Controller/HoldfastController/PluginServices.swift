@@ -1,7 +1,8 @@
-import ControllerServices
 import ClusterIdentity
+import ControllerServices
 import CoreMetrics
 import DependencyEngine
+import EngineAgent
 import HoldfastResources
 import PeerLink
 
@@ -11,11 +12,17 @@ extension Manifold {
     ///
     /// - Parameter metrics: the factory for the metrics of plugins.
     static func pluginServices(metrics: any MetricsFactory) -> [Manifold] {
-        [
+        var leases = Manifold.computed(.leases, needs: .leaseManager, .identity) {
+            PluginLeases(service: $0, identity: $1)
+        }
+        var programLeases = Manifold.computed(.programLeases, needs: .leaseManager, .identity) {
+            PluginLeases(service: $0, identity: $1)
+        }
+        // Holders must extend and release their leases while they stop, so Raft must still serve.
+        (leases.stopsFirst, programLeases.stopsFirst) = (true, true)
+        return [
             .computed(.leadership, needs: .leaderFlag) { (flag: LeaderFlag) in Leadership(term: flag.term) },
-            .computed(.leases, needs: .leaseManager, .identity) { leases, identity in
-                PluginLeases(service: leases, model: identity.model)
-            },
+            leases, programLeases,
             .computed(.topics, needs: .peerLinks) { links in PluginTopics(topics: links.topics) },
             .constant(.metrics, metrics),
         ]

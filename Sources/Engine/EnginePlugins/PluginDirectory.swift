@@ -19,15 +19,15 @@ public struct PluginDirectory: Sendable, Hashable {
     }
 
     /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a
-    /// directory, or if another user can change its content or replace it.
-    package func resolved() throws(PluginDirectoryError) -> PluginDirectory {
+    /// directory, or if another user can change its content or replace it. `owner` does not count as another user.
+    package func resolved(trusting owner: uid_t? = nil) throws(PluginDirectoryError) -> PluginDirectory {
         guard let real = realpath(self.path, nil) else {
             throw errno == ENOENT ? .missing(path: self.path) : .unreadable(path: self.path, errno: errno)
         }
         defer { free(real) }
         let resolved = PluginDirectory(path: String(cString: real))
         guard try resolved.status().st_mode & S_IFMT == S_IFDIR else { throw .notADirectory(path: self.path) }
-        try resolved.checkPermissions()
+        try resolved.checkPermissions(trusting: owner)
         return resolved
     }
 
@@ -46,8 +46,10 @@ public struct PluginDirectory: Sendable, Hashable {
         return names.sorted()
     }
 
-    private func checkPermissions() throws(PluginDirectoryError) {
-        if let problem = try self.status().writableByOthers { throw .writableByOthers(path: self.path, problem) }
+    private func checkPermissions(trusting owner: uid_t?) throws(PluginDirectoryError) {
+        if let problem = try self.status().writableByOthers(trusting: owner) {
+            throw .writableByOthers(path: self.path, problem)
+        }
         var parent = self
         while parent.path != "/" {
             parent.path = parent.path.lastIndex(of: "/").map { String(parent.path[..<$0]) } ?? ""
@@ -56,7 +58,9 @@ public struct PluginDirectory: Sendable, Hashable {
             // If a parent directory has the sticky bit, as /tmp does, other users can create files in it, but cannot
             // replace the plugin directory. So ignore that they may write to the parent directory.
             if status.st_mode & S_ISVTX != 0 { status.st_mode &= ~(S_IWGRP | S_IWOTH) }
-            if let problem = status.writableByOthers { throw .writableByOthers(path: parent.path, problem) }
+            if let problem = status.writableByOthers(trusting: owner) {
+                throw .writableByOthers(path: parent.path, problem)
+            }
         }
     }
 
@@ -70,8 +74,10 @@ public struct PluginDirectory: Sendable, Hashable {
 extension stat {
     /// Describes why other users can change the file, for example because of its permissions. Nil if only the current
     /// user and root can change it.
-    package var writableByOthers: String? {
-        if self.st_uid != 0, self.st_uid != geteuid() { return "belongs to user \(self.st_uid)" }
+    package func writableByOthers(trusting owner: uid_t? = nil) -> String? {
+        if self.st_uid != 0 && self.st_uid != owner, self.st_uid != geteuid() {
+            return "belongs to user \(self.st_uid)"
+        }
         if self.st_mode & S_IWOTH != 0 { return "is writable by all users" }
         if self.st_mode & S_IWGRP != 0 { return "is writable by group \(self.st_gid)" }
         return nil
@@ -133,7 +139,7 @@ package struct PluginFile: Sendable {
             throw rejection(errno == ELOOP ? .notAFile : .unreadable(String(cString: strerror(errno))))
         }
         guard status.st_mode & S_IFMT == S_IFREG else { throw rejection(.notAFile) }
-        if let problem = status.writableByOthers { throw rejection(.writableByOthers(problem)) }
+        if let problem = status.writableByOthers() { throw rejection(.writableByOthers(problem)) }
         guard status.st_size <= largest else { throw rejection(.tooLarge(bytes: Int(status.st_size), limit: largest)) }
         var bytes = [UInt8](repeating: 0, count: Int(status.st_size))
         guard read(descriptor, &bytes, bytes.count) == bytes.count else {

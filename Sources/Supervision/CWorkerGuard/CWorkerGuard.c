@@ -2,16 +2,38 @@
 #include "CWorkerGuard.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/auxv.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
-void holdfast_run_worker_guard(void);
+void holdfast_run_guard_starter(int socket);
 
-/* Runs before main, so that any program can be its own guard, even a test runner. */
-__attribute__((constructor)) static void become_guard(void) {
-    if (strcmp(program_invocation_name, HOLDFAST_WORKER_GUARD) != 0) return;
+static mode_t initial_umask;
+static struct rlimit initial_file_limit;
+
+mode_t holdfast_initial_umask(void) { return initial_umask; }
+
+rlim_t holdfast_initial_file_limit(void) { return initial_file_limit.rlim_cur; }
+
+int holdfast_pipe(int ends[2]) { return pipe2(ends, O_CLOEXEC); }
+
+void holdfast_become_guard(const char *name) {
+    strncpy(program_invocation_name, name, strlen(program_invocation_name));
+    prctl(PR_SET_PDEATHSIG, SIGCHLD);
+}
+
+/* Runs before main, so that any program can start its own guards, even a test runner. */
+__attribute__((constructor)) static void before_main(int count, char **arguments) {
+    initial_umask = umask(0077);
+    umask(initial_umask);
+    getrlimit(RLIMIT_NOFILE, &initial_file_limit);
+    if (strcmp(program_invocation_name, HOLDFAST_GUARD_STARTER) != 0 || count != 2) return;
     /* A program with more privileges than its caller must not run the caller's commands. */
     if (getauxval(AT_SECURE)) _exit(126);
-    holdfast_run_worker_guard();
+    holdfast_run_guard_starter(atoi(arguments[1]));
 }

@@ -2,6 +2,7 @@ public import ArgumentParser
 import CCrash
 public import DependencyEngine
 public import EnginePlugins
+import FoundationEssentials
 public import Logging
 import Utilities
 
@@ -51,7 +52,9 @@ public struct AgentPlugins: Sendable {
         settings: Watched<PluginSettings> = Watched.make(PluginSettings()).watched
     ) async throws(ConfigurationError) {
         holdfast_attribute_crashes(nil)
-        self.directory = PluginDirectory(path: directory)
+        self.directory = PluginDirectory(
+            path: directory.hasPrefix("/") ? directory : "\(FileManager.default.currentDirectoryPath)/\(directory)"
+        )
         (self.engine, self.faults, self.logger, self.settings) = (engine, faults, logger, settings)
         self.loader = Result(catching: PluginHost.current).map {
             PluginLoader(host: $0, logger: logger, settings: settings)
@@ -127,7 +130,7 @@ public struct AgentPlugins: Sendable {
             ? Graph([
                 ProgramPlugin.manifold(
                     file,
-                    in: directory,
+                    in: self.directory,
                     workers: Set(owners.keys + files.compactMap(ProgramPlugin.worker)).sorted()
                 )
             ]) : self.load(file, names: owners)

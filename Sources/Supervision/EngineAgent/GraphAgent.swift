@@ -128,22 +128,41 @@ extension Engine {
         } catch { throw ConfigurationError("\(error)") }
     }
 
-    /// Whether the essential workers are ready, and a summary with the first root cause.
+    /// Whether the essential workers are ready or on standby, and a summary with the first root cause.
     func health(_ report: EngineReport, essential: [String]?) -> (isReady: Bool, text: String) {
         guard report.state == .running else { return (false, "the engine is \(report.state.rawValue)") }
         let installed = report.manifolds.filter { $0.state != .unknown }
         let ready = Set(installed.filter { $0.state == .ready || $0.state == .finished }.map(\.name))
+        let standby = report.standbyNames
         let missing =
             (essential
             ?? installed.filter { $0.parent == nil && (try? self.isQuarantinable($0.name)) != true }.map(\.name)).first
-        { !ready.contains($0) }
+        { !ready.contains($0) && !standby.contains($0) }
         var text = "\(ready.count) of \(installed.count) workers are ready"
+        if !standby.isEmpty { text += ", \(standby.count) on standby" }
         if let name = missing
-            ?? installed.first(where: { $0.isFailing || $0.abandoned > 0 || $0.state == .parked })?.name
+            ?? installed.first(where: {
+                $0.isFailing && !standby.contains($0.name) || $0.abandoned > 0 || $0.state == .parked
+            })?.name
         {
             let cause = try? self.why(name).rootCauses.first
             text += "; \(cause?.name ?? name): \(cause?.reason ?? "not installed")"
         }
         return (missing == nil, text)
+    }
+}
+
+extension EngineReport {
+    /// The standbys, and the workers that wait only for them.
+    fileprivate var standbyNames: Set<String> {
+        var names = Set(self.manifolds.filter { $0.standby == true }.map(\.name))
+        var previousCount = 0
+        while exchange(&previousCount, with: names.count) < names.count {
+            for worker in self.manifolds where worker.state == .waiting {
+                let missing = worker.inputs.filter { $0.kind == .required && !$0.available }.map(\.name)
+                if !missing.isEmpty, names.isSuperset(of: missing) { names.insert(worker.name) }
+            }
+        }
+        return names
     }
 }

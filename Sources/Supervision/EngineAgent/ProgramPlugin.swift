@@ -1,11 +1,23 @@
-import DependencyEngine
+import CommandLineSupport
+package import DependencyEngine
 import EnginePlugins
 import FoundationEssentials
 import Glibc
 import JSON
 import Logging
-import ProcessWorkers
+package import ProcessWorkers
+import Processes
 import Utilities
+
+/// Implements the key `lease` of program plugins. An agent that has leases provides it.
+package protocol ProgramLeases: Sendable {
+    /// Returns a copy of `program` that runs only while it holds this lease.
+    func program(_ program: Program, holding lease: String, for duration: Duration) -> Program
+}
+
+extension Input where Self == Resource<any ProgramLeases> {
+    package static var programLeases: Self { .init("program-leases") }
+}
 
 /// The content of a file `NAME.program.json`, which declares an external program as the worker `NAME`.
 struct ProgramPlugin: AgentSettings {
@@ -23,14 +35,22 @@ struct ProgramPlugin: AgentSettings {
     var watchdogSeconds = 0
     var stopSignal = "SIGTERM"
     var stopSeconds = 10
+    var signalAll = false
+    var user: String?
+    var logLinesPerSecond = 100
+    var lease: String?
+    var leaseSeconds: Int?
 
     private enum CodingKeys: String, CodingKey {
-        case command, needs, environment, directory, notify, probe
+        case command, needs, environment, directory, notify, probe, user, lease
         case probeSeconds = "probe-seconds"
         case readySeconds = "ready-seconds"
         case watchdogSeconds = "watchdog-seconds"
         case stopSignal = "stop-signal"
         case stopSeconds = "stop-seconds"
+        case signalAll = "signal-all"
+        case logLinesPerSecond = "log-lines-per-second"
+        case leaseSeconds = "lease-seconds"
     }
 
     static func worker(ofFile name: String) -> String? {
@@ -44,7 +64,8 @@ struct ProgramPlugin: AgentSettings {
         do {
             var plugin = try Self(JSONValue.parse(file.bytes))
             if !plugin.directory.hasPrefix("/") {
-                plugin.directory = URL(filePath: "\(directory.path)/\(plugin.directory)").standardizedFileURL.path
+                // Keep the links in the path, so that each start follows them.
+                plugin.directory = "\(directory.path)/\(plugin.directory)"
             }
             for name in plugin.needs {
                 try Self.require(
@@ -53,8 +74,12 @@ struct ProgramPlugin: AgentSettings {
                     "contains the unknown worker \(name): use \(workers.sorted().abbreviated(to: 40))"
                 )
             }
-            try plugin.checkFiles(of: plugin.command, .command)
-            try plugin.checkFiles(of: plugin.probe, .probe)
+            try Self.require(
+                plugin.lease == nil || workers.contains(Resource<any ProgramLeases>.programLeases.name),
+                .lease,
+                "works only in holdfastd: declare the program in Swift, with Program.holding"
+            )
+            try plugin.checkFiles()
             return plugin.manifold(Self.worker(ofFile: file.name) ?? file.name).origin(file.name).quarantinable()
         } catch { throw ConfigurationError("\(file.path): \(error)") }
     }
@@ -75,12 +100,45 @@ struct ProgramPlugin: AgentSettings {
         try Self.require((0...86_400).contains(self.watchdogSeconds), .watchdogSeconds, "must be from 0 to 86400")
         try Self.require((1...86_400).contains(self.stopSeconds), .stopSeconds, "must be from 1 to 86400")
         try Self.require((1...86_400).contains(self.probeSeconds), .probeSeconds, "must be from 1 to 86400")
-        let signals = Program.StopSignal.allCases.map(\.rawValue)
         try Self.require(
-            signals.contains(self.stopSignal),
+            signalNumber(named: self.stopSignal) != nil,
             .stopSignal,
-            "must be one of \(signals.joined(separator: ", "))"
+            "must be the name of a signal, such as SIGINT or SIGRTMIN+3"
         )
+        try Self.require(
+            Program.logRates.contains(self.logLinesPerSecond),
+            .logLinesPerSecond,
+            "must be from 1 to \(Program.logRates.upperBound)"
+        )
+        try Self.require((2...86_400).contains(self.leaseSeconds ?? 2), .leaseSeconds, "must be from 2 to 86400")
+        guard let lease = self.lease else {
+            return try Self.require(self.leaseSeconds == nil, .leaseSeconds, "needs \"lease\": add it")
+        }
+        try Self.require(
+            (1...512).contains(lease.utf8.count) && lease == lease.replacingControlCharacters,
+            .lease,
+            "must have 1 to 512 bytes and no control characters"
+        )
+    }
+
+    /// Returns the id of `user`, and checks that the agent can run programs as this user.
+    private func userID() throws -> uid_t? {
+        guard let name = self.user else { return nil }
+        var (user, found, texts) = (passwd(), UnsafeMutablePointer<passwd>?.none, [CChar](repeating: 0, count: 16_384))
+        getpwnam_r(name, &user, &texts, texts.count, &found)
+        try Self.require(found != nil, .user, "must be the name of an existing user")
+        try Self.require(
+            [0, user.pw_uid].contains(geteuid()),
+            .user,
+            "needs an agent that runs as root: remove the key"
+        )
+        return user.pw_uid
+    }
+
+    private func checkFiles() throws {
+        let user = try self.userID()
+        try self.checkFiles(of: self.command, .command, user: user)
+        try self.checkFiles(of: self.probe, .probe, user: user)
     }
 
     private static func require(_ condition: Bool, _ key: CodingKeys, _ problem: @autoclosure () -> String) throws {
@@ -88,7 +146,7 @@ struct ProgramPlugin: AgentSettings {
     }
 
     /// Checks that the program exists. Other users must not be able to change it, or a script that is its first operand.
-    private func checkFiles(of command: [String], _ key: CodingKeys) throws {
+    private func checkFiles(of command: [String], _ key: CodingKeys, user: uid_t?) throws {
         guard let name = command.first else { return }
         func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : "\(self.directory)/\(path)" }
         try Self.require(
@@ -112,10 +170,10 @@ struct ProgramPlugin: AgentSettings {
             directories += [URL(filePath: path), URL(filePath: path).resolvingSymlinksInPath()].map {
                 $0.deletingLastPathComponent().path
             }
-            if let problem = status.writableByOthers { throw Self.unsafePath(path, problem, key) }
+            if let problem = status.writableByOthers(trusting: user) { throw Self.unsafePath(path, problem, key) }
         }
         for path in directories {
-            do { _ = try PluginDirectory(path: path).resolved() } catch {
+            do { _ = try PluginDirectory(path: path).resolved(trusting: user) } catch {
                 guard case .writableByOthers(let parent, let problem) = error else { throw error }
                 throw Self.unsafePath(parent, problem, path == self.directory ? .directory : key)
             }
@@ -129,20 +187,29 @@ struct ProgramPlugin: AgentSettings {
     }
 
     private func program(_ command: [String]) -> Program {
-        Program(
+        var program = Program(
             command[0],
             Array(command.dropFirst()),
             environment: self.environment,
             directory: self.directory,
-            stopSignal: .init(rawValue: self.stopSignal) ?? .terminate
+            stopSignal: .init(number: signalNumber(named: self.stopSignal) ?? SIGTERM),
+            signalsAll: self.signalAll,
+            user: self.user,
+            logLinesPerSecond: self.logLinesPerSecond
         )
+        // A link may lead to other files than when the plugin was loaded.
+        program.checkBeforeStart = { try self.checkFiles() }
+        return program
     }
 
     private func manifold(_ name: String) -> Manifold {
         let (ready, watchdog) = (Duration.seconds(self.readySeconds), Duration.seconds(self.watchdogSeconds))
-        let manifold = Manifold.process(name, needs: NamedInputs(self.needs)) { _ in
-            self.program(self.command)
-        } ready: { _ in
+        let leases: [Resource<any ProgramLeases>] = self.lease == nil ? [] : [.programLeases]
+        let manifold = Manifold.process(name, needs: NamedInputs(self.needs), .all(of: leases)) { _, leases in
+            let program = self.program(self.command)
+            guard let lease = self.lease else { return program }
+            return leases[0].program(program, holding: lease, for: .seconds(self.leaseSeconds ?? 30))
+        } ready: { _, _ in
             try await self.program(self.probe).run(logLevel: .debug, stopTime: .zero)
         }
         .readiness(

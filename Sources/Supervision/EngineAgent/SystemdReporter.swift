@@ -68,7 +68,9 @@ struct SystemdReporter: Sendable {
             }
             lastText = text
             // A worker that keeps failing gets no more time, so that `systemctl start` ends.
-            let isStarting = report.manifolds.contains { [.starting, .started].contains($0.state) && $0.attempt <= 3 }
+            let isStarting = report.manifolds.contains {
+                [.starting, .started].contains($0.state) && $0.standby != true && $0.attempt <= 3
+            }
             if !wasReady, isStarting, pause == .seconds(1) {
                 self.notifier.notify(.extendTimeout(Self.extraTime))
             }

@@ -17,7 +17,7 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
         let program = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
         let config = [("--config", self.options.settings.config), ("--plugins", self.options.settings.plugins)].flatMap
         { option, path in
-            path.map { [option, URL(filePath: $0).standardizedFileURL.path] } ?? []
+            path.map { [option, URL(filePath: $0).absoluteURL.path] } ?? []
         }
         let listen = self.options.listen.map { ["--listen", "\($0)"] } ?? []
         for path in [program] + config where ["/home/", "/root/", "/tmp/", "/var/tmp/"].contains(where: path.hasPrefix)
@@ -71,9 +71,9 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
             ProtectKernelTunables=yes
             ProtectProc=invisible
             ProtectSystem=strict
-            ProcSubset=pid
             RemoveIPC=yes
-            RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX
+            # Programs need AF_NETLINK to list the network interfaces.
+            RestrictAddressFamilies=AF_INET AF_INET6 AF_NETLINK AF_UNIX
             RestrictNamespaces=yes
             RestrictRealtime=yes
             RestrictSUIDSGID=yes
@@ -84,6 +84,8 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
             SystemCallFilter=~@privileged @resources
             # libdispatch sets the priorities of its threads.
             SystemCallFilter=setpriority
+            # Programs such as ip exit if they cannot give up their capabilities, even if they have none.
+            SystemCallFilter=capset
             UMask=0077
 
             [Install]

@@ -3,148 +3,158 @@ import DependencyEngine
 import FoundationEssentials
 import Glibc
 import Logging
-import Subprocess
-import SystemPackage
+import Processes
 import Utilities
 
 /// A program that runs below a `WorkerGuard`. Thread-safe.
 final class GuardedProcess: Sendable {
-    /// What the program has reported so far.
-    struct State: Equatable, Sendable {
+    /// What the guard and the program have reported so far.
+    struct State: Sendable {
         var id: pid_t?
         var isReady = false
-        var heartbeats = 0
         var status: String?
-        var error: String?
+        var heartbeats = 0
+        var watchdogTime: Duration?
+        var hasTriggeredWatchdog = false
+        /// Until when the program has asked for more time.
+        var extendedUntil = Uptime.zero
+        /// Whether a deadline of the permit has passed.
+        var isLate = false
+        fileprivate var notifySocket: String?
+        fileprivate var outcome: ProgramOutcome?
 
-        fileprivate mutating func apply(_ message: String) {
-            let parts = message.split(separator: "=", maxSplits: 1).map(String.init)
-            switch (parts.first, parts.dropFirst().first) {
-            case ("PID", let id?) where self.id == nil: self.id = pid_t(id)
-            case ("ERROR", let error) where self.id == nil: self.error = error
-            case ("READY", "1"): self.isReady = true
-            case ("WATCHDOG", "1"): self.heartbeats += 1
-            case ("STATUS", let status): self.status = status
-            default: break
+        fileprivate mutating func apply(_ report: GuardReport, now: Uptime) {
+            switch report {
+            case .started(let id, let socket): (self.id, self.notifySocket) = (id, socket)
+            case .late: self.isLate = true
+            case .ended(let outcome): (self.outcome, self.isLate) = (outcome, outcome.isLate)
+            case .notification(let text):
+                for message in ServiceMessage.parse(text) {
+                    switch message {
+                    case .ready: self.isReady = true
+                    case .status(let status): self.status = status.isEmpty ? nil : status
+                    case .watchdog: self.heartbeats += 1
+                    case .watchdogTime(let time): (self.watchdogTime, self.heartbeats) = (time, self.heartbeats + 1)
+                    case .watchdogTrigger: self.hasTriggeredWatchdog = true
+                    case .extendTimeout(let time): self.extendedUntil = now + time
+                    }
+                }
             }
         }
     }
 
-    let program: Program
     let state: Watched<State>
-    /// Returns the exit status when the last process has ended and its output is logged. This task is never cancelled, because
-    /// swift-subprocess would then close the pipes, and lose what the program writes while it stops.
-    let status: Task<Int32, any Error>
-    private let requests: Int32
-    private let lastLine = Locked("")
+    private let executable: String
+    private let permit: (any Permit)?
+    private let requests: MessageSocket
+    private let log: ProgramLog
+    /// Ends when the last process has ended and its output is logged. This task is never cancelled.
+    private let supervision: Task<Void, Never>
 
     /// Starts a program, and waits until it runs.
-    init(_ program: Program, logLevel: Logger.Level = .info) async throws {
+    init(
+        _ program: Program,
+        permit: (any Permit)?,
+        stopTime: Duration,
+        usesNotifications: Bool = false,
+        logLevel: Logger.Level = .info
+    ) async throws {
         try Task.checkCancellation()
-        let configuration = try Self.configuration(for: program)
-        var ends: [Int32] = [0, 0]
-        guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 else {
-            throw Errno(rawValue: errno)
-        }
-        let (state, setter) = Watched.make(State())
-        (self.program, self.state, self.requests) = (program, state, ends[0])
-        self.status = Task(executorPreference: Engine.threads) {
-            [input = FileDescriptor(rawValue: ends[1]), lastLine] in
-            defer {
-                try? input.close()
-                setter.update { $0.error = $0.error ?? "cannot start \(HOLDFAST_WORKER_GUARD)" }
-            }
-            let result = try await Subprocess.run(
-                configuration,
-                input: .fileDescriptor(input, closeAfterSpawningProcess: false),
-                output: .sequence,
-                error: .sequence
-            ) { execution in
-                async let output: Void = execution.standardOutput.log(at: logLevel, keeping: lastLine)
-                try await execution.standardError.forEachLine { line in setter.update { $0.apply(line) } }
-                // The guard has ended. If it was killed, processes can be left in its group.
-                try? execution.send(signal: .kill, toProcessGroup: true)
-                try await output
-            }
-            guard case .exited(let status) = result.terminationStatus else {
-                throw ProgramError(
-                    description: "the process \(HOLDFAST_WORKER_GUARD) of \(program.executable) was killed"
-                )
-            }
-            return status
-        }
-        let first = await state.changes().first { $0.id != nil || $0.error != nil }
-        guard first?.id == nil else { return }
-        self.kill()
-        _ = try await self.status.value
-        try Task.checkCancellation()
-        throw ProgramError(description: first?.error ?? "")
-    }
-
-    deinit { close(self.requests) }
-
-    private static func configuration(for program: Program) throws -> Configuration {
-        var options = PlatformOptions()
-        // Ctrl-C must reach only the agent, which then stops the programs in order.
-        options.createSession = true
-        let text = String(decoding: try JSONEncoder().encode(program), as: UTF8.self)
-        return Configuration(
-            executable: .path("/proc/self/exe"),
-            arguments: Arguments(executablePathOverride: HOLDFAST_WORKER_GUARD, remainingValues: []),
-            environment: .inherit.updating([.init(stringLiteral: WorkerGuard.variable): text]),
-            platformOptions: options
+        try program.checkBeforeStart()
+        let log = try ProgramLog(level: logLevel, linesPerSecond: program.logLinesPerSecond)
+        let launch = GuardedProgram.Launch(
+            arguments: ([program.executable] + program.arguments).map { Array($0.utf8) },
+            environment: program.environment.merging(permit?.environment ?? [:]) { $1 },
+            stopping: .init(
+                signal: program.stopSignal.number,
+                signalsAll: program.signalsAll,
+                timeLimit: stopTime,
+                waitsForJobs: false
+            ),
+            deadlines: permit?.deadlines,
+            usesNotifications: usesNotifications
         )
+        let (requests, reports, output) = try await Self.start(
+            WorkerGuard(
+                launch: launch,
+                executable: program.executable,
+                directory: program.directory,
+                user: program.user
+            )
+        )
+        let (state, setter) = Watched.make(State())
+        (self.state, self.executable, self.permit, self.requests, self.log) = (
+            state, program.executable, permit, requests, log
+        )
+        self.supervision = Task(executorPreference: Engine.threads) {
+            async let logging: Void = log.write(output)
+            async let _: Void? = permit?.followDeadlines { requests.send(StopRules.Event.deadlines($0)) }
+            await reports.forEachLine(splittingAt: .max) { line in
+                guard let report = try? JSONDecoder().decode(GuardReport.self, from: Data(line)) else { return }
+                setter.update { $0.apply(report, now: .sinceBoot()) }
+            }
+            if state.current.outcome == nil {
+                // Processes can be left if the starter was killed too.
+                if let id = state.current.id { Glibc.kill(-id, SIGKILL) }
+                NotifySocket.remove(state.current.notifySocket)
+                setter.update {
+                    $0.outcome = ProgramOutcome(
+                        error: "the process \(WorkerGuard.name) of \(program.executable) was killed"
+                    )
+                }
+            }
+            // The program may have passed its output to another process.
+            output.closeSoon()
+            await logging
+        }
+        guard await state.changes().first(where: { $0.id != nil || $0.outcome != nil })?.id == nil else { return }
+        self.kill()
+        _ = try await self.status()
     }
 
-    /// Sends the program's stop signal.
-    func requestStop() { send(self.requests, "s", 1, Int32(MSG_NOSIGNAL)) }
+    deinit { close(self.requests.descriptor) }
+
+    private static func start(_ workerGuard: WorkerGuard) async throws -> (
+        requests: MessageSocket, reports: LineReader, output: LineReader
+    ) {
+        var pipe: [Int32] = [0, 0]
+        guard holdfast_pipe(&pipe) == 0 else { throw ProgramError("cannot create a pipe", errno) }
+        defer { for end in pipe { close(end) } }
+        guard let (own, other) = socketPair() else { throw ProgramError("cannot create a socket", errno) }
+        defer { close(other) }
+        do {
+            let (reports, output) = (try await LineReader(copyOf: own), try await LineReader(copyOf: pipe[0]))
+            try await StarterConnection.start(workerGuard, socket: other, output: pipe[1])
+            return (MessageSocket(own), reports, output)
+        } catch {
+            close(own)
+            throw error
+        }
+    }
+
+    /// Waits until the last process has ended, even if the task is cancelled. Returns the exit status of the first one.
+    func status() async throws -> Int32 {
+        await self.supervision.value
+        try Task.checkCancellation()
+        let outcome = self.state.current.outcome
+        guard let termination = outcome?.termination else {
+            throw ProgramError(description: outcome?.error ?? self.permit?.endReason ?? "")
+        }
+        return termination.exitStatus
+    }
+
+    /// Sends the program's stop signal, and kills all its processes after the stop time.
+    func requestStop() { self.requests.send(StopRules.Event.stop) }
 
     /// Kills all processes of the program.
-    func kill() { shutdown(self.requests, Int32(SHUT_WR)) }
+    func kill() { shutdown(self.requests.descriptor, Int32(SHUT_WR)) }
 
     func error(_ status: Int32) -> ProgramError {
         let signal = (129..<160).contains(status) ? " (\(String(cString: strsignal(status - 128))))" : ""
-        let output = self.lastLine.withLock { $0.isEmpty ? "" : "; its last output: \($0.prefix(300))" }
+        let output = self.log.lastLine.map { "; its last output: \($0.prefix(300))" } ?? ""
         return ProgramError(
             status: status,
-            description: "\(self.program.executable) ended with status \(status)\(signal)\(output)"
+            description: "\(self.executable) ended with status \(status)\(signal)\(output)"
         )
-    }
-}
-
-extension SubprocessOutputSequence {
-    /// Logs the lines, but drops those over a rate. Otherwise, the journal's limit for the whole service would drop the agent's own events.
-    fileprivate func log(at level: Logger.Level, keeping lastLine: Locked<String>) async throws {
-        var rate = TokenBucket(capacity: 5_000, interval: .milliseconds(10))
-        var (dropped, nextWarning) = (0, Uptime.zero)
-        func warn() {
-            Logger.current.warning("dropped \(exchange(&dropped, with: 0)) lines, because the program writes too many")
-        }
-        defer { if dropped > 0 { warn() } }
-        try await self.forEachLine { line in
-            lastLine.withLock { $0 = line }
-            if rate.take(now: .sinceBoot()) { Logger.current.log(level: level, "\(line)") } else { dropped += 1 }
-            guard dropped > 0, nextWarning < .sinceBoot() else { return }
-            nextWarning = .sinceBoot() + .seconds(10)
-            warn()
-        }
-    }
-
-    /// Calls `body` for each line that is not empty. Splits lines of more than 8 KiB, where `strings()` would throw an error.
-    ///
-    /// Reads at most 10,000 lines a second, so that a program cannot use all of the agent's time.
-    fileprivate func forEachLine(_ body: (String) -> Void) async throws {
-        var line: [UInt8] = []
-        var rate = TokenBucket(capacity: 1_000, interval: .microseconds(100))
-        defer { if !line.isEmpty { body(String(decoding: line, as: UTF8.self)) } }
-        for try await buffer in self {
-            for byte in buffer.withUnsafeBytes({ Array($0) }) {
-                if byte != UInt8(ascii: "\n") { line.append(byte) }
-                guard byte == UInt8(ascii: "\n") || line.count == 8_192 else { continue }
-                if !line.isEmpty { body(String(decoding: exchange(&line, with: []), as: UTF8.self)) }
-                let pause = rate.reserve(1, now: .sinceBoot())
-                if pause > .milliseconds(10) { try await Task.sleep(for: pause) }
-            }
-        }
     }
 }

@@ -1,5 +1,4 @@
 public import DependencyEngine
-import Utilities
 
 extension Manifold {
     /// Declares a manifold that runs an external program, and logs its output. Others can need it as a `Resource<Void>`.
@@ -46,56 +45,7 @@ extension Manifold {
         as manifold: Manifold,
         probe: @escaping @Sendable () async throws -> Void
     ) async throws -> StartedWorker {
-        var program = program
-        if case .heartbeat(let limit) = manifold.liveness {
-            program.environment["WATCHDOG_USEC"] = "\(limit.wholeMilliseconds)000"
-        }
         let wrap = Self.wrapper(ready: { (_: ProcessWorker) in try await probe() }, provides: { _ in })
-        return wrap(
-            ProcessWorker(
-                process: try await GuardedProcess(program),
-                waitsForNotification: manifold.readiness.isSignalled
-            )
-        )
-    }
-}
-
-private struct ProcessWorker: ReportingWorker {
-    let process: GuardedProcess
-    let waitsForNotification: Bool
-
-    func run(_ context: WorkerContext) async throws {
-        async let _: Void = self.forwardNotifications(to: context)
-        async let _: Void = {
-            await context.stop.wait()
-            self.process.requestStop()
-        }()
-        let status = try await withTaskCancellationHandler {
-            try await self.process.status.value
-        } onCancel: {
-            self.process.kill()
-        }
-        try Task.checkCancellation()
-        guard context.stop.isRequested, [0, 128 + self.process.program.stopSignal.number].contains(status) else {
-            throw self.process.error(status)
-        }
-    }
-
-    @concurrent func report() async -> [String: String] {
-        let state = self.process.state.current
-        return ["pid": state.id.map { "\($0)" }, "status": state.status].compactMapValues(\.self)
-    }
-
-    private func forwardNotifications(to context: WorkerContext) async {
-        var previous = GuardedProcess.State()
-        if self.waitsForNotification { context.waits(for: "READY=1") }
-        for await state in self.process.state.changes() {
-            if state.heartbeats != previous.heartbeats { context.heartbeat() }
-            if state.isReady, !previous.isReady { context.ready() }
-            if self.waitsForNotification, !state.isReady, let status = state.status {
-                context.waits(for: "READY=1; its status: \(status)")
-            }
-            previous = state
-        }
+        return wrap(try await ProcessWorker(program, as: manifold))
     }
 }

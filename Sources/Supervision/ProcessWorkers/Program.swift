@@ -3,30 +3,27 @@ import Glibc
 public import Logging
 
 /// An external program with its arguments and environment. Together, they may have about 128 KiB.
-public struct Program: Codable, Hashable, Sendable {
+public struct Program: Sendable {
     /// A signal that asks a program to stop.
-    public enum StopSignal: String, Codable, CaseIterable, Sendable {
+    public struct StopSignal: Hashable, Sendable {
         /// SIGTERM.
-        case terminate = "SIGTERM"
+        public static let terminate = StopSignal(number: SIGTERM)
         /// SIGINT, which PostgreSQL needs for a fast shutdown.
-        case interrupt = "SIGINT"
+        public static let interrupt = StopSignal(number: SIGINT)
         /// SIGQUIT, which nginx needs for a graceful shutdown.
-        case quit = "SIGQUIT"
+        public static let quit = StopSignal(number: SIGQUIT)
         /// SIGHUP.
-        case hangUp = "SIGHUP"
+        public static let hangUp = StopSignal(number: SIGHUP)
         /// SIGUSR1, which HAProxy needs for a graceful shutdown.
-        case user1 = "SIGUSR1"
+        public static let user1 = StopSignal(number: SIGUSR1)
 
-        var number: Int32 {
-            switch self {
-            case .terminate: SIGTERM
-            case .interrupt: SIGINT
-            case .quit: SIGQUIT
-            case .hangUp: SIGHUP
-            case .user1: SIGUSR1
-            }
-        }
+        let number: Int32
+
+        /// Creates any other signal from its constant in `Glibc`, such as `SIGWINCH` for Apache.
+        public init(number: Int32) { self.number = number }
     }
+
+    package static let logRates = 1...10_000
 
     /// A path, or a name that is looked up in `PATH`.
     public var executable: String
@@ -38,6 +35,17 @@ public struct Program: Codable, Hashable, Sendable {
     public var directory: String?
     /// The signal that asks the program to stop.
     public var stopSignal: StopSignal
+    /// Whether all processes get the stop signal at once, as with `KillMode=control-group`. Otherwise only the first one does.
+    public var signalsAll: Bool
+    /// The name of the user as which the program runs, with all groups of this user. The agent must run as root for this.
+    public var user: String?
+    /// How many lines of output are logged in the long run, from 1 to 10,000. A burst may have 50 times as many.
+    public var logLinesPerSecond: Int
+    /// Throws an error if the program must not start.
+    package var checkBeforeStart: @Sendable () throws -> Void = {}
+    /// Waits until the program may start. Its argument receives what the program waits for, and whether another copy is active.
+    package var acquirePermit:
+        (@Sendable (_ onWait: @escaping @Sendable (String, Bool) -> Void) async throws -> any Permit)?
 
     /// Describes a program without starting it.
     public init(
@@ -45,13 +53,19 @@ public struct Program: Codable, Hashable, Sendable {
         _ arguments: [String] = [],
         environment: [String: String] = [:],
         directory: String? = nil,
-        stopSignal: StopSignal = .terminate
+        stopSignal: StopSignal = .terminate,
+        signalsAll: Bool = false,
+        user: String? = nil,
+        logLinesPerSecond: Int = 100
     ) {
         self.executable = executable
         self.arguments = arguments
         self.environment = environment
         self.directory = directory
         self.stopSignal = stopSignal
+        self.signalsAll = signalsAll
+        self.user = user
+        self.logLinesPerSecond = logLinesPerSecond
     }
 
     /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with `Logger.current`.
@@ -59,17 +73,27 @@ public struct Program: Codable, Hashable, Sendable {
     /// Throws a `ProgramError` unless the exit status is 0. If the task is cancelled, sends the stop signal, kills all processes after
     /// `stopTime`, and then throws `CancellationError`.
     public func run(logLevel: Logger.Level = .info, stopTime: Duration = .seconds(3)) async throws {
-        let process = try await GuardedProcess(self, logLevel: logLevel)
+        guard
+            let permit = try await self.acquirePermit?({ [logger = Logger.current] what, _ in
+                logger.info("waiting for \(what)")
+            }
+            )
+        else {
+            return try await self.run(permit: nil, logLevel: logLevel, stopTime: stopTime)
+        }
+        try await permit.use { try await self.run(permit: permit, logLevel: logLevel, stopTime: stopTime) }
+    }
+
+    private func run(permit: (any Permit)?, logLevel: Logger.Level, stopTime: Duration) async throws {
+        let process = try await GuardedProcess(self, permit: permit, stopTime: stopTime, logLevel: logLevel)
         let status = try await withTaskCancellationHandler {
-            try await process.status.value
+            try await process.status()
         } onCancel: {
             process.requestStop()
-            Task(executorPreference: Engine.threads) {
-                try? await Task.sleep(for: stopTime)
-                process.kill()
-            }
         }
-        try Task.checkCancellation()
+        if let permit, process.state.current.isLate {
+            throw ProgramError(description: "\(self.executable) was stopped, because \(permit.endReason)")
+        }
         if status != 0 { throw process.error(status) }
     }
 }
@@ -80,4 +104,8 @@ public struct ProgramError: Error, Hashable, CustomStringConvertible {
     public var status: Int32?
     /// What happened, with the program's last line of output.
     public var description: String
+}
+
+extension ProgramError {
+    init(_ problem: String, _ code: Int32) { self.init(description: "\(problem): \(String(cString: strerror(code)))") }
 }

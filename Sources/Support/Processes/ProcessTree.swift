@@ -6,6 +6,7 @@ package struct Descendant: CustomStringConvertible {
     package let id: pid_t
     package let name: String
     package let group: pid_t?
+    let user: uid_t?
     /// Whether this process is the direct parent.
     package let isChild: Bool
     package let isZombie: Bool
@@ -18,12 +19,6 @@ package struct Descendant: CustomStringConvertible {
     /// Kills the descendant, unless it is the guard of a nested run. That guard revokes its leases and ends by itself when
     /// its `lease run` is killed.
     package func forceEnd() { kill(self.id, self.isGuard ? SIGCONT : SIGKILL) }
-
-    /// Sends a signal, and continues the descendant, because a stopped process would not handle it.
-    package func requestEnd(with signal: Int32 = SIGTERM) {
-        kill(self.id, signal)
-        kill(self.id, SIGCONT)
-    }
 
     package var description: String { "\(self.name) (\(self.id))" }
 }
@@ -64,6 +59,7 @@ package enum ProcessTree {
                         id: id,
                         name: String(status["Name"]?.first ?? "process"),
                         group: number("NSpgid"),
+                        user: status["Uid"]?.first.flatMap { uid_t($0) },
                         isChild: parent == "self",
                         isZombie: status["State"]?.first?.first == "Z",
                         isGuard: status["Name"] == [Self.leaseGuard[...]]
@@ -90,8 +86,7 @@ package enum ProcessTree {
     package static func killAll(except excluded: Set<pid_t> = []) {
         var pause: UInt32 = 1_000
         while case let rest = Self.descendants(except: excluded), !rest.isEmpty {
-            // Give the guard of a `lease run` about a second to revoke its leases.
-            for process in rest where process.name != Self.leaseGuard || pause == 500_000 { process.forceEnd() }
+            for process in rest { process.forceEnd() }
             usleep(pause)
             pause = min(2 * pause, 500_000)
             while waitpid(-1, nil, WNOHANG) > 0 {}

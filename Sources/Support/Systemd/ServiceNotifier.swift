@@ -50,6 +50,9 @@ public struct ServiceNotifier: Sendable {
         return sd_notify(0, states.map(\.assignment).joined(separator: "\n")) > 0
     }
 
+    /// Sends the message of another process unchanged.
+    package func forward(_ message: String) { sd_notify(0, message) }
+
     /// Blocks until systemd has processed all earlier messages, but at most for five seconds. Returns whether it has.
     ///
     /// Call this if a child process exits right after a message. systemd can otherwise no longer find the unit of the sender.

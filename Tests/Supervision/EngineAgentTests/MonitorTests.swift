@@ -26,3 +26,24 @@ func monitorPages(essential: [String]?) async throws {
         #expect(page.contains("&lt;script&gt;") && !page.contains("<script>"))
     }
 }
+
+@Test("a standby and the workers that wait for it are healthy")
+func healthyStandby() async throws {
+    struct Standby: StandbyWorker {
+        let beginsAsStandby = true
+
+        func run(_ context: WorkerContext) async {
+            context.waits(for: "a lease", isActiveElsewhere: true)
+            await context.stop.wait()
+        }
+    }
+    let manifolds: [Manifold] = [
+        Manifold("c") { Standby() }, .job("b", needs: Resource<Void>("c")) { _ in },
+        .job("a", needs: Resource<Void>("b")) { _ in },
+    ]
+    try await withEngine(manifolds) { engine, _ in
+        try await until(engine) { $0["c"]?.standby == true }
+        let health = await engine.health(engine.report(), essential: nil)
+        #expect(health.isReady && health.text == "0 of 3 workers are ready, 3 on standby")
+    }
+}

@@ -47,6 +47,13 @@ import Testing
         "an invalid file is reported with its key, and the running worker stays",
         arguments: [
             (#"{"command": ["true"], "directory": "/tmp"}"#, #""directory" uses /tmp"#),
+            (#"{"command": ["true"], "lease": "db"}"#, #""lease" works only in holdfastd"#),
+            (#"{"command": ["true"], "lease": "\#(String(repeating: "x", count: 513))"}"#, "1 to 512 bytes"),
+            (#"{"command": ["true"], "lease": "db", "lease-seconds": 1}"#, "from 2 to 86400"),
+            (#"{"command": ["true"], "lease-seconds": 5}"#, #"needs "lease""#),
+            (#"{"command": ["true"], "user": "no such user"}"#, "an existing user"),
+            (#"{"command": ["true"], "stop-signal": "SIGNAL"}"#, "the name of a signal"),
+            (#"{"command": ["true"], "log-lines-per-second": 10001}"#, "from 1 to 10000"),
             ("{}", #""command" must be a list"#),
             (#"{"command": "true"}"#, #""command" must be a list"#),
             (#"{"command": ["missing"]}"#, #""command" begins with missing"#),

@@ -90,11 +90,14 @@ import Utilities
         }
     }
 
-    @Test("a worker fails if its guard is killed")
+    @Test("if its guard is killed, a worker fails after its daemons are gone")
     func killedGuard() async throws {
-        try await withEngine([self.shell("sleep 999 & echo $PPID; wait")], logger: self.logger) { engine, _ in
-            kill(try await self.printedID(), SIGKILL)
+        try await withEngine(
+            [self.shell("setsid sh -c \"echo \\$\\$; kill -9 $PPID; exec sleep 999\" & wait")],
+            logger: self.logger
+        ) { engine, _ in
             try await until(engine) { $0["shell"]?.lastError?.hasSuffix("was killed") == true }
+            #expect(kill(try await self.printedID(), 0) != 0)
         }
     }
 
@@ -106,6 +109,23 @@ import Utilities
             }
         }
         #expect(error?.status == 3 && self.lines.map(\.count) == [8_192, 8_192, 1])
+    }
+
+    @Test("the last lines are logged in order, even if the program has exceeded its rate")
+    func lastLines() async throws {
+        try await withLogger(self.logger) { _ in try await Program("seq", ["2000"], logLinesPerSecond: 1).run() }
+        #expect(self.lines.suffix(200) == (1_801...2_000).map { "\($0)" }[...])
+        #expect(self.lines.count < 1_000 && self.lines.contains { $0.hasPrefix("dropped ") })
+    }
+
+    @Test("arguments may have 128 KiB, and much longer ones give an error with a remedy")
+    func longArguments() async throws {
+        let argument = String(repeating: "x", count: 64 << 10)
+        try await Program("true", [argument, argument]).run()
+        let error = await #expect(throws: ProgramError.self) {
+            try await Program("true", [argument, argument, argument]).run()
+        }
+        #expect(error?.description.hasSuffix("pass them in a file") == true)
     }
 
     @Test("a cancelled run ends its program")

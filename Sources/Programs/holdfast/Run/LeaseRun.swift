@@ -5,6 +5,7 @@ import Dispatch
 import Glibc
 import HoldfastClient
 import Processes
+import Systemd
 import Utilities
 
 struct LeaseRun: ClusterCommand {
@@ -14,9 +15,9 @@ struct LeaseRun: ClusterCommand {
         usage: "holdfast lease run <name> ... [<options>] -- <command> ...",
         discussion: """
             Waits for the lease, and runs the command with HOLDFAST_TOKEN and HOLDFAST_LEASE in its environment. The lease is \
-            extended until the last process of the command has ended, including background jobs and daemons. If it cannot be \
-            extended, all these processes get SIGTERM and then SIGKILL, before another holder can get the lease. They also end if \
-            holdfast is killed.
+            extended until the last process of the command has ended, including background jobs and daemons. If it is revoked \
+            or cannot be extended, the command gets the stop signal, and all its processes are killed before another holder can get \
+            the lease. They also end if holdfast is killed.
 
             Exit status: that of the command, 128 + the signal that ended it, 75 if the lease was lost, 3 if another holder \
             still has the lease after --timeout or with --no-wait, 1 if the cluster is not available then, 4 if the \
@@ -56,9 +57,26 @@ struct LeaseRun: ClusterCommand {
 
     @Option(
         help:
-            "The time between SIGTERM and the end of the lease, from 200ms to a quarter of --for. (default: a tenth, at most 5s)"
+            "The time between the stop signal and the end of a lease that cannot be extended, from 200ms to a quarter of --for. (default: a tenth, at most 5s)"
     )
     var grace: DurationArgument?
+
+    @Option(help: ArgumentHelp("The signal that asks the command to stop, for example SIGINT.", valueName: "signal"))
+    var stopSignal = "SIGTERM"
+
+    @Flag(help: "Send the stop signal to all processes of the command at once, and not only to the first one.")
+    var signalAll = false
+
+    @Option(
+        help:
+            "The longest time from the stop signal until SIGKILL, for example 1m. (default: as long as the lease is held)"
+    )
+    var stopTimeout: DurationArgument?
+
+    @Option(
+        help: "In a unit with Type=notify: the time in which the command must send READY=1 after it has got the lease."
+    )
+    var startTimeout: DurationArgument?
 
     @Option(help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"))
     var statusFile: String?
@@ -66,13 +84,22 @@ struct LeaseRun: ClusterCommand {
     @OptionGroup(visibility: .private) var output: OutputOptions
 
     /// The arguments after `--`, with their original bytes.
-    private var command: [[CChar]] {
+    private var command: [[UInt8]] {
         CommandLine.arguments.indices.drop { CommandLine.arguments[$0] != "--" }.dropFirst().compactMap { index in
-            CommandLine.unsafeArgv[index].map { Array(UnsafeBufferPointer(start: $0, count: strlen($0) + 1)) }
+            CommandLine.unsafeArgv[index].map { Array(UnsafeRawBufferPointer(start: $0, count: strlen($0))) }
         }
     }
 
     private var names: [String] { self.namesAndCommand.dropLast(self.command.count) }
+
+    private var stopping: StopRules.Options {
+        .init(
+            signal: signalNumber(named: self.stopSignal) ?? SIGTERM,
+            signalsAll: self.signalAll,
+            timeLimit: self.stopTimeout?.duration,
+            waitsForJobs: true
+        )
+    }
 
     func validate() throws {
         func require(_ condition: Bool, _ message: String) throws { if !condition { throw ValidationError(message) } }
@@ -83,6 +110,14 @@ struct LeaseRun: ClusterCommand {
         try require(self.slots == 1 || self.names.count == 1, "--slots works only with one name")
         try require((0...100).contains(self.priority), "--priority must be 0 to 100")
         try require(self.grace?.milliseconds ?? .max >= 200, "--grace must be at least 200ms")
+        try require(
+            signalNumber(named: self.stopSignal) != nil,
+            "--stop-signal must be the name of a signal, such as SIGINT or SIGRTMIN+3"
+        )
+        try require(
+            self.startTimeout == nil || UnitReporter(startTime: nil) != nil,
+            "--start-timeout works only in the main process of a unit with Type=notify"
+        )
         try require(!self.noWait || self.timeout == nil, "use either --no-wait or --timeout")
         try require(!self.handOver || self.priority > 0, "--hand-over requires a --priority of at least 1")
         try require(
@@ -127,17 +162,22 @@ struct LeaseRun: ClusterCommand {
         let stage = Locked(Stage.waiting)
         do {
             let commandGuard = try GuardConnection()
-            let signals = try Self.signals()
-            let run = Task { try await withClient { try await self.run($0, commandGuard, stage) } }
+            let signals = try self.signals()
+            let unit = UnitReporter(startTime: self.startTimeout?.duration)
+            Task { try await unit?.run() }
+            let run = Task { try await withClient { try await self.run($0, commandGuard, unit, stage) } }
             Task {
                 for await (number, isForGroup) in signals {
-                    stage.withLock { stage in
-                        if case .running = stage { return commandGuard.send(.signal(number, isForGroup: isForGroup)) }
-                        if case .waiting = stage, number != SIGUSR1, number != SIGUSR2 {
+                    let current = stage.withLock { stage in
+                        if case .running = stage { commandGuard.send(.signal(number, isForGroup: isForGroup)) }
+                        if case .waiting = stage, self.endsWait(number, isForGroup: isForGroup) {
                             stage = .interrupted(by: number)
                         }
+                        return stage
                     }
-                    if case .interrupted = stage.withLock({ $0 }) { run.cancel() }
+                    if case .interrupted = current { run.cancel() }
+                    // A standby has nothing to reload, but a unit with `Type=notify-reload` waits for an answer.
+                    if case .waiting = current { await ServiceNotifier().reloading {} }
                 }
             }
             let result = await run.result
@@ -156,12 +196,28 @@ struct LeaseRun: ClusterCommand {
         }
     }
 
+    /// Whether a signal ends a run whose command has not started.
+    private func endsWait(_ number: Int32, isForGroup: Bool) -> Bool {
+        if [SIGINT, SIGQUIT, SIGTERM, SIGABRT].contains(number) || number == self.stopping.signal && !isForGroup {
+            return true
+        }
+        // In a unit, SIGHUP asks for a reload.
+        return number == SIGHUP && UnitReporter.isMainProcess != true
+    }
+
     /// Handles the signals that are meant for the command, and returns them. See `GuardMessage.signal`.
-    private static func signals() throws -> AsyncStream<(number: Int32, isForGroup: Bool)> {
+    private func signals() throws -> AsyncStream<(number: Int32, isForGroup: Bool)> {
         var ends: [Int32] = [0, 0]
         guard pipe(&ends) == 0 else { throw CommandError("cannot create a pipe", errno: errno) }
         signal(SIGPIPE, SIG_IGN)
-        for number in [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2] { holdfast_report_signal(number, ends[1]) }
+        var numbers = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGABRT]
+        // Some signals have their own meaning for this process, even if they stop the command.
+        if ![SIGCHLD, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGTRAP].contains(
+            self.stopping.signal
+        ) {
+            numbers.append(self.stopping.signal)
+        }
+        for number in numbers { holdfast_report_signal(number, ends[1]) }
         return AsyncStream { [ends] signals in
             DispatchQueue(label: "signals").async {
                 while let bytes = readBytes(from: ends[0]) {
@@ -182,6 +238,7 @@ struct LeaseRun: ClusterCommand {
     private func run(
         _ client: LeaseClient,
         _ commandGuard: GuardConnection,
+        _ unit: UnitReporter?,
         _ stage: Locked<Stage>
     ) async throws -> Termination {
         let contender = Contender(
@@ -193,15 +250,27 @@ struct LeaseRun: ClusterCommand {
             value: self.claim.value
         )
         let deadline = self.noWait ? .now : self.timeout.map { ContinuousClock.now + $0.duration }
-        let claims = RunClaims(client: client, contender: contender, deadline: deadline, isQuiet: self.quiet)
+        let claims = RunClaims(
+            client: client,
+            contender: contender,
+            deadline: deadline,
+            isQuiet: self.quiet,
+            unit: unit
+        )
         let leases = try self.names.flatMap { try self.scope.lease($0).slots(self.slots) }
-        let held = try await self.slots == 1 ? claims.holdAll(leases) : [claims.holdAny(leases)]
+        let held = try await claims.hold(leases, areSlots: self.slots > 1)
         let slot = 1 + (leases.firstIndex(of: held[0].lease) ?? 0)
         var status = RunStatus(state: .held, leases: held.map { RunStatus.Grant($0, slot: slot) })
         self.report(status)
 
         let job = GuardMessage.Job(
-            arguments: self.command,
+            launch: .init(
+                arguments: self.command,
+                environment: Self.environment(held, slot: slot),
+                stopping: self.stopping,
+                deadlines: Self.deadlines(of: held),
+                usesNotifications: unit != nil
+            ),
             leases: status.leases,
             duration: contender.duration,
             statusFile: self.statusFile
@@ -210,7 +279,7 @@ struct LeaseRun: ClusterCommand {
         let hasStarted = stage.withLock { stage in
             guard case .waiting = stage else { return false }
             stage = .running
-            commandGuard.send(.start(job, Self.deadlines(of: held)))
+            commandGuard.send(.start(job))
             return true
         }
         guard hasStarted else {
@@ -218,7 +287,7 @@ struct LeaseRun: ClusterCommand {
             throw CancellationError()
         }
         let warning = Task { [status] in try await self.reportSurvivors(of: held, status) }
-        let outcome = await Self.sendDeadlines(of: held, to: commandGuard)
+        let outcome = await Self.sendDeadlines(of: held, to: commandGuard, unit)
         stage.withLock { $0 = .waiting }
         warning.cancel()
         _ = await warning.result
@@ -226,13 +295,12 @@ struct LeaseRun: ClusterCommand {
         (status.state, status.commandStatus) = (.released, outcome?.termination?.exitStatus)
         var termination = outcome?.termination ?? .exited(ExitStatus.failure)
         if outcome?.isLate == true {
-            let lost = held.first { $0.status.endReason != nil } ?? held.min { $0.safeUntil < $1.safeUntil } ?? held[0]
+            let lost = held.min { $0.programDeadlines.stop < $1.programDeadlines.stop } ?? held[0]
             (status.state, termination) = (.lost, .exited(ExitStatus.lost))
-            status.reason =
-                "the lease \(lost.lease) was lost: \(lost.status.endReason ?? lost.expiryReason); the command has ended"
+            status.reason = "\(lost.lossDescription); the command has ended"
         } else if outcome?.termination == nil {
             status.state = .failed
-            if outcome == nil { status.reason = "the process \(CommandGuard.name) was killed; the command was ended" }
+            status.reason = outcome?.error ?? "the process \(CommandGuard.name) was killed; the command was ended"
         }
         terminal?.restore(includingModes: status.state != .released)
         self.report(status)
@@ -252,7 +320,9 @@ struct LeaseRun: ClusterCommand {
     }
 
     /// Sends new deadlines after each change of a lease, until the command has ended. Returns its outcome.
-    private static func sendDeadlines(of held: [HeldLease], to commandGuard: GuardConnection) async -> CommandOutcome? {
+    private static func sendDeadlines(of held: [HeldLease], to commandGuard: GuardConnection, _ unit: UnitReporter?)
+        async -> ProgramOutcome?
+    {
         // Without this lock, older deadlines could be sent after newer ones.
         let lock = Locked(())
         return await withDiscardingTaskGroup { group in
@@ -262,32 +332,31 @@ struct LeaseRun: ClusterCommand {
                     for await _ in lease.changes() {
                         lock.withLock { _ in commandGuard.send(.deadlines(Self.deadlines(of: held))) }
                         guard lease.isRevoked, !exchange(&isReported, with: true) else { continue }
-                        let remaining = seconds(max(lease.safeUntil - lease.grace - .now, .zero))
+                        let remaining = seconds(max(lease.safeUntil - .now, .zero))
                         Notices.print(
-                            "the lease \(lease.lease) ends: \(lease.expiryReason); the command gets SIGTERM in \(remaining)"
+                            "the lease \(lease.lease) ends: \(lease.expiryReason); the command has at most \(remaining) to stop"
                         )
                     }
                 }
             }
             defer { group.cancelAll() }
-            return await commandGuard.outcome()
+            return await commandGuard.outcome { unit?.handle($0) }
         }
     }
 
-    private static func deadlines(of held: [HeldLease]) -> GuardMessage.Deadlines {
-        // Read the clocks in this order. If the process is stopped in between, the deadlines are then too early, not too late.
-        let (uptime, now) = (Uptime.sinceBoot(), ContinuousClock.now)
-        let safeUntil = uptime + ((held.map(\.safeUntil).min() ?? now) - now)
-        // Finding and killing the processes takes some time.
-        let kill = safeUntil - .milliseconds(100)
-        guard held.allSatisfy({ $0.status.endReason == nil }) else {
-            // Another holder may already have the lease.
-            return GuardMessage.Deadlines(
-                terminate: .zero,
-                kill: min(kill, uptime + min(held[0].grace, .milliseconds(500)))
-            )
-        }
-        return GuardMessage.Deadlines(terminate: min(kill, safeUntil - held[0].grace), kill: kill)
+    private static func deadlines(of held: [HeldLease]) -> ProgramDeadlines {
+        let all = held.map(\.programDeadlines)
+        return ProgramDeadlines(stop: all.map(\.stop).min() ?? .zero, kill: all.map(\.kill).min() ?? .zero)
+    }
+
+    private static func environment(_ held: [HeldLease], slot: Int) -> [String: String] {
+        let tokens = held.map { "\($0.token)" }.joined(separator: " ")
+        var environment = held[0].programEnvironment
+        environment["HOLDFAST_TOKENS"] = tokens
+        environment["HOLDFAST_SLOT"] = "\(slot)"
+        environment[HeldLease.outerTokens] =
+            getenv(HeldLease.outerTokens).map { "\(String(cString: $0)) \(tokens)" } ?? tokens
+        return environment
     }
 }
 

@@ -9,10 +9,27 @@ struct RunClaims: Sendable {
     /// When to stop waiting. Nil if there is no limit.
     let deadline: ContinuousClock.Instant?
     let isQuiet: Bool
+    let unit: UnitReporter?
     private let lastReason = Locked<WaitReason?>(nil)
 
+    /// Waits until this process holds all leases, or one of them if they are slots.
+    func hold(_ leases: [Lease], areSlots: Bool) async throws -> [HeldLease] {
+        do {
+            let held = try await areSlots ? [self.holdAny(leases)] : self.holdAll(leases)
+            // Otherwise, the last line in the log would say that the run is still waiting.
+            if self.lastReason.withLock({ $0 }) != nil {
+                Notices.print("holding the lease \(held[0].lease) with token \(held[0].token)")
+            }
+            return held
+        } catch is CancellationError {
+            // Other errors contain this warning.
+            if let warning = self.client.lastFailedWithdrawal { Notices.print(warning) }
+            throw CancellationError()
+        }
+    }
+
     /// Waits until this process holds all leases, and returns them in the order of `leases`.
-    func holdAll(_ leases: [Lease]) async throws -> [HeldLease] {
+    private func holdAll(_ leases: [Lease]) async throws -> [HeldLease] {
         try await self.rejectNesting(leases)
         while true {
             var held: [HeldLease] = []
@@ -41,7 +58,7 @@ struct RunClaims: Sendable {
     }
 
     /// Waits until this process holds one of the leases in `slots`, and returns it.
-    func holdAny(_ slots: [Lease]) async throws -> HeldLease {
+    private func holdAny(_ slots: [Lease]) async throws -> HeldLease {
         try await self.client.hold(
             slots[0],
             slots: slots.count,
@@ -56,7 +73,9 @@ struct RunClaims: Sendable {
     /// Returns a function that tells the user why the run waits.
     private func reporter(_ lease: Lease, _ description: String) -> @Sendable (WaitReason) -> Void {
         { [waiting] reason in
-            guard !self.isQuiet, waiting != .zero else { return }
+            guard waiting != .zero else { return }
+            self.unit?.waits("waiting for \(description): \(reason)", reason)
+            guard !self.isQuiet else { return }
             // Print only the first problem of an outage, because each controller can report a different one.
             let previous = self.lastReason.withLock { exchange(&$0, with: reason) }
             if case (.unavailable?, .unavailable) = (previous, reason) { return }
@@ -75,7 +94,7 @@ struct RunClaims: Sendable {
     /// Throws an error if this process belongs to the command of another `lease run` that holds one of the leases. Both runs
     /// would wait for each other forever.
     private func rejectNesting(_ leases: [Lease]) async throws {
-        guard let tokens = ProcessInfo.processInfo.environment[CommandGuard.outerTokens],
+        guard let tokens = ProcessInfo.processInfo.environment[HeldLease.outerTokens],
             let statuses = try? await self.client.check(leases.map { CheckRequest($0) }),
             let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
         else { return }
@@ -91,10 +110,7 @@ extension [HeldLease] {
     func release() async {
         await withDiscardingTaskGroup { group in
             for held in self {
-                group.addTask {
-                    if await held.release() || held.safeUntil <= .now { return }
-                    Notices.print("could not revoke the lease \(held.lease); it becomes free when it expires")
-                }
+                group.addTask { await held.releaseOrWarning().map(Notices.print) }
             }
         }
     }

@@ -1,2 +1,17 @@
-/* The name of a guard process. A program that is started under this name runs `WorkerGuard` instead of its own main function. */
-#define HOLDFAST_WORKER_GUARD "worker-guard"
+#include <sys/resource.h>
+#include <sys/types.h>
+
+/* A process that is started with this name runs `GuardStarter` instead of main. */
+#define HOLDFAST_GUARD_STARTER "guard-starter"
+
+/* The umask with which this process was started. */
+mode_t holdfast_initial_umask(void);
+
+/* The soft limit of open files with which this process was started. */
+rlim_t holdfast_initial_file_limit(void);
+
+/* Creates a pipe whose ends are closed by exec. Returns the result of pipe2. */
+int holdfast_pipe(int ends[2]);
+
+/* Replaces the command line of a forked guard with a name that is not longer, and requests SIGCHLD at the end of its parent. */
+void holdfast_become_guard(const char *name);

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <execinfo.h>
 #include <fcntl.h>
+#include <grp.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -106,8 +107,14 @@ void holdfast_handle_crashes(void) {
     for (size_t i = 0; i < sizeof crashes / sizeof *crashes; i++) sigaction(crashes[i], &action, NULL);
 }
 
-/* Runs in the child. Between fork and exec, only async-signal-safe functions are allowed. */
-static void execute(char *const arguments[], pid_t parent, int ready[2], int returns_error) {
+static bool become(const struct passwd *user) {
+    return initgroups(user->pw_name, user->pw_gid) == 0 && setgid(user->pw_gid) == 0 && setuid(user->pw_uid) == 0;
+}
+
+/* Runs in the child. If the parent has several threads, only async-signal-safe functions are allowed. */
+static void execute(char *const arguments[], const struct passwd *user, pid_t parent, int ready[2], int returns_error) {
+    /* A change of the user clears the parent-death signal, so it must come first. */
+    int user_error = user && !become(user) ? errno : 0;
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     /* Wait until the parent has left the process group. A SIGKILL for the group then cannot end the parent. */
     char byte;
@@ -117,7 +124,8 @@ static void execute(char *const arguments[], pid_t parent, int ready[2], int ret
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
-    execvp(arguments[0], arguments);
+    errno = user_error;
+    if (!user_error) execvp(arguments[0], arguments);
     if (returns_error && write(ready[0], &errno, sizeof errno) > 0) _exit(126);
     int missing = errno == ENOENT;
     write_error(missing ? "holdfast: command not found: " : "holdfast: cannot execute ");
@@ -126,11 +134,12 @@ static void execute(char *const arguments[], pid_t parent, int ready[2], int ret
     _exit(missing ? 127 : 126);
 }
 
-pid_t holdfast_start_command(char *const arguments[], int *error) {
+pid_t holdfast_start_command(char *const arguments[], bool shares_group, const struct passwd *user, int *error) {
     int ready[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ready) != 0) return -1;
     pid_t parent = getpid(), child = fork();
-    if (child == 0) execute(arguments, parent, ready, error != NULL);
+    if (child == 0 && !shares_group) setsid();
+    if (child == 0) execute(arguments, user, parent, ready, error != NULL);
     if (child > 0) {
         setsid();
         /* Pass on the signals that the terminal sent to the process group before the child existed. */
@@ -138,7 +147,7 @@ pid_t holdfast_start_command(char *const arguments[], int *error) {
         sigset_t pending;
         sigpending(&pending);
         for (size_t i = 0; i < sizeof from_terminal / sizeof *from_terminal; i++) {
-            if (sigismember(&pending, from_terminal[i])) kill(child, from_terminal[i]);
+            if (shares_group && sigismember(&pending, from_terminal[i])) kill(child, from_terminal[i]);
         }
         (void)!write(ready[1], "", 1);
     }
@@ -147,3 +156,9 @@ pid_t holdfast_start_command(char *const arguments[], int *error) {
     close(ready[1]);
     return child;
 }
+
+pid_t holdfast_fork(void) { return fork(); }
+
+const char *holdfast_signal_name(int number) { return sigabbrev_np(number); }
+
+int holdfast_realtime_signal(int offset) { return offset >= 0 && offset <= SIGRTMAX - SIGRTMIN ? SIGRTMIN + offset : -1; }

@@ -1,0 +1,49 @@
+public import HoldfastClient
+import Logging
+public import ProcessWorkers
+import Utilities
+
+extension Program {
+    /// Returns a copy that runs only while it holds the lease of an election.
+    ///
+    /// ```swift
+    /// Manifold.process("scheduler", needs: .client) { client in
+    ///     Program("./scheduler").holding(Election("scheduler", client: client))
+    /// }
+    /// ```
+    ///
+    /// The program starts when the lease is granted, with `HOLDFAST_LEASE`, `HOLDFAST_HOLDER` and `HOLDFAST_TOKEN` in its environment.
+    /// While another holder has it, the manifold is a healthy standby. The program ends before the lease does, even if the agent is frozen. The lease is
+    /// released when the last process has ended. If it is lost earlier, the manifold waits again, and `run` throws a `ProgramError`.
+    public func holding(_ election: Election) -> Program { self.holding(election.lease, hold: election.hold) }
+
+    package func holding(
+        _ lease: Lease,
+        hold: @escaping @Sendable (_ onWait: @escaping @Sendable (WaitReason) -> Void) async throws -> HeldLease
+    ) -> Program {
+        var program = self
+        program.acquirePermit = { onWait in
+            onWait("the lease \(lease)", false)
+            let held = try await hold { onWait("the lease \(lease): \($0)", $0.hasHolder) }
+            Logger.current.info("holding the lease \(lease) with token \(held.token)")
+            return LeasePermit(held: held)
+        }
+        return program
+    }
+}
+
+private struct LeasePermit: Permit {
+    let held: HeldLease
+
+    var environment: [String: String] { self.held.programEnvironment }
+    var deadlines: ProgramDeadlines { self.held.programDeadlines }
+    var endReason: String { self.held.lossDescription }
+
+    func followDeadlines(_ body: @Sendable (ProgramDeadlines) -> Void) async {
+        for await _ in self.held.changes() { body(self.deadlines) }
+    }
+
+    func release() async {
+        if let warning = await self.held.releaseOrWarning() { Logger.current.warning("\(warning)") }
+    }
+}

@@ -1,0 +1,91 @@
+import FoundationEssentials
+import Glibc
+import HoldfastClient
+import Processes
+import Systemd
+import Utilities
+
+/// Sends the messages that systemd expects from the main process of a unit, on behalf of the command. Thread-safe.
+///
+/// A run that waits for another holder is ready. The reporter answers the watchdog whenever the command cannot.
+struct UnitReporter: Sendable {
+    private enum Phase: Equatable {
+        case waiting
+        /// The command has sent neither `READY=1` nor `WATCHDOG=1`, and has until this time.
+        case starting(until: Uptime)
+        case running
+        /// The guard stops the command because of the lease, or the command has ended.
+        case ending
+    }
+
+    /// The default of systemd's `TimeoutStartSec=`.
+    private static let defaultStartTime = Duration.seconds(90)
+    /// `lease run` must stay the main process, and does not pass descriptors on.
+    private static let droppedKeys = ["MAINPID", "BARRIER", "FD", "NOTIFYACCESS"]
+
+    /// Whether this is the main process of a unit. Nil if that is not known.
+    static let isMainProcess = ProcessInfo.processInfo.environment["SYSTEMD_EXEC_PID"].map { $0 == "\(getpid())" }
+
+    private let notifier = ServiceNotifier()
+    private let startTime: Duration?
+    private let phase = Locked(Phase.waiting)
+    private let watchdogTime = Locked(ServiceNotifier().watchdogTimeout)
+
+    /// Returns nil if no service manager expects messages from this process.
+    ///
+    /// - Parameter startTime: the unit fails if the command sends nothing for this long. By default, only its watchdog notices that.
+    init?(startTime: Duration?) {
+        guard getenv("NOTIFY_SOCKET") != nil, Self.isMainProcess != false else { return nil }
+        self.startTime = startTime
+    }
+
+    /// Answers the watchdog until the task is cancelled.
+    func run() async throws {
+        while true {
+            let watchdogTime = self.watchdogTime.withLock { $0 }
+            switch self.phase.withLock({ $0 }) {
+            case .running: break
+            case .starting(let limit) where limit < .sinceBoot():
+                if self.startTime != nil {
+                    Notices.print("the command was not ready within --start-timeout")
+                    return self.notifier.forward("WATCHDOG=trigger")
+                }
+            default: if watchdogTime != nil { self.notifier.notify(.watchdog) }
+            }
+            try await Task.sleep(for: min(watchdogTime ?? .seconds(4), Duration.seconds(4)) / 4, clock: .continuous)
+        }
+    }
+
+    func waits(_ text: String, _ reason: WaitReason) {
+        self.notifier.notify(.status(text))
+        if reason.hasHolder { self.notifier.notify(.ready) }
+    }
+
+    func handle(_ report: GuardReport) {
+        switch report {
+        case .started:
+            self.phase.withLock { $0 = .starting(until: .sinceBoot() + (self.startTime ?? Self.defaultStartTime)) }
+            self.notifier.notify(.status("holding the lease"))
+        case .late, .ended:
+            self.phase.withLock { $0 = .ending }
+            self.notifier.notify(.watchdog, .status("giving up the lease"))
+        case .notification(let text):
+            for message in ServiceMessage.parse(text) { self.handle(message) }
+            let lines = text.split(separator: "\n").filter { line in !Self.droppedKeys.contains { line.hasPrefix($0) } }
+            if !lines.isEmpty { self.notifier.forward(lines.joined(separator: "\n")) }
+        }
+    }
+
+    private func handle(_ message: ServiceMessage) {
+        switch (message, self.phase.withLock { $0 }) {
+        case (.ready, .starting), (.watchdog, .starting):
+            self.phase.withLock { $0 = .running }
+            self.notifier.notify(.watchdog)
+        case (.extendTimeout(let time), .starting(let limit)):
+            self.phase.withLock { $0 = .starting(until: max(limit, .sinceBoot() + time)) }
+        case (.watchdogTime(let time), _):
+            self.watchdogTime.withLock { $0 = time == .zero ? nil : max(time, .milliseconds(10)) }
+        default: break
+        }
+    }
+}

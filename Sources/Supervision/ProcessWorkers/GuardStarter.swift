@@ -1,0 +1,169 @@
+import CProcess
+import CWorkerGuard
+import Dispatch
+import FoundationEssentials
+import Glibc
+import Processes
+import Utilities
+
+/// The entry point of the process that starts guards. Do not call it.
+@_documentation(visibility: internal)
+@_cdecl("holdfast_run_guard_starter")
+public func runGuardStarter(socket: Int32) {
+    var starter = GuardStarter(socket: socket)
+    starter.run()
+    _exit(0)
+}
+
+/// A process with one thread that forks the `WorkerGuard` of each program, so that all guards share most of their memory.
+///
+/// If a guard is killed, the starter adopts its processes and kills them. It keeps the guard's socket open until then. So the end of
+/// that socket tells the agent that no process is left.
+struct GuardStarter {
+    /// The size of an encoded `WorkerGuard`, in bytes. It must fit into the default buffer of a socket.
+    static let largestRequest = 192 << 10
+
+    /// The socket on which the agent sends requests, or -1 after its end.
+    private var requests: Int32
+    /// The socket of each guard.
+    private var guards: [pid_t: Int32] = [:]
+    private var socketsOfKilledGuards: [Int32] = []
+
+    init(socket: Int32) {
+        holdfast_set_name(HOLDFAST_GUARD_STARTER)
+        holdfast_adopt_orphans()
+        // Ctrl-C must reach only the agent, which then stops the programs in order.
+        setsid()
+        for number in Int32(1)...64 { signal(number, SIG_DFL) }
+        let null = open("/dev/null", O_RDWR)
+        for stream in STDIN_FILENO...STDERR_FILENO { dup2(null, stream) }
+        self.requests = Self.closeAll(except: socket)
+        // The first use of a type fills caches of Swift's runtime. The guards share them if that happens before the fork.
+        _ = try? JSONEncoder().encode([
+            GuardReport.started(0, notifySocket: ""), .notification("\(ServiceMessage.parse("READY=1").count)"),
+        ])
+    }
+
+    /// Closes all descriptors except the standard streams and `descriptor`. Returns the new number of `descriptor`.
+    static func closeAll(except descriptor: Int32) -> Int32 {
+        dup2(descriptor, 3)
+        _ = fcntl(3, F_SETFD, FD_CLOEXEC)
+        closefrom(4)
+        return 3
+    }
+
+    /// Returns when the agent has closed its socket, and all programs have ended.
+    mutating func run() {
+        let childEvents = holdfast_child_events()
+        while self.requests >= 0 || !self.guards.isEmpty || !self.socketsOfKilledGuards.isEmpty {
+            var events = [childEvents, self.requests].map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
+            poll(&events, 2, self.socketsOfKilledGuards.isEmpty ? -1 : 20)
+            if events[0].revents != 0 {
+                _ = readBytes(from: childEvents)
+                self.reap()
+            }
+            if !self.socketsOfKilledGuards.isEmpty { self.killOrphans() }
+            if events[1].revents != 0 { self.startGuard() }
+        }
+    }
+
+    private mutating func startGuard() {
+        var attachments = holdfast_attachments()
+        let request = [UInt8](unsafeUninitializedCapacity: Self.largestRequest) { bytes, count in
+            count = min(
+                max(holdfast_receive_message(self.requests, bytes.baseAddress, bytes.count, &attachments), 0),
+                bytes.count
+            )
+        }
+        guard !request.isEmpty else {
+            close(exchange(&self.requests, with: -1))
+            return
+        }
+        let (socket, output) = attachments.descriptors
+        defer { close(output) }
+        let workerGuard = try? JSONDecoder().decode(WorkerGuard.self, from: Data(request))
+        // The kernel drops the descriptors of a message if the receiver has too many.
+        errno = EMFILE
+        switch output < 0 ? -1 : holdfast_fork() {
+        case 0:
+            workerGuard?.run(socket: socket, output: output)
+            _exit(0)
+        case -1:
+            let error = ProgramError("cannot start the process \(WorkerGuard.name)", errno)
+            MessageSocket(socket).send(GuardReport.ended(ProgramOutcome(error: error.description)))
+            close(socket)
+        case let process: self.guards[process] = socket
+        }
+    }
+
+    /// Reaps the children that have ended, and continues stopped guards, because they must enforce deadlines.
+    private mutating func reap() {
+        var status: Int32 = 0
+        while case let child = waitpid(-1, &status, WNOHANG | WUNTRACED), child > 0 {
+            let isStopped = status & 0xFF == 0x7F
+            if isStopped {
+                kill(child, SIGCONT)
+            } else if let socket = self.guards.removeValue(forKey: child) {
+                if status == 0 { close(socket) } else { self.socketsOfKilledGuards.append(socket) }
+            }
+        }
+    }
+
+    private mutating func killOrphans() {
+        let orphans = ProcessTree.descendants(except: Set(self.guards.keys))
+        for process in orphans { process.forceEnd() }
+        if orphans.isEmpty { for socket in exchange(&self.socketsOfKilledGuards, with: []) { close(socket) } }
+    }
+}
+
+/// The agent's connection to its `GuardStarter`.
+struct StarterConnection {
+    /// What programs inherit from the agent. If the agent changes this, it needs a new starter.
+    private struct Inherited: Equatable {
+        var environment = ProcessInfo.processInfo.environment
+        var directory = FileManager.default.currentDirectoryPath
+        var ids = [getuid(), geteuid(), getgid(), getegid()]
+    }
+
+    /// Sending can block, so it happens on this queue.
+    private static let queue = DispatchQueue(label: "starting guards")
+    private static let shared = Locked(StarterConnection())
+
+    private var current: (socket: Int32, inherited: Inherited)?
+    /// The starters that have not been reaped.
+    private var processes: [pid_t] = []
+
+    /// Asks the starter to fork a guard, which receives copies of the two descriptors.
+    static func start(_ workerGuard: WorkerGuard, socket: Int32, output: Int32) async throws {
+        let request = Array(try JSONEncoder().encode(workerGuard))
+        guard request.count <= GuardStarter.largestRequest else {
+            throw ProgramError(
+                description:
+                    "the arguments and variables of \(workerGuard.executable) are too long: pass them in a file"
+            )
+        }
+        try await withCheckedThrowingContinuation { continuation in
+            self.queue.async {
+                continuation.resume(with: Result { try self.shared.withLock { try $0.send(request, socket, output) } })
+            }
+        }
+    }
+
+    private mutating func send(_ request: [UInt8], _ socket: Int32, _ output: Int32) throws {
+        func send(to starter: Int32) -> Bool {
+            holdfast_send_message(starter, request, request.count, socket, output) > 0
+        }
+        var failure: ProgramError { ProgramError("cannot start the process \(HOLDFAST_GUARD_STARTER)", errno) }
+        self.processes.removeAll { waitpid($0, nil, WNOHANG) != 0 }
+        let inherited = Inherited()
+        if let current = self.current, current.inherited == inherited, send(to: current.socket) { return }
+
+        if let old = self.current.take() { close(old.socket) }
+        guard let (own, other) = socketPair(keepsMessagesApart: true) else { throw failure }
+        defer { close(other) }
+        self.current = (own, inherited)
+        guard let process = startOwnProgram(as: HOLDFAST_GUARD_STARTER, passing: other) else { throw failure }
+        self.processes.append(process)
+        guard send(to: own) else { throw failure }
+    }
+}

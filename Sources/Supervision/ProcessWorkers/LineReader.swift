@@ -1,0 +1,45 @@
+import Glibc
+import NIOCore
+import NIOPosix
+import Utilities
+
+/// Reads the lines of a pipe or a socket without blocking a thread.
+struct LineReader: Sendable {
+    private let input: NIOAsyncChannel<ByteBuffer, Never>
+
+    /// Reads from a copy of `descriptor`, which is closed at the end of the input. Both become non-blocking.
+    init(copyOf descriptor: Int32) async throws {
+        let copy = fcntl(descriptor, F_DUPFD_CLOEXEC, 3)
+        guard copy >= 0 else { throw ProgramError("cannot copy a descriptor", errno) }
+        self.input = try await NIOPipeBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            .takingOwnershipOfDescriptor(input: copy) { channel in
+                channel.eventLoop.makeCompletedFuture { try NIOAsyncChannel(wrappingChannelSynchronously: channel) }
+            }
+    }
+
+    /// Calls `body` for each line that is not empty, until the input ends. Lines of more than `limit` bytes are split.
+    ///
+    /// Reads at most 10,000 lines a second, so that a program cannot use all of the agent's time.
+    func forEachLine(splittingAt limit: Int, _ body: ([UInt8]) -> Void) async {
+        var line: [UInt8] = []
+        var rate = TokenBucket(capacity: 1_000, interval: .microseconds(100))
+        try? await self.input.executeThenClose { buffers, _ in
+            for try await buffer in buffers {
+                for byte in Array(buffer: buffer) {
+                    if byte != UInt8(ascii: "\n") { line.append(byte) }
+                    guard byte == UInt8(ascii: "\n") || line.count == limit else { continue }
+                    if !line.isEmpty { body(exchange(&line, with: [])) }
+                    let pause = rate.reserve(1, now: .sinceBoot())
+                    if pause > .milliseconds(10) { try await Task.sleep(for: pause) }
+                }
+            }
+        }
+        if !line.isEmpty { body(line) }
+    }
+
+    /// Ends the input after a second, even if it still has a writer.
+    func closeSoon() {
+        let channel = self.input.channel
+        channel.eventLoop.scheduleTask(in: .seconds(1)) { channel.close(promise: nil) }
+    }
+}

@@ -1,0 +1,26 @@
+package import Utilities
+
+/// The right to run a program until a deadline that can move. A held lease is such a right.
+package protocol Permit: Sendable {
+    /// Variables for the program.
+    var environment: [String: String] { get }
+    var deadlines: ProgramDeadlines { get }
+    /// Explains why a deadline has passed.
+    var endReason: String { get }
+
+    /// Calls `body` now and after each change of `deadlines`, until the task is cancelled.
+    func followDeadlines(_ body: @Sendable (ProgramDeadlines) -> Void) async
+    /// Gives up the right, even in a cancelled task. Takes a few seconds at most.
+    func release() async
+}
+
+extension Permit {
+    /// Runs `body`, which must not return before the program's last process has ended, and then releases the permit.
+    func use(_ body: () async throws -> Void) async throws {
+        do { try await body() } catch {
+            await self.release()
+            throw error
+        }
+        await self.release()
+    }
+}

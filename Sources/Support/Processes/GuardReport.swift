@@ -1,0 +1,56 @@
+import FoundationEssentials
+package import Glibc
+
+/// A message from a guard to its supervisor, which is an agent or `lease run`.
+package enum GuardReport: Codable, Sendable {
+    /// The first process runs. If the guard is killed, the supervisor must remove the socket.
+    case started(pid_t, notifySocket: String?)
+    /// The text of a message of sd_notify(3).
+    case notification(String)
+    /// A deadline has passed, so the program is being stopped.
+    case late
+    /// No process of the program is left.
+    case ended(ProgramOutcome)
+}
+
+/// How a program has ended.
+package struct ProgramOutcome: Codable, Sendable {
+    /// How the first process has ended. Nil if the program was not started.
+    package var termination: Termination?
+    /// Whether a deadline had passed before all processes had ended.
+    package var isLate = false
+    /// Why the program could not be started.
+    package var error: String?
+
+    package init(error: String? = nil) { self.error = error }
+}
+
+/// One end of the socket between a guard and its supervisor. Each message is a line of JSON. The methods block.
+package struct MessageSocket: Sendable {
+    package let descriptor: Int32
+    private var unread: [UInt8] = []
+
+    package init(_ descriptor: Int32) { self.descriptor = descriptor }
+
+    /// Sends a message. Does nothing if the other process has ended.
+    package func send(_ message: some Encodable) {
+        var bytes = ((try? JSONEncoder().encode(message)) ?? Data()) + [UInt8(ascii: "\n")]
+        while !bytes.isEmpty {
+            let count = bytes.withUnsafeBytes {
+                Glibc.send(self.descriptor, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
+            }
+            guard count > 0 else { return }
+            bytes = bytes.dropFirst(count)
+        }
+    }
+
+    /// Reads once, and returns the messages that are now complete. Returns `nil` if the other process has ended.
+    package mutating func receive<Message: Decodable>(_: Message.Type) -> [Message]? {
+        guard let bytes = readBytes(from: self.descriptor) else { return nil }
+        self.unread += bytes
+        guard bytes.contains(UInt8(ascii: "\n")) else { return [] }
+        var lines = self.unread.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+        self.unread = Array(lines.removeLast())
+        return lines.compactMap { try? JSONDecoder().decode(Message.self, from: Data($0)) }
+    }
+}

@@ -1,0 +1,174 @@
+import CProcess
+import FoundationEssentials
+package import Glibc
+package import Utilities
+
+/// A program as its guard sees it. Starts the program, carries out the `StopRules`, and reports to the supervisor.
+///
+/// The guard must block all signals and adopt orphans. This type never waits for the supervisor while the program runs.
+package struct GuardedProgram {
+    package struct Launch: Codable, Sendable {
+        /// The arguments as bytes, because they do not have to be UTF-8.
+        let arguments: [Data]
+        /// Variables in addition to those of the guard.
+        let environment: [String: String]
+        package let stopping: StopRules.Options
+        let deadlines: ProgramDeadlines?
+        /// Whether the program gets a `NOTIFY_SOCKET` from the guard.
+        let usesNotifications: Bool
+
+        package init(
+            arguments: [[UInt8]],
+            environment: [String: String],
+            stopping: StopRules.Options,
+            deadlines: ProgramDeadlines?,
+            usesNotifications: Bool
+        ) {
+            self.arguments = arguments.map { Data($0) }
+            self.environment = environment
+            self.stopping = stopping
+            self.deadlines = deadlines
+            self.usesNotifications = usesNotifications
+        }
+    }
+
+    /// `poll` does not count the time while the machine is suspended, so it must not wait longer than this for a deadline.
+    package static let longestPause = Duration.milliseconds(500)
+
+    package let firstProcess: pid_t
+    package var outcome = ProgramOutcome()
+    package private(set) var rules: StopRules
+    package private(set) var supervisor: MessageSocket
+    private var hasSupervisor = true
+    private let notifications: NotifySocket?
+    private let childEvents = holdfast_child_events()
+
+    /// Starts the program. If that fails or is too late, reports the outcome and returns nil.
+    ///
+    /// - Parameter start: calls `holdfast_start_command` with the given arguments. The text of its error is reported.
+    package init?(_ launch: Launch, supervisor: MessageSocket, start: ([UnsafeMutablePointer<CChar>?]) throws -> pid_t)
+    {
+        let notifications = launch.usesNotifications ? NotifySocket() : nil
+        var outcome = ProgramOutcome()
+        var first: pid_t?
+        if let deadlines = launch.deadlines, .sinceBoot() >= deadlines.stop {
+            outcome.isLate = true
+        } else if launch.usesNotifications, notifications == nil {
+            outcome.error = "cannot create the socket for sd_notify: make /tmp writable, or set TMPDIR"
+        } else {
+            if let notifications { setenv("NOTIFY_SOCKET", notifications.path, 1) }
+            for (name, value) in launch.environment { setenv(name, value, 1) }
+            let arguments: [UnsafeMutablePointer<CChar>?] = launch.arguments.map {
+                strdup($0.map { CChar(truncatingIfNeeded: $0) } + [0])
+            }
+            do { first = try start(arguments + [nil]) } catch { outcome.error = "\(error)" }
+        }
+        guard let first else {
+            NotifySocket.remove(notifications?.path)
+            supervisor.send(GuardReport.ended(outcome))
+            return nil
+        }
+        (self.firstProcess, self.supervisor, self.notifications) = (first, supervisor, notifications)
+        self.rules = StopRules(launch.stopping, firstProcess: first, deadlines: launch.deadlines)
+        supervisor.send(GuardReport.started(first, notifySocket: notifications?.path))
+    }
+
+    package mutating func handle(_ event: StopRules.Event) { self.rules.handle(event, now: .sinceBoot()) }
+
+    /// Sends the signals that are due, and then waits for an event, but at most for `limit`. Returns the supervisor's new requests.
+    ///
+    /// When the last process has ended, reports the outcome and returns nil.
+    package mutating func next<Request: Decodable>(_: Request.Type, within limit: Duration? = nil) -> [Request]? {
+        guard self.reap() else {
+            // The last messages can explain a failure.
+            for _ in 0..<16 where self.canReport { self.forwardNotification() }
+            NotifySocket.remove(self.notifications?.path)
+            self.supervisor.send(GuardReport.ended(self.outcome))
+            return nil
+        }
+        for (process, signal) in self.rules.signals(for: ProcessTree.descendants(), now: .sinceBoot()) {
+            kill(process, signal)
+        }
+        if self.rules.isLate, !exchange(&self.outcome.isLate, with: true), self.canReport {
+            self.supervisor.send(GuardReport.late)
+        }
+
+        // While the supervisor does not read, notifications stay in their socket.
+        let canReport = self.canReport
+        var events = [
+            pollfd(fd: self.childEvents, events: Int16(POLLIN), revents: 0),
+            pollfd(fd: canReport ? self.notifications?.descriptor ?? -1 : -1, events: Int16(POLLIN), revents: 0),
+            pollfd(
+                fd: self.hasSupervisor ? self.supervisor.descriptor : -1,
+                events: Int16(canReport ? POLLIN : POLLIN | POLLOUT),
+                revents: 0
+            ),
+        ]
+        let pause: Duration? = [limit, self.rules.pause(now: .sinceBoot())].compactMap(\.self).min()
+        poll(&events, 3, pause.map { Int32(min($0, Self.longestPause).wholeMilliseconds + 1) } ?? -1)
+        if events[0].revents != 0 { _ = readBytes(from: self.childEvents) }
+        if events[1].revents != 0 { self.forwardNotification() }
+        guard Int32(events[2].revents) & ~POLLOUT != 0 else { return [] }
+        if let requests = self.supervisor.receive(Request.self) { return requests }
+        self.hasSupervisor = false
+        self.handle(.kill)
+        return []
+    }
+
+    /// Reaps the children that have ended. Returns whether any are left.
+    private mutating func reap() -> Bool {
+        let (hasChildren, termination) = ProcessTree.reap(watching: self.firstProcess)
+        if let termination, self.outcome.termination == nil {
+            self.outcome.termination = termination
+            self.handle(.firstEnded(termination))
+        }
+        return hasChildren
+    }
+
+    /// Whether a report can be sent without blocking.
+    private var canReport: Bool {
+        var event = pollfd(fd: self.supervisor.descriptor, events: Int16(POLLOUT), revents: 0)
+        return poll(&event, 1, 0) > 0
+    }
+
+    private mutating func forwardNotification() {
+        let firstProcess = self.outcome.termination == nil ? self.firstProcess : nil
+        guard let text = self.notifications?.receive(firstProcess: firstProcess) else { return }
+        for case .extendTimeout(let time) in ServiceMessage.parse(text) { self.handle(.extend(time)) }
+        self.supervisor.send(GuardReport.notification(text))
+    }
+}
+
+/// Starts this program's own file under another name, with all signals blocked. Returns the process id, or nil and `errno`.
+///
+/// The new process inherits `descriptor`, and receives its number as the only argument.
+package func startOwnProgram(as name: String, passing descriptor: Int32) -> pid_t? {
+    var (attributes, actions, signals, process) = (
+        posix_spawnattr_t(), posix_spawn_file_actions_t(), sigset_t(), pid_t()
+    )
+    posix_spawnattr_init(&attributes)
+    posix_spawn_file_actions_init(&actions)
+    sigfillset(&signals)
+    posix_spawnattr_setsigmask(&attributes, &signals)
+    posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
+    // This clears `FD_CLOEXEC` in the new process.
+    posix_spawn_file_actions_adddup2(&actions, descriptor, descriptor)
+    let arguments = [strdup(name), strdup("\(descriptor)"), nil]
+    let error = posix_spawn(&process, "/proc/thread-self/exe", &actions, &attributes, arguments, environ)
+    for argument in arguments { free(argument) }
+    posix_spawn_file_actions_destroy(&actions)
+    posix_spawnattr_destroy(&attributes)
+    errno = error
+    return error == 0 ? process : nil
+}
+
+/// Returns two connected sockets that `exec` closes, or nil and `errno`.
+package func socketPair(keepsMessagesApart: Bool = false) -> (own: Int32, other: Int32)? {
+    var ends: [Int32] = [0, 0]
+    let type = keepsMessagesApart ? SOCK_SEQPACKET : SOCK_STREAM
+    guard socketpair(AF_UNIX, Int32(type.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 else { return nil }
+    // Avoid the numbers of the standard streams, which are free if the user has closed them.
+    let moved = ends.map { $0 > STDERR_FILENO ? $0 : fcntl($0, F_DUPFD_CLOEXEC, 3) }
+    for end in ends where end <= STDERR_FILENO { close(end) }
+    return (moved[0], moved[1])
+}

@@ -1,0 +1,94 @@
+import CProcess
+import Glibc
+
+/// One line of a message of sd_notify(3).
+package enum ServiceMessage: Equatable, Sendable {
+    case ready, watchdog, watchdogTrigger
+    case status(String)
+    /// Zero turns the watchdog off.
+    case watchdogTime(Duration)
+    case extendTimeout(Duration)
+
+    /// Returns the lines that Holdfast understands.
+    package static func parse(_ text: String) -> [ServiceMessage] {
+        text.split(separator: "\n").compactMap { line in
+            let key = line.prefix { $0 != "=" }
+            let value = line.dropFirst(key.count + 1)
+            // Longer times than a year could cause an overflow in timers.
+            let time: Duration? = UInt64(value).map { min(.microseconds($0), .seconds(31_536_000)) }
+            return switch (key, value) {
+            case ("READY", "1"): .ready
+            case ("WATCHDOG", "1"): .watchdog
+            case ("WATCHDOG", "trigger"): .watchdogTrigger
+            case ("STATUS", _): .status(String(value))
+            case ("WATCHDOG_USEC", _): time.map(Self.watchdogTime)
+            case ("EXTEND_TIMEOUT_USEC", _): time.map(Self.extendTimeout)
+            default: nil
+            }
+        }
+    }
+}
+
+/// The socket on which a guard receives the sd_notify(3) messages of its program.
+///
+/// It has a path, because some programs cannot use an abstract address. All users can reach it, because many programs change their user.
+package struct NotifySocket {
+    /// The limit of systemd, in bytes.
+    private static let largestMessage = 4_096
+
+    let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    let path: String
+
+    /// Binds the socket in a new directory. Returns nil and sets `errno` if that fails.
+    init?() {
+        var isOn: Int32 = 1
+        setsockopt(self.descriptor, SOL_SOCKET, SO_PASSCRED, &isOn, socklen_t(MemoryLayout<Int32>.size))
+        // The directories in the environment come last, because other users often cannot enter them.
+        let own: [String] = ["RUNTIME_DIRECTORY", "TMPDIR"].compactMap { (name: String) in
+            getenv(name).map { String(cString: $0) }
+        }
+        for parent in ["/tmp", "/dev/shm"] + own where parent.utf8.count < 80 {
+            guard let directory = mkdtemp(strdup("\(parent)/holdfast-XXXXXX")) else { continue }
+            let path = "\(String(cString: directory))/notify"
+            var address = sockaddr_un()
+            address.sun_family = sa_family_t(AF_UNIX)
+            withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.utf8) }
+            let result = withUnsafeBytes(of: address) { [descriptor] in
+                bind(descriptor, $0.bindMemory(to: sockaddr.self).baseAddress, socklen_t($0.count))
+            }
+            if result == 0, chmod(path, 0o666) == 0, chmod(directory, 0o755) == 0 {
+                self.path = path
+                return
+            }
+            Self.remove(path)
+        }
+        return nil
+    }
+
+    /// Removes a socket's file and directory.
+    package static func remove(_ path: String?) {
+        guard let path else { return }
+        unlink(path)
+        rmdir(String(path.dropLast("/notify".count)))
+    }
+
+    /// Reads one message. Returns nil if it is too large, or its sender does not belong to the program.
+    func receive(firstProcess: pid_t?) -> String? {
+        var (bytes, sender) = ([UInt8](repeating: 0, count: Self.largestMessage), holdfast_attachments())
+        let count = holdfast_receive_message(self.descriptor, &bytes, Self.largestMessage, &sender)
+        // `systemd-notify` waits until the descriptor of its barrier is closed.
+        for descriptor in [sender.descriptors.0, sender.descriptors.1] where descriptor >= 0 { close(descriptor) }
+        guard (1...Self.largestMessage).contains(count), sender.process == firstProcess || Self.belongsToProgram(sender)
+        else { return nil }
+        return String(decoding: bytes[..<count].prefix { $0 != 0 }, as: UTF8.self)
+    }
+
+    private static func belongsToProgram(_ sender: holdfast_attachments) -> Bool {
+        let processes = ProcessTree.descendants()
+        // As root, `systemd-notify` sends the id of its parent, which can be the guard.
+        if sender.process == getpid() || processes.contains(where: { $0.id == sender.process }) { return true }
+        // If the sender has ended, only its user is known. A user of the program could also control it with signals.
+        let hasEnded = sender.process > 0 && kill(sender.process, 0) < 0 && errno == ESRCH
+        return hasEnded && (sender.user == getuid() || processes.contains { $0.user == sender.user })
+    }
+}

@@ -1,0 +1,140 @@
+import CProcess
+package import Glibc
+package import Utilities
+
+/// Decides which processes of a program get which signal, and when. The guards of workers and of `lease run` both use it.
+///
+/// This type has no side effects. `docs/agents/programs.md` lists the rules.
+package struct StopRules {
+    package struct Options: Codable, Sendable {
+        package let signal: Int32
+        /// Whether all processes get the stop signal at once, and not only the first one.
+        package let signalsAll: Bool
+        /// The time from the stop signal until SIGKILL. Nil means no limit.
+        let timeLimit: Duration?
+        /// Whether background jobs may continue after the first process has exited by itself.
+        let waitsForJobs: Bool
+
+        package init(signal: Int32, signalsAll: Bool, timeLimit: Duration?, waitsForJobs: Bool) {
+            self.signal = signal
+            self.signalsAll = signalsAll
+            self.timeLimit = timeLimit
+            self.waitsForJobs = waitsForJobs
+        }
+    }
+
+    package enum Event: Codable, Sendable {
+        case stop
+        /// The program has received a signal that it may survive, such as SIGINT. If its first process ends, the others must stop.
+        case interrupted
+        case firstEnded(Termination)
+        case deadlines(ProgramDeadlines)
+        /// The program has asked for this much time with `EXTEND_TIMEOUT_USEC`.
+        case extend(Duration)
+        /// The supervisor has ended, or does not wait any longer.
+        case kill
+    }
+
+    /// After the end of the first process, others such as `tee` get this time to end without a signal.
+    private static let signalDelay = Duration.milliseconds(100)
+    /// If the first process of a worker ends by itself, the others are killed after this time.
+    private static let killDelay = Duration.seconds(2)
+    /// The time in which the guard of a killed `lease run` can revoke its leases.
+    private static let revokeTime = Duration.seconds(1)
+
+    private let options: Options
+    private let firstProcess: pid_t
+    private var deadlines: ProgramDeadlines?
+    private var isInterrupted = false
+    private var firstEndedAt: Uptime?
+    private var stopTimeEnd: Uptime?
+    private var extendedUntil = Uptime.zero
+    private var killingSince: Uptime?
+    /// The processes that have got the stop signal.
+    private var signalled: Set<pid_t> = []
+    package private(set) var isStopping = false
+    /// Whether a deadline has passed while the program was running.
+    package private(set) var isLate = false
+
+    package init(_ options: Options, firstProcess: pid_t, deadlines: ProgramDeadlines?) {
+        self.options = options
+        self.firstProcess = firstProcess
+        self.deadlines = deadlines
+    }
+
+    package mutating func handle(_ event: Event, now: Uptime) {
+        switch event {
+        case .stop: self.beginStop(within: self.options.timeLimit, now: now)
+        case .interrupted: self.isInterrupted = true
+        case .firstEnded(let termination):
+            self.firstEndedAt = now
+            if case .signalled = termination { self.isInterrupted = true }
+            if !self.options.waitsForJobs { self.beginStop(within: Self.killDelay, now: now) }
+        case .deadlines(let new):
+            // A program that ignores the stop signal must still end, so SIGKILL is no longer postponed after it.
+            if !self.isLate || new.kill < self.deadlines?.kill ?? .zero { self.deadlines = new }
+        case .extend(let time): if self.isStopping { self.extendedUntil = now + time }
+        case .kill: self.killingSince = self.killingSince ?? now
+        }
+        if self.isInterrupted, self.firstEndedAt != nil { self.beginStop(within: self.options.timeLimit, now: now) }
+    }
+
+    /// Returns the signals that are due. Call this after each event, and when `pause(now:)` has passed.
+    package mutating func signals(for processes: @autoclosure () -> [Descendant], now: Uptime) -> [(
+        process: pid_t, signal: Int32
+    )] {
+        if let deadlines = self.deadlines, now >= deadlines.stop {
+            self.isLate = true
+            self.handle(.stop, now: now)
+        }
+        if let time = self.killTime, now >= time { self.handle(.kill, now: now) }
+        if let since = self.killingSince {
+            let sparesGuards = self.deadlines == nil && now < since + Self.revokeTime
+            return processes().map {
+                ($0.id, $0.isGuard || sparesGuards && $0.name == ProcessTree.leaseGuard ? SIGCONT : SIGKILL)
+            }
+        }
+        guard self.isStopping else { return [] }
+        let targets: [pid_t] =
+            if self.options.signalsAll, self.signalled.isEmpty {
+                processes().map(\.id)
+            } else if let end = self.firstEndedAt {
+                // Signal only orphans, because a server usually stops its own processes in a certain order.
+                now < end + Self.signalDelay ? [] : processes().filter(\.isChild).map(\.id)
+            } else {
+                [self.firstProcess]
+            }
+        // A stopped process would not handle the signal without SIGCONT.
+        return targets.filter { self.signalled.insert($0).inserted }.flatMap {
+            [($0, self.options.signal), ($0, SIGCONT)]
+        }
+    }
+
+    /// How long no signal becomes due without an event. Nil means no limit.
+    package func pause(now: Uptime) -> Duration? {
+        // No event announces new processes or orphans, so the caller has to keep looking for them.
+        if let since = self.killingSince { return min(now - since, .milliseconds(50)) }
+        let nextSearch: Uptime? = self.isStopping && self.firstEndedAt != nil ? now + .milliseconds(50) : nil
+        let times: [Uptime?] = [nextSearch, self.killTime, self.isLate ? nil : self.deadlines?.stop]
+        return times.compactMap(\.self).min().map { max($0 - now, .zero) }
+    }
+
+    private var killTime: Uptime? {
+        let times: [Uptime?] = [self.deadlines?.kill, self.stopTimeEnd.map { max($0, self.extendedUntil) }]
+        return times.compactMap(\.self).min()
+    }
+
+    private mutating func beginStop(within limit: Duration?, now: Uptime) {
+        if !exchange(&self.isStopping, with: true) { self.stopTimeEnd = limit.map { now + $0 } }
+    }
+}
+
+/// Returns the number of a signal such as `SIGWINCH`, `WINCH` or `SIGRTMIN+3`, or nil if there is no such signal. SIGSTOP cannot end a program, and gives nil too.
+package func signalNumber(named name: String) -> Int32? {
+    let name = name.trimmingPrefix("SIG")
+    guard name == "RTMIN" || name.hasPrefix("RTMIN+") else {
+        return (1..<32).first { $0 != SIGSTOP && holdfast_signal_name($0).map { String(cString: $0) } == String(name) }
+    }
+    let number = holdfast_realtime_signal(name == "RTMIN" ? 0 : Int32(name.dropFirst("RTMIN+".count)) ?? -1)
+    return number > 0 ? number : nil
+}
