@@ -24,7 +24,7 @@ PROCESSES := ^IntegrationTests[.]
 CLUSTER := $(PROCESSES)(CommandTests|ElectionTests|FailoverTests|PluginServicesTests|SessionTests|TransportTests)
 # The suites that run systemd in every test. They run separately, because Linux can give each of their services as much processor
 # time as all other tests get together (see "The autogroup feature" in sched(7)). The other tests would then lose leases.
-SYSTEMD := $(PROCESSES)(AgentTests|PackageTests|PackagedPluginTests|SystemdLibraryTests)
+SYSTEMD := $(PROCESSES)(AgentTests|PackageTests|PackagedPluginTests|ServiceComparisonTests|ServiceRecipeTests|SystemdLibraryTests)
 LONG_SIMULATIONS := ^SimulationTests[.](LibraftWorkaroundTests|SabotageTests|ClusterTests/coverage)
 # Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
@@ -36,7 +36,7 @@ WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin
 
 NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
 	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-simulations test-consumer \
-	test-debian test-upgrade bench bench-juju bench-api bench-peers test-tools
+	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs test-tools test-daemons
 
 .PHONY: setup clean-run lint format test-engine $(NEED_SETUP)
 
@@ -89,11 +89,12 @@ simulate: setup
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60 --programs
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 30 --members
 
-# Runs `holdfast lease run` and Python holders with random faults, and checks that no two overlap. Then tests faulty disks and slow links.
+# Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests faulty disks and slow links.
 faults: build
 	Scripts/lease-run-faults --rounds $(ROUNDS)
 	@Scripts/install-python-client
 	$(WITH_PYTHON) Scripts/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
+	Scripts/plugin-faults --rounds $$(($(ROUNDS) / 2))
 	Scripts/disk-faults
 
 test: setup
@@ -123,6 +124,12 @@ test-processes: build-tests
 	@Scripts/install-juju-clients
 	swift test --skip-build --filter '$(SYSTEMD)'
 	$(FEW_AT_ONCE) swift test --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)' --skip '$(SYSTEMD)'
+
+# Compares Debian's daemons under Holdfast and under systemd.
+test-daemons: build-tests
+	@unshare --mount true || { echo "test-daemons needs root"; exit 1; }
+	swift build --product generate-manual
+	HOLDFAST_DAEMONS=1 swift test --skip-build --filter ServiceComparisonTests/daemon
 
 test-python: build-tests
 	@Scripts/install-python-client
@@ -167,6 +174,10 @@ bench-juju: setup
 bench-peers: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	Scripts/bench-peers $(RUNS)
+
+# Measures the cost of 100 external programs, and the time in which a service moves after a revoke.
+bench-programs: build
+	Scripts/bench-programs .build/release
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.
 screenshots: build

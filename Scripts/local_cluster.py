@@ -50,9 +50,12 @@ class Link:
 
 
 class Cluster:
-    """Starts the controllers 1 to 3, which the exit stack `cleanup` kills. `options` are passed to `holdfastd bootstrap`."""
+    """Starts the controllers 1 to 3, which the exit stack `cleanup` kills. `options` are passed to `holdfastd bootstrap`.
 
-    def __init__(self, folder, cleanup, *options, hosts=("127.0.0.1",) * 3):
+    `plugins` has the declarations of program plugins by their names.
+    """
+
+    def __init__(self, folder, cleanup, *options, hosts=("127.0.0.1",) * 3, plugins=None):
         self.folder, self.cleanup, self.controllers = folder, cleanup, [None] * 3
         with contextlib.ExitStack() as sockets:
             ports = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(6)]
@@ -60,8 +63,17 @@ class Cluster:
         members = [f"--controller={n + 1}={host}:{ports[n]},{host}:{ports[n + 3]}" for n, host in enumerate(hosts)]
         subprocess.run(["holdfastd", "bootstrap", "--directory", folder, *members, *options], check=True, capture_output=True)
         self.configuration = json.loads((folder / "client.json").read_text())
+        if plugins is not None:
+            (folder / "plugins").mkdir(0o755)
+            self.write_plugins(plugins)
+            for file in folder.glob("?/holdfastd.json"):
+                file.write_text(json.dumps(json.loads(file.read_text()) | {"plugin-directory": "../plugins"}))
         for id in (1, 2, 3):
             self.start(id)
+
+    def write_plugins(self, plugins):
+        for name, plugin in plugins.items():
+            (self.folder / f"plugins/{name}.program.json").write_text(json.dumps(plugin))
 
     def spawn(self, *command, **options):
         """Starts a process, and appends its output to `cluster.log` in the folder."""

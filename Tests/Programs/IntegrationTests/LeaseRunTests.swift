@@ -242,7 +242,60 @@ import Testing
         }
     }
 
+    @Test(
+        "a revoke or a hand-over stops the command at once, and leaves it time to finish",
+        arguments: ["holdfast lease revoke db", "holdfast lease run db --priority 1 --hand-over -- true"]
+    )
+    func handOver(request: String) async throws {
+        try await Shell.with { shell throws in
+            try shell.addProgram("server", "trap 'work cleanup; exit 0' USR2; work job & wait")
+            let run = try shell.start("exec \(self.run) --stop-signal SIGUSR2 -- server")
+            let job = try await shell.process("job")
+            try shell.start(request)
+            try await shell.process("cleanup")
+            #expect(try await shell.holder() == "a" && self.exists(job))
+            try shell.remove("cleanup")
+            #expect(try await run.status() == 75)
+            #expect(try self.status(shell)["command-status"] == 0)
+        }
+    }
+
     // MARK: Waiting
+
+    @Test(
+        "a run keeps its priority with other options",
+        arguments: ["--no-wait", "--timeout 0s", "--slots 2", "--slots 2 --no-wait", "second"]
+    )
+    func priority(options: String) async throws {
+        try await Shell.with { shell throws in
+            try shell.start("exec \(self.run) --priority 90 \(options) -- work job")
+            try await shell.process("job")
+            #expect(try await shell.run("holdfast lease run db --priority 1 --hand-over --timeout 2s -- true") == 3)
+            #expect(try self.status(shell)["state"] == "held")
+        }
+    }
+
+    @Test("a run that waits for a pinned lease says so")
+    func pinned() async throws {
+        try await Shell.with { shell throws in
+            try shell.start(
+                "holdfast lease pin db; holdfast lease claim db --holder b --for 2s; exec \(self.run) -- true"
+            )
+            try await shell.waitForOutput("waiting for the lease db: pinned to b")
+        }
+    }
+
+    @Test("a run that cannot withdraw its claim says so")
+    func failedWithdrawal() async throws {
+        try await Shell.with { shell throws in
+            _ = try await shell.client.claim("db", holder: "b", for: .seconds(600))
+            let run = try shell.start("exec \(self.run) -- true")
+            try await eventually { try await shell.client.check("db", timeout: .seconds(60)).candidates == 1 }
+            shell.cluster.kill9(1)
+            kill(run.processIdentifier, SIGTERM)
+            try await shell.waitForOutput("could not withdraw the claim of the lease db")
+        }
+    }
 
     @Test("a waiting run names the holder, and --timeout ends the wait")
     func waiting() async throws {
@@ -294,11 +347,14 @@ import Testing
     func slots() async throws {
         try await Shell.with { shell throws in
             for name in ["first", "second", "third"] {
-                try shell.start("exec holdfast lease run db --slots 2 -- sh -c 'work \(name)-$HOLDFAST_SLOT'")
+                try shell.start(
+                    "exec holdfast lease run db --slots 2 --holder \(name) -- sh -c 'work \(name)-$HOLDFAST_SLOT'"
+                )
                 if name != "third" { try await shell.process(name == "first" ? "first-1" : "second-2") }
             }
             try await shell.waitForOutput("waiting for one of the 2 slots")
             #expect(try await shell.run("holdfast lease run db --slots 2 --no-wait -- true") == 3)
+            #expect(try await shell.run("holdfast lease check db --slots 2 --holder second") == 0)
             try shell.remove("second-2")
             try await shell.process("third-2")
         }
@@ -309,6 +365,7 @@ import Testing
         try await Shell.with { shell throws in
             let expected: KeyValuePairs<String, Int32> = [
                 "$(seq 64)": 0, "$(seq 65)": 64, "db db": 64, "db --slots 64": 0, "db --slots 65": 64,
+                "db --stop-signal SIGRTMIN+30": 0, "db --stop-signal SIGRTMIN+31": 64, "db --start-timeout 1s": 64,
                 "db --for 40s --grace 10s": 0, "db --for 40s --grace 10001ms": 64, "db --status-file missing/file": 1,
             ]
             for (arguments, status) in expected {

@@ -78,6 +78,60 @@ import Testing
         )
     }
 
+    @Test("a program with a lease returns at once after a restart, and ends while its controller is frozen")
+    func lease() async throws {
+        try await self.run(
+            controllers: 1,
+            #"""
+            echo 'setsid -f sleep 777; echo "<3>token $HOLDFAST_TOKEN"; exec sleep 777' >/plugins/job.sh
+            job() { echo '{"command": ["sh", "job.sh"], "lease": "db", "lease-seconds": '$1'}' >/plugins/job.program.json; }
+            runs() { await '[ $(pgrep -cfx "sleep 777") = 2 ]'; }
+            job 86400
+            systemctl reload holdfastd@1
+            runs
+            logged '^job: token [0-9]' PRIORITY=3
+            holdfast lease check db --holder controller-1
+            systemctl restart holdfastd@1
+            runs
+            systemctl stop holdfastd@1
+            job 5
+            systemctl start holdfastd@1
+            runs
+            old=$(pgrep -ofx 'sleep 777')
+            pkill -KILL -f '^guard-starter'
+            await "[ ! -e /proc/$old ]"
+            runs
+            kill -STOP $(show MainPID)
+            await '! pgrep -fx "sleep 777"'
+            kill -CONT $(show MainPID)
+            runs
+            [ $(show NRestarts) = 0 ]
+            """#
+        )
+    }
+
+    @Test("a program sees the machine, gets the unit's umask and file limit, and follows a changed link")
+    func environment() async throws {
+        try await self.run(
+            controllers: 1,
+            #"""
+            override holdfastd@1 UMask=0027 LimitNOFILE=900:2000
+            mkdir /one /two
+            ln -s one /current
+            echo 'free && grep -q . /proc/cpuinfo && ip address && echo $(umask) $(ulimit -n) $(pwd -P); sleep 999' >/plugins/job.sh
+            echo '{"command": ["sh", "/plugins/job.sh"], "directory": "../current"}' >/plugins/job.program.json
+            systemctl restart holdfastd@1
+            logged '0027 900 /one'
+            ln -sfn two /current
+            await holdfast engine bounce job
+            logged '0027 900 /two'
+            chmod 777 /two
+            holdfast engine bounce job
+            why job 'writable by all users'
+            """#
+        )
+    }
+
     @Test("reloads add, reject and remove plugins without a restart, and a park survives one")
     func lifeCycle() async throws {
         try await self.run(

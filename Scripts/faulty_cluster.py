@@ -1,0 +1,101 @@
+"""Three controllers whose disks and links can be slowed down or cut off. Needs root.
+
+Each controller has its own network namespace. One process forwards their packets, and answers their calls of fsync through seccomp.
+"""
+import ctypes, fcntl, heapq, itertools, json, os, platform, select, socket, struct, subprocess, time
+
+import local_cluster
+
+IDS, CLIENTS = [1, 2, 3], 100  # the last byte of each host's address
+NEW_NETWORK, TUN_ATTACH, SECCOMP_RECEIVE, SECCOMP_SEND = 0x40000000, 0x400454CA, 0xC0502100, 0xC0182101
+SECCOMP, FSYNC, FDATASYNC = {"x86_64": (317, 74, 75), "aarch64": (277, 82, 83)}[platform.machine()]
+libc, now = ctypes.CDLL(None), time.monotonic
+
+
+def wait_for(description, condition): return local_cluster.wait_for(description, condition, seconds=30, interval=0.1)
+
+
+def forward(control, devices):
+    """Forwards packets and answers fsync calls until `control` is closed."""
+    isolated, delay, disks, listeners, hung, due, order = [], 0, {}, {}, [], [], itertools.count()
+    hosts, poll = {fd: host for host, fd in devices.items()}, select.epoll()
+    for fd in [control.fileno(), *hosts]: poll.register(fd, select.EPOLLIN)
+    def later(delay, *job): heapq.heappush(due, (now() + delay, next(order), job))
+    def answer(fd, call): fcntl.ioctl(fd, SECCOMP_SEND, struct.pack("QqiI", call, 0, 0, 0))
+    while True:
+        for fd, events in poll.poll(max(due[0][0] - now(), 0) if due else -1):
+            if fd in hosts:
+                packet = os.read(fd, 65536)
+                if packet[0] >> 4 != 4 or packet[19] not in devices or hosts[fd] in isolated or packet[19] in isolated: continue
+                later(0 if CLIENTS in (hosts[fd], packet[19]) else delay, os.write, devices[packet[19]], packet)
+            elif fd in listeners:
+                if not events & select.EPOLLIN:
+                    poll.unregister(fd)
+                    continue
+                try: call = struct.unpack_from("Q", fcntl.ioctl(fd, SECCOMP_RECEIVE, bytes(80)))[0]
+                except OSError: continue
+                state = disks.get(listeners[fd], 0)
+                if state == "hang": hung.append((fd, call))
+                else: later(state, answer, fd, call)
+            else:
+                text, fds, *_ = socket.recv_fds(control, 65536, 1)
+                if not text: return
+                kind, keys, value = json.loads(text)
+                if kind == "isolate": isolated = keys
+                if kind == "link": delay = value
+                if kind == "listener":
+                    listeners[fds[0]] = value
+                    poll.register(fds[0], select.EPOLLIN)
+                if kind == "disk":  # any change also completes the calls that hang
+                    disks.update(dict.fromkeys(keys, value))
+                    for call in [c for c in hung if listeners[c[0]] in keys]:
+                        hung.remove(call)
+                        later(0, answer, *call)
+        while due and due[0][0] <= now():
+            function, *arguments = heapq.heappop(due)[2]
+            try: function(*arguments)
+            except OSError: pass
+
+
+class Cluster(local_cluster.Cluster):
+    def __init__(self, folder, cleanup, **options):
+        self.namespaces, devices = {}, {}
+        for host in IDS + [CLIENTS]:
+            assert libc.unshare(NEW_NETWORK) == 0, "cannot create a network namespace"
+            self.namespaces[host], devices[host] = os.open("/proc/thread-self/ns/net", os.O_RDONLY), os.open("/dev/net/tun", os.O_RDWR)
+            fcntl.ioctl(devices[host], TUN_ATTACH, struct.pack("16sH22x", b"faults", 0x1001))  # IP packets without a prefix
+            subprocess.run(["ip", "-batch", "-"], text=True, check=True, input=f"address add 10.9.0.{host}/24 dev faults\nlink set faults up\nlink set lo up\n")
+        self.control, other = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        if os.fork() == 0:
+            self.control.close()
+            try: forward(other, devices)
+            finally: os._exit(0)
+        cleanup.enter_context(self.control)
+        os.environ["HOLDFAST_CONFIG"] = f"{folder}/client.json"
+        super().__init__(folder, cleanup, hosts=[f"10.9.0.{i}" for i in IDS], **options)
+
+    def start(self, i):
+        # A BPF program that passes the two system calls to a listener, and allows all others.
+        rules = [(0x20, 0, 0, 0), (0x15, 2, 0, FSYNC), (0x15, 1, 0, FDATASYNC), (6, 0, 0, 0x7FFF0000), (6, 0, 0, 0x7FC00000)]
+        program = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *rule) for rule in rules))
+        def enter():
+            libc.setns(self.namespaces[i], NEW_NETWORK)
+            listener = libc.syscall(SECCOMP, 1, 8 | 32, struct.pack("HP", len(rules), ctypes.addressof(program)))
+            socket.send_fds(self.control, [json.dumps(["listener", [], i]).encode()], [listener])
+        super().start(i, preexec_fn=enter)
+
+    def crash(self, i):
+        self.controllers[i - 1].kill()
+        self.controllers[i - 1].wait()
+
+    def set_disks(self, ids, seconds): self.control.send(json.dumps(["disk", ids, seconds]).encode())
+    def isolate(self, ids): self.control.send(json.dumps(["isolate", ids, None]).encode())
+    def set_links(self, seconds): self.control.send(json.dumps(["link", [], seconds]).encode())
+
+
+def ask(*arguments):
+    return json.loads(subprocess.run(["holdfast", *arguments, "--format", "json"], capture_output=True).stdout or "{}")
+
+
+def controllers(): return {status["id"]: status for status in ask("status")["controllers"]}
+def leader(): return wait_for("a leader", lambda: next((i for i, status in controllers().items() if status["role"] == "leader"), None))

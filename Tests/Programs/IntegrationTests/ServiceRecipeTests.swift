@@ -1,0 +1,121 @@
+import Testing
+
+/// Runs services under `lease run` on the hosts `a` and `b`, which are network namespaces on one bridge.
+@Suite(.serialized, .enabled(if: canCreateNamespaces)) struct ServiceRecipeTests {
+    /// Installs `unit` for both hosts, and runs the script.
+    private func run(unit: String, _ script: String) async throws {
+        try await Container.run(
+            #"""
+            ip link add lan up type bridge
+            ip address add 192.0.2.1/24 dev lan
+            dpkg -i holdfast.deb
+            holdfastd bootstrap --directory /var/lib/holdfast --controller 1=192.0.2.1:17070
+            systemctl start holdfastd@1
+            mkdir -p /etc/holdfast
+            holdfast account add app --role user --save /etc/holdfast/app.json
+            for host in a b; do
+                ip netns add $host
+                ip link add to-$host up master lan type veth peer name eth0 netns $host
+                ip -n $host address add 192.0.2.$((0x$host))/24 dev eth0
+                for device in lo eth0; do ip -n $host link set $device up; done
+                override $host NetworkNamespacePath=/run/netns/$host
+                sed s/%H/$host/g >/etc/systemd/system/$host.service <<'END'
+            \#(unit)
+            END
+            done
+            # Stopping this service disconnects the host a, at the same point of a shutdown as ifupdown does.
+            systemd-run --unit network-of-a --remain-after-exit -p Before=network.target -p Wants=network.target \
+                -p 'ExecStop=ip link set to-a down' true
+            # Moves the lease $1 between the hosts. The command $2 succeeds if the host in its argument is active.
+            failovers() {
+                only() { await "$2 $3 && ! $2 $4"; }
+                standby() { await "holdfast lease check $1 | grep '1 waiting'"; }
+                systemctl start a; only $1 $2 a b
+                systemctl start b; standby $1
+
+                systemctl stop a network.target network-of-a
+                [ $(show Result a) = success ]
+                fails holdfast lease check $1 --holder app/a
+                only $1 $2 b a
+                ip link set to-a up; systemctl start a; standby $1
+
+                systemctl kill --signal KILL b
+                await $2 a
+                fails $2 b
+                standby $1
+
+                ip link set to-a down
+                await $2 b
+                fails $2 a
+            }
+            \#(script)
+            """#
+        )
+    }
+
+    @Test("a packaged service moves after a shutdown, SIGKILL and a partition, and an unhealthy host claims nothing")
+    func packagedService() async throws {
+        try await self.run(
+            unit: Project.codeBlock("A packaged service with one active instance", in: "leases/recipes"),
+            #"""
+            for host in a b; do
+                mv /etc/systemd/system/$host.service{,.d/lease.conf}
+                cp /lib/systemd/system/haproxy.service /etc/systemd/system/$host.service
+            done
+            [ -e /dev/log ] || touch /dev/log
+            echo nonsense >/etc/haproxy/haproxy.cfg
+            systemctl daemon-reload
+            fails systemctl start a
+            systemctl stop a
+            holdfast lease history haproxy | fails grep app/a
+            printf '%s\n' 'frontend web' 'mode http' 'bind :80' 'http-request return status 200' >/etc/haproxy/haproxy.cfg
+            serves() { ip netns exec $1 curl -sf 127.0.0.1; }
+            failovers haproxy serves
+            systemctl reload b
+            await serves b
+            """#
+        )
+    }
+
+    @Test("a floating address moves after a shutdown, SIGKILL and a partition")
+    func floatingAddress() async throws {
+        try await self.run(
+            unit: Project.codeBlock("A floating address", in: "leases/recipes"),
+            """
+            has_address() { ip -n $1 address | grep -q 192.0.2.100; }
+            failovers address has_address
+            arping -f -w 20 -I lan 192.0.2.100
+            """
+        )
+    }
+
+    @Test("a standby is ready and answers the watchdog, and a command that never becomes ready gives up the lease")
+    func standby() async throws {
+        try await self.run(
+            unit: """
+                [Service]
+                Type=notify
+                WatchdogSec=3
+                KillMode=mixed
+                Environment=HOLDFAST_CONFIG=/etc/holdfast/app.json
+                ExecStart=holdfast lease run db --holder app/%H --quiet --start-timeout 5s -- sh /%H.sh
+                ExecReload=kill -HUP $MAINPID
+                """,
+            #"""
+            echo 'systemd-notify --ready; while systemd-notify WATCHDOG=1; do echo >>/pings; sleep 0.5; done' >/a.sh
+            echo 'sleep 4; touch /outlasted-watchdog; sleep 300' >/b.sh
+            systemctl start a
+            systemctl start b
+            show StatusText b | grep 'held by app/a'
+            systemctl reload b
+            : >/pings
+            await '[ $(wc -l </pings) -ge 12 ]'
+            [ $(show ActiveState a)-$(show ActiveState b) = active-active ]
+            holdfast lease revoke db
+            await '[ $(show ActiveState b) = failed ]'
+            [ $(show ExecMainStatus a)-$(show Result b) = 75-watchdog -a -e /outlasted-watchdog ]
+            holdfast lease check db | grep free
+            """#
+        )
+    }
+}

@@ -1,0 +1,76 @@
+"""The four ways to run a program, with one interface. These scripts run as root in the container of `ServiceComparisonTests`.
+
+The options of a program are the keys of a program plugin.
+"""
+import json, pathlib, shlex, socket, subprocess
+
+from local_cluster import wait_for
+
+
+def run(*command): return subprocess.run(command, capture_output=True, text=True).stdout.strip()
+def wait(description, condition): return wait_for(description, condition, seconds=60, interval=0.2)
+
+
+class Unit:
+    """systemd with KillMode=mixed, which is the reference."""
+
+    def __init__(self, name, command, options):
+        self.name = name
+        settings = {"Type": "notify" if options.get("notify") else "exec", "KillMode": "mixed", "User": options.get("user", ""),
+                    "TimeoutStartSec": options.get("ready-seconds", 60), "WatchdogSec": options.get("watchdog-seconds", 0)}
+        lines = [f"{key}={value}" for key, value in (settings | self.settings(command, options)).items()]
+        pathlib.Path(f"/etc/systemd/system/{name}.service").write_text("\n".join(["[Service]", *lines, ""]))
+        run("systemctl", "start", "--no-block", name)
+
+    def settings(self, command, options):
+        return {"ExecStart": shlex.join(command), "NotifyAccess": "all" if options.get("notify") else "none",
+                "KillSignal": options.get("stop-signal", "SIGTERM"), "TimeoutStopSec": options.get("stop-seconds", 60),
+                "KillMode": "control-group" if options.get("signal-all") else "mixed"}
+
+    def show(self, key): return run("systemctl", "show", "--value", "--property", key, self.name)
+    def status(self): return self.show("StatusText")
+    def is_ready(self): return self.show("ActiveState") == "active"
+
+    def stop(self):
+        """Returns whether the stop counts as clean."""
+        run("systemctl", "stop", self.name)
+        return self.show("Result") == "success"
+
+
+class LeaseRun(Unit):
+    def settings(self, command, options):
+        prefix = ["holdfast", "lease", "run", self.name, "--stop-signal", options.get("stop-signal", "SIGTERM"),
+                  "--stop-timeout", f"{options.get('stop-seconds', 60)}s", *["--signal-all"] * options.get("signal-all", 0)]
+        return {"ExecStart": shlex.join([*prefix, "--", *command]), "LoadCredential": "client:/var/lib/holdfast/client.json",
+                "Environment": "HOLDFAST_CONFIG=%d/client"}
+
+
+class Worker:
+    def __init__(self, name, command, options):
+        self.name, draft = name, pathlib.Path(f"/plugins/{name}")
+        draft.write_text(json.dumps({"command": command, "ready-seconds": 60, "stop-seconds": 60} | options))
+        draft.rename(f"{draft}.program.json")
+        run("systemctl", "kill", "--kill-who=main", "--signal=HUP", "controller")
+
+    def why(self):
+        with socket.socket(socket.AF_UNIX) as engine:
+            engine.connect("/var/lib/holdfast/1/data/engine.socket")
+            engine.sendall(json.dumps({"type": "Engine", "request": "Why", "params": {"name": self.name}}).encode() + b"\n")
+            return json.loads(engine.makefile().readline())["response"].get("explanation", {})
+
+    def status(self): return self.why().get("reason", "")
+    def is_ready(self): return self.why().get("state") == "ready"
+
+    def stop(self):
+        run("holdfast", "engine", "park", self.name)
+        wait(f"{self.name} stops", lambda: self.why().get("state") == "parked")
+        def log(): return run("journalctl", "--output=cat", f"WORKER={self.name}")
+        wait(f"the end of {self.name} is logged", lambda: f"{self.name} stopped" in log() or f"{self.name} failed" in log())
+        return not any(text in log() for text in ["ended with status", "did not end in time", f"{self.name} failed"])
+
+
+class LeasedPlugin(Worker):
+    def __init__(self, name, command, options): super().__init__(name, command, options | {"lease": name})
+
+
+SUPERVISORS = [Unit, Worker, LeasedPlugin, LeaseRun]
