@@ -1,5 +1,5 @@
-import ControllerServices
 import ClusterIdentity
+import ControllerServices
 import CoreMetrics
 import DependencyEngine
 import Foundation

@@ -1,7 +1,7 @@
 import ClusterIdentity
 import Foundation
-import HoldfastController
 import HoldfastClient
+import HoldfastController
 import JSON
 import MetricsClient
 import NIOPosix
