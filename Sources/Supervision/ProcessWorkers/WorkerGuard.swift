@@ -30,7 +30,7 @@ struct WorkerGuard: Codable {
         holdfast_adopt_orphans()
         for stream in [STDOUT_FILENO, STDERR_FILENO] { dup2(output, stream) }
         let agent = MessageSocket(GuardStarter.closeAll(except: socket))
-        let user: UnsafeMutablePointer<passwd>?
+        let user: String?
         do { user = try self.prepareEnvironment() } catch {
             return agent.send(GuardReport.ended(ProgramOutcome(error: error.description)))
         }
@@ -40,7 +40,7 @@ struct WorkerGuard: Codable {
             guard first < 0 || error != 0 else { return first }
             let code = first < 0 ? errno : error
             wait(nil)
-            guard code == EPERM, user != nil, let name = self.user else {
+            guard code == EPERM, let name = user else {
                 throw ProgramError("cannot run \(self.executable)", code)
             }
             throw ProgramError(
@@ -55,7 +55,7 @@ struct WorkerGuard: Codable {
     }
 
     /// Sets what the program inherits. Returns its user if that differs from the agent's.
-    private func prepareEnvironment() throws(ProgramError) -> UnsafeMutablePointer<passwd>? {
+    private func prepareEnvironment() throws(ProgramError) -> String? {
         guard ProcessTree.isAvailable else { throw ProgramError("cannot read /proc/thread-self/children", errno) }
         if let directory = self.directory, chdir(directory) != 0 {
             throw ProgramError("cannot use the directory \(directory)", errno)
@@ -78,6 +78,6 @@ struct WorkerGuard: Codable {
         for variable in ["USER", "LOGNAME"] { setenv(variable, name, 1) }
         setenv("HOME", user.pointee.pw_dir, 1)
         setenv("SHELL", user.pointee.pw_shell, 1)
-        return user.pointee.pw_uid == geteuid() ? nil : user
+        return user.pointee.pw_uid == geteuid() ? nil : name
     }
 }

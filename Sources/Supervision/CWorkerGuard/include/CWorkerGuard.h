@@ -1,14 +1,11 @@
-#include <sys/resource.h>
-#include <sys/types.h>
-
 /* A process that is started with this name runs `GuardStarter` instead of main. */
 #define HOLDFAST_GUARD_STARTER "guard-starter"
 
 /* The umask with which this process was started. */
-mode_t holdfast_initial_umask(void);
+unsigned holdfast_initial_umask(void);
 
 /* The soft limit of open files with which this process was started. */
-rlim_t holdfast_initial_file_limit(void);
+unsigned long holdfast_initial_file_limit(void);
 
 /* Creates a pipe whose ends are closed by exec. Returns the result of pipe2. */
 int holdfast_pipe(int ends[2]);

@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <poll.h>
+#include <pwd.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -107,12 +108,14 @@ void holdfast_handle_crashes(void) {
     for (size_t i = 0; i < sizeof crashes / sizeof *crashes; i++) sigaction(crashes[i], &action, NULL);
 }
 
-static bool become(const struct passwd *user) {
-    return initgroups(user->pw_name, user->pw_gid) == 0 && setgid(user->pw_gid) == 0 && setuid(user->pw_uid) == 0;
+static bool become(const char *name) {
+    struct passwd *user = getpwnam(name);
+    errno = EINVAL;
+    return user && initgroups(user->pw_name, user->pw_gid) == 0 && setgid(user->pw_gid) == 0 && setuid(user->pw_uid) == 0;
 }
 
 /* Runs in the child. If the parent has several threads, only async-signal-safe functions are allowed. */
-static void execute(char *const arguments[], const struct passwd *user, pid_t parent, int ready[2], int returns_error) {
+static void execute(char *const arguments[], const char *user, pid_t parent, int ready[2], int returns_error) {
     /* A change of the user clears the parent-death signal, so it must come first. */
     int user_error = user && !become(user) ? errno : 0;
     prctl(PR_SET_PDEATHSIG, SIGKILL);
@@ -134,7 +137,7 @@ static void execute(char *const arguments[], const struct passwd *user, pid_t pa
     _exit(missing ? 127 : 126);
 }
 
-pid_t holdfast_start_command(char *const arguments[], bool shares_group, const struct passwd *user, int *error) {
+pid_t holdfast_start_command(char *const arguments[], bool shares_group, const char *user, int *error) {
     int ready[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ready) != 0) return -1;
     pid_t parent = getpid(), child = fork();

@@ -2,9 +2,9 @@
 #ifndef HOLDFAST_CPROCESS_H
 #define HOLDFAST_CPROCESS_H
 
-#include <pwd.h>
+/* Include no header of the C library. In some incremental builds, Swift would attribute its types to this module instead of Glibc. */
 #include <stdbool.h>
-#include <sys/types.h>
+#include <stddef.h>
 
 /* Added to the number of a signal that the kernel has sent, for example after Ctrl-C. */
 #define HOLDFAST_FROM_KERNEL 0x80
@@ -33,17 +33,17 @@ int holdfast_child_events(void);
 
 /*
  * Starts a program in the caller's process group or in a session of its own, and moves the caller to a new session. The caller must
- * block all signals. If `user` is not null, the program runs as this user, and the caller must have only one thread.
+ * block all signals. If `user` is not null, the program runs as the user of this name, and the caller must have only one thread.
  *
  * The kernel kills the program when the calling thread ends. Like a shell, the child exits with 127 if the program does not exist,
  * and with 126 if it cannot be executed. Returns the process id, or -1 and errno.
  *
  * If `error` is not null, waits until the program runs. If it cannot be executed, stores the errno there instead of printing a message.
  */
-pid_t holdfast_start_command(char *const arguments[], bool shares_group, const struct passwd *user, int *error);
+int holdfast_start_command(char *const arguments[], bool shares_group, const char *user, int *error);
 
 /* Calls fork. The caller must have only one thread. */
-pid_t holdfast_fork(void);
+int holdfast_fork(void);
 
 /* Returns the name of a standard signal without "SIG", or null. */
 const char *holdfast_signal_name(int number);
@@ -54,16 +54,16 @@ int holdfast_realtime_signal(int offset);
 /* What the kernel attaches to a message on a Unix socket. */
 typedef struct {
     /* The sender, if the socket has the option SO_PASSCRED. */
-    pid_t process;
-    uid_t user;
+    int process;
+    unsigned user;
     /* The first two descriptors that were passed, or -1. The caller must close them. */
     int descriptors[2];
 } holdfast_attachments;
 
 /* Sends a message with two descriptors. Returns the result of sendmsg. */
-ssize_t holdfast_send_message(int socket, const void *bytes, size_t count, int first, int second);
+long holdfast_send_message(int socket, const void *bytes, size_t count, int first, int second);
 
 /* Receives a message without blocking. Returns its whole size, which can exceed `capacity`, or -1 and errno. */
-ssize_t holdfast_receive_message(int socket, void *bytes, size_t capacity, holdfast_attachments *attachments);
+long holdfast_receive_message(int socket, void *bytes, size_t capacity, holdfast_attachments *attachments);
 
 #endif
