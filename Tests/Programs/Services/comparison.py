@@ -68,6 +68,8 @@ def observe(row, supervisor):
         wait(f"{name} is ready without a message", program.is_ready)
     (folder / "go").touch()
     wait(f"{name} proceeds", (lambda: row.ends_with in text("events")) if row.ends_with else program.is_ready)
+    # A stop request would be a second signal for a program that is still handling the watchdog's signal.
+    if row.ends_with == "child": wait(f"{name} ends", (folder / "ended").exists)
     if row.ends_with == "exit" and issubclass(supervisor, Worker): wait(f"{name} fails", lambda: program.why().get("last-error"))
     result = "clean" if program.stop() else "failed"
     wait(f"no process of {name} is left", lambda: not run("pgrep", "--full", f"{folder} "))

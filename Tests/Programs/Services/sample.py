@@ -10,7 +10,7 @@ if (folder / "events").exists(): signal.pause()  # Ignore restarts.
 events = open(folder / "events", "a", buffering=1)
 
 
-def note(text): print(text, file=events)
+def note(text): events.write(f"{text}\n")
 def notify(text): socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM).sendto(text.encode(), os.environ["NOTIFY_SOCKET"])
 def record(name): note(f"{name} {SIGNALS[signal.sigwait(SIGNALS)]}")
 def ready(): notify("READY=1")
@@ -36,3 +36,4 @@ exec(sys.argv[2])
 record("first")
 exec(sys.argv[3])
 if signal.sigpending() & SIGNALS.keys(): record("first again")
+(folder / "ended").touch()
