@@ -3,6 +3,7 @@ internal import Dispatch
 import Glibc
 public import Logging
 import Synchronization
+import Utilities
 
 /// Writes log lines to the systemd journal, with their metadata as fields, or to standard error as text.
 ///
@@ -118,6 +119,11 @@ public final class LogSink: Sendable {
 
     /// Returns whether the line was written.
     private func writeNow(_ line: LogLine) -> Bool {
+        var line = line
+        line.message = KnownSecrets.hide(in: line.message)
+        for (key, value) in line.metadata where !["event", "manifold"].contains(key) {
+            line.metadata[key] = KnownSecrets.hide(in: value)
+        }
         if self.destination == .journal {
             var line = line
             self.prepareForJournal(&line)

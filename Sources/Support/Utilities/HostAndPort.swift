@@ -35,3 +35,8 @@ package struct HostAndPort: Sendable, Hashable, CustomStringConvertible {
         self.host.contains(":") ? "[\(self.host)]:\(self.port)" : "\(self.host):\(self.port)"
     }
 }
+
+extension HostAndPort: Codable {
+    package init(from decoder: any Decoder) throws { try self.init(String(from: decoder)) }
+    package func encode(to encoder: any Encoder) throws { try self.description.encode(to: encoder) }
+}

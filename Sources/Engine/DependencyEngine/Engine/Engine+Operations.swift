@@ -139,19 +139,6 @@ extension Engine {
         }
     }
 
-    /// Restarts manifolds because their settings have changed, even those that an error has parked, and returns their paths. Ignores those
-    /// that were started again since `generation`.
-    package func settingsChanged(for workers: [(name: String, generation: Int)]) -> [String] {
-        workers.compactMap { name, generation in
-            guard self.machine.state == .running, let id = self.machine.ids[name],
-                self.machine.nodes[id].manifold != nil,
-                self.machine.nodes[id].generation == generation, self.machine.nodes[id].hold != .parkedOnRequest
-            else { return nil }
-            self.process(.request(self.machine.nodes[id].isRunning ? .settingsChanged : .resume, id))
-            return self.workerLog.pathPrefix + name
-        }
-    }
-
     /// Sets `parkReason` for all manifolds that are installed later, including nested ones.
     package func parkOnInstall(_ reason: @escaping @Sendable (_ path: String, _ origin: String?) -> String?) {
         self.parkReason = reason
@@ -244,7 +231,7 @@ extension Engine {
     /// ignored. Throws the same errors as the method that takes names.
     public func ready<each I: Input>(_ input: repeat each I, within limit: Duration? = nil) async throws {
         var names: [String] = []
-        for one in repeat each input { names += one.edges.filter { !$0.isGroup }.map(\.name) }
+        for one in repeat each input { names += one.edges.filter { !$0.isGroup && $0.setting == nil }.map(\.name) }
         try await self.ready(names, within: limit)
     }
 

@@ -47,6 +47,10 @@ public actor Engine: Service {
     let ancestors: [(events: EventBroadcast, pathPrefix: String)]
     /// The engines that workers of this one run.
     var nested: [ManifoldID: Engine] = [:]
+    /// The manifolds that a reload replaces. It ignores those that plugins or workers have installed.
+    var declaredNames: [String] = []
+    /// For a nested engine, the inputs from which its graph was declared.
+    var outerValues: InputValues?
     /// Nested engines that have ended with abandoned workers.
     var endedNested: [(name: String, engine: Engine)] = []
     /// Returns why a quarantinable manifold with this path and origin must be installed as parked. Must not block.

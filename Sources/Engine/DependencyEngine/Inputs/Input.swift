@@ -43,6 +43,13 @@ public struct InputEdge: Sendable {
     public let isLive: Bool
     /// Whether `name` is the name of a `ResourceGroup`. If so, the manifold depends on all members of the group.
     public let isGroup: Bool
+    /// If this is set, the input is a fixed value and depends on no manifold.
+    private(set) var setting: DeclaredSetting?
+
+    package init(setting: some Sendable) {
+        self.init(name: "", kind: .optional, valueType: Void.self)
+        self.setting = DeclaredSetting(setting)
+    }
 
     package init(
         name: String,
@@ -146,10 +153,4 @@ extension Output {
 extension InputValues {
     /// The manifold that starts.
     package var manifold: Manifold { self.worker.manifold.value }
-
-    /// Identifies the start for which these values are used.
-    package var start: (engine: Engine, name: String, path: String, generation: Int) {
-        let log = self.worker.log
-        return (self.engine, log.manifold, log.path, log.generation)
-    }
 }

@@ -21,7 +21,7 @@ extension EngineMachine {
         if failure.isError, readySince != nil { self.stopFailed(id, message) }
         switch failure.kind {
         case .parked:
-            let error = failure.cause.map { "\($0)" }
+            let error = failure.cause.map { KnownSecrets.hide(in: "\($0)") }
             self.setHold(id, .parkedByVerdict(message))
             if let error { self.nodes[id].failures.lastError = error }
             self.report(.parked, id, reason: message, error: error)

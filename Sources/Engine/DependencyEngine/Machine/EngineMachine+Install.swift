@@ -36,6 +36,15 @@ extension EngineMachine {
         for id in settling where self.nodes[id].settleTimer != nil { self.startIfPossible(id) }
     }
 
+    /// Sets the declaration for the next start, without stopping the worker. Its inputs and groups must be those of the old one.
+    mutating func redeclare(_ id: ManifoldID, as manifold: Manifold) {
+        if self.nodes[id].isBeingRemoved {
+            self.pendingReplacements[id] = SharedManifold(manifold)
+        } else {
+            self.nodes[id].manifold = SharedManifold(manifold)
+        }
+    }
+
     private func identifyInstalled(_ names: [String]) throws(InstallError) -> [ManifoldID] {
         var seen: Set<ManifoldID> = []
         var installed: [ManifoldID] = []

@@ -76,6 +76,8 @@ extension EngineMachine {
         case (.stopping(_, let stop), .timeout) where stop.progress != .cancelled: self.cancelSlowStop(id)
 
         // To `down`
+        case (_, .worker(.failed(let failure))) where failure.isNormalInShutdown && self.state != .running:
+            self.transition(id, on: .worker(.ended))
         case (.running, .worker(.ended)): self.endedByItself(id, nil)
         case (.running, .worker(.failed(let failure))): self.endedByItself(id, failure)
         case (.stopping(_, let stop), .worker(.ended)): self.endedAfterStop(id, stop, nil)

@@ -1,3 +1,5 @@
+import Utilities
+
 /// A message to the engine from a worker, a timer or a caller. `EngineMachine` decides how the engine reacts to it.
 package enum EngineMessage: Sendable {
     case run
@@ -73,6 +75,9 @@ package struct MachineFailure: Sendable {
     /// The original error. If it is fatal for the engine, `EngineError.fatal` contains it.
     var cause: (any Error)?
 
+    /// See `ShutdownAwareError`.
+    var isNormalInShutdown = false
+
     /// False if the worker has only asked for something, for example a restart.
     var isError: Bool { [.failed, .fatal].contains(self.kind) || self.kind == .parked && self.cause != nil }
 
@@ -82,6 +87,11 @@ package struct MachineFailure: Sendable {
         self.message = message
         self.retryAfter = retryAfter
     }
+}
+
+/// An error that may count as a clean stop once the engine is shutting down.
+package protocol ShutdownAwareError: Error {
+    var isNormalInShutdown: Bool { get }
 }
 
 extension MachineFailure {
@@ -102,6 +112,8 @@ extension MachineFailure {
             cause = error
         }
         self.cause = cause
+        self.message = KnownSecrets.hide(in: self.message)
+        self.isNormalInShutdown = (error as? any ShutdownAwareError)?.isNormalInShutdown == true
     }
 }
 

@@ -177,10 +177,10 @@ extension Manifold {
         line: UInt = #line
     ) -> Manifold {
         var manifold = Manifold(
-            name: resource.name,
+            resource,
             site: "\(fileID):\(line)",
             edges: Self.edges(repeat each input),
-            outputType: Result.self,
+            isProbed: false,
             start: { values in
                 let received = (repeat try (each input).received(from: values))
                 let worker = JobWorker { try await work(repeat each received) }
@@ -207,7 +207,9 @@ extension Manifold {
 
     static func constant<Value: Sendable>(_ resource: Resource<Value>, _ value: Value, site: String) -> Manifold {
         let wrap = Self.wrapper(ready: nil, provides: { (worker: ValueWorker<Value>) in worker.value })
-        return Manifold(resource, site: site, edges: [], isProbed: false) { _ in wrap(ValueWorker(value: value)) }
+        var edges: [InputEdge] = []
+        if Graph.isBeingDeclared, value is any Equatable { edges = [InputEdge(setting: value)] }
+        return Manifold(resource, site: site, edges: edges, isProbed: false) { _ in wrap(ValueWorker(value: value)) }
     }
 
     package init<Provided: Sendable>(
@@ -217,14 +219,16 @@ extension Manifold {
         isProbed: Bool,
         start: @escaping @Sendable @concurrent (InputValues) async throws -> StartedWorker
     ) {
+        let settings = edges.compactMap(\.setting)
         self.init(
             name: resource.name,
             site: site,
-            edges: edges,
+            edges: settings.isEmpty ? edges : edges.filter { $0.setting == nil },
             outputType: Provided.self,
             start: start,
             readiness: isProbed ? .probed() : .started,
-            hasProbe: isProbed
+            hasProbe: isProbed,
+            settings: settings
         )
     }
 

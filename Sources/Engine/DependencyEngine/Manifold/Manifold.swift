@@ -55,8 +55,10 @@ public struct Manifold: Sendable {
     package var releasesInputs = false
     /// Whether the manifold was declared with `ready:`.
     var hasProbe = false
-    /// Whether the worker is an engine; see `nested`.
-    package var isNested = false
+    /// Set if the worker is an engine; see `nested`.
+    var nesting: Nesting?
+    /// The values of the inputs that are settings. A reload restarts the worker if they differ.
+    var settings: [DeclaredSetting] = []
     package var liveness: Liveness?
     /// Whether the manifold was declared with `quarantinable()`.
     package var isQuarantinable = false
@@ -161,6 +163,8 @@ package struct GroupEdge: Sendable {
 }
 
 extension Manifold {
+    var isNested: Bool { self.nesting != nil }
+
     /// The groups whose members the manifold needs.
     package var neededGroups: [GroupEdge] {
         self.edges.filter(\.isGroup).map { GroupEdge(group: $0.name, valueType: $0.valueType, site: self.site) }

@@ -31,7 +31,7 @@ extension Manifold {
     ///   - configuration: The configuration of the inner engine.
     ///   - fileID: The file of the declaration, which error messages show. Do not pass this argument.
     ///   - line: The line of the declaration, which error messages show. Do not pass this argument.
-    ///   - graph: Creates the inner manifolds. This closure is called at each start of the manifold.
+    ///   - graph: Creates the inner manifolds. This closure is called at each start of the manifold, and when an agent checks or reloads its graph.
     public static func nested<each I: PassedInput>(
         _ resource: Resource<Engine>,
         passing input: repeat each I,
@@ -44,6 +44,15 @@ extension Manifold {
         let site = "\(fileID):\(line)"
         var edges: [InputEdge] = []
         for one in repeat each input { edges.append(contentsOf: one.passedEdges) }
+        let nesting = Nesting(awaited: names, configuration: configuration) { values in
+            func required() throws -> InputValues {
+                guard let values else { throw InputError.notAvailable(resource.name) }
+                return values
+            }
+            return try Graph.$isBeingDeclared.withValue(true) {
+                try graph(repeat try (each input).passed(from: required()))
+            }
+        }
         var manifold = Manifold(
             name: resource.name,
             site: site,
@@ -52,9 +61,9 @@ extension Manifold {
             start: { values in
                 var passed: [Manifold] = []
                 for one in repeat each input { passed.append(try one.manifold(from: values, site: site)) }
-                let inner = try graph(repeat try (each input).passed(from: values))
+                let inner = try nesting.graph(values)
                 let engine = await values.engine.makeNested(configuration, for: values.worker)
-                try await engine.install(passed + inner.manifolds)
+                try await engine.install(inner, with: passed, from: values)
                 return StartedWorker(
                     worker: NestedEngine(engine: engine, names: names),
                     output: { TypedOutput(engine) }
@@ -62,7 +71,7 @@ extension Manifold {
             }
         )
         manifold.readiness = .signalled
-        manifold.isNested = true
+        manifold.nesting = nesting
         // The inner engine limits the stop of each of its workers.
         manifold.deadlines.graceful = .longestDelay
         return manifold
@@ -90,6 +99,25 @@ extension Manifold {
             line: line,
             graph: graph
         )
+    }
+}
+
+/// The arguments of `Manifold.nested` that a reload compares.
+final class Nesting: Sendable {
+    let awaited: Set<String>
+    /// The configuration without its seed, which is random by default.
+    let configuration: EngineConfiguration
+    /// Without values, this throws unless the manifold has no inputs.
+    let graph: @Sendable (InputValues?) throws -> Graph
+
+    init(
+        awaited: [String],
+        configuration: EngineConfiguration,
+        graph: @escaping @Sendable (InputValues?) throws -> Graph
+    ) {
+        var configuration = configuration
+        configuration.seed = 0
+        (self.awaited, self.configuration, self.graph) = (Set(awaited), configuration, graph)
     }
 }
 
@@ -169,6 +197,11 @@ extension Engine {
         inner.assumeIsolated { [parkReason] in $0.parkReason = parkReason }
         if self.slots[worker.id].handle === worker { self.nested[worker.id] = inner }
         return inner
+    }
+
+    fileprivate func install(_ graph: Graph, with passed: [Manifold], from values: InputValues) throws(InstallError) {
+        try self.install(passed + graph.manifolds)
+        (self.declaredNames, self.outerValues) = (graph.names, values)
     }
 
     /// The running inner engines, by the names of their manifolds.

@@ -155,7 +155,7 @@ extension Engine {
                     Task.detached(name: name, executorPreference: handle) {
                         let details = await withLogger(handle.log.makeLogger()) { _ in await report() }
                         handle.endReport()
-                        continuation.yield((name, details))
+                        continuation.yield((name, details.mapValues(KnownSecrets.hide)))
                     }
                 )
             }

@@ -130,6 +130,8 @@ final class WorkerHandle: TaskExecutor {
             case .ready(let output):
                 if self.readiness.isSignalled { self.sendUnlessEnded(.ready(output: output ?? started.output())) }
             case .started: self.reportStart(started)
+            case .waits(let what, let isActiveElsewhere):
+                self.sendUnlessEnded(.waits(for: KnownSecrets.hide(in: what), isActiveElsewhere: isActiveElsewhere))
             case .heartbeatLimit(let limit):
                 self.tasks.state.withLock { $0.heartbeatLimit = limit }
                 self.cancelProbe()
@@ -236,7 +238,7 @@ extension WorkerHandle {
             } catch {
                 if Task.isCancelled { return }
                 // If the same error is repeated, report it only once.
-                let text = "\(error)"
+                let text = KnownSecrets.hide(in: "\(error)")
                 if text != lastText { self.sendUnlessEnded(.waits(for: text)) }
                 lastText = text
             }
