@@ -79,14 +79,14 @@ struct GuardStarter {
             close(exchange(&self.requests, with: -1))
             return
         }
-        let (socket, output) = attachments.descriptors
-        defer { close(output) }
+        let (socket, output, errors) = attachments.descriptors
+        defer { for stream in [output, errors] { close(stream) } }
         let workerGuard = try? JSONDecoder().decode(WorkerGuard.self, from: Data(request))
         // The kernel drops the descriptors of a message if the receiver has too many.
         errno = EMFILE
-        switch output < 0 ? -1 : holdfast_fork() {
+        switch errors < 0 ? -1 : holdfast_fork() {
         case 0:
-            workerGuard?.run(socket: socket, output: output)
+            workerGuard?.run(socket: socket, output: output, errors: errors)
             _exit(0)
         case -1:
             let error = ProgramError("cannot start the process \(WorkerGuard.name)", errno)
@@ -133,8 +133,8 @@ struct StarterConnection {
     /// The starters that have not been reaped.
     private var processes: [pid_t] = []
 
-    /// Asks the starter to fork a guard, which receives copies of the two descriptors.
-    static func start(_ workerGuard: WorkerGuard, socket: Int32, output: Int32) async throws {
+    /// Asks the starter to fork a guard, which receives copies of the descriptors.
+    static func start(_ workerGuard: WorkerGuard, socket: Int32, output: Int32, errors: Int32) async throws {
         let request = Array(try JSONEncoder().encode(workerGuard))
         guard request.count <= GuardStarter.largestRequest else {
             throw ProgramError(
@@ -144,14 +144,16 @@ struct StarterConnection {
         }
         try await withCheckedThrowingContinuation { continuation in
             self.queue.async {
-                continuation.resume(with: Result { try self.shared.withLock { try $0.send(request, socket, output) } })
+                continuation.resume(
+                    with: Result { try self.shared.withLock { try $0.send(request, socket, output, errors) } }
+                )
             }
         }
     }
 
-    private mutating func send(_ request: [UInt8], _ socket: Int32, _ output: Int32) throws {
+    private mutating func send(_ request: [UInt8], _ socket: Int32, _ output: Int32, _ errors: Int32) throws {
         func send(to starter: Int32) -> Bool {
-            holdfast_send_message(starter, request, request.count, socket, output) > 0
+            holdfast_send_message(starter, request, request.count, socket, output, errors) > 0
         }
         var failure: ProgramError { ProgramError("cannot start the process \(HOLDFAST_GUARD_STARTER)", errno) }
         self.processes.removeAll { waitpid($0, nil, WNOHANG) != 0 }

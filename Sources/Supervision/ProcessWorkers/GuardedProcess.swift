@@ -50,14 +50,17 @@ final class GuardedProcess: Sendable {
     private let log: ProgramLog
     /// Ends when the last process has ended and its output is logged. This task is never cancelled.
     private let supervision: Task<Void, Never>
+    /// Returns the standard output, or nil if it exceeds its limit.
+    private let capture: Task<[UInt8]?, Never>?
 
-    /// Starts a program, and waits until it runs.
+    /// Starts a program, and waits until it runs. With an `outputLimit`, its standard output is stored instead of logged.
     init(
         _ program: Program,
         permit: (any Permit)?,
         stopTime: Duration,
         usesNotifications: Bool = false,
-        logLevel: Logger.Level = .info
+        logLevel: Logger.Level = .info,
+        outputLimit: Int? = nil
     ) async throws {
         try Task.checkCancellation()
         try program.checkBeforeStart()
@@ -74,14 +77,18 @@ final class GuardedProcess: Sendable {
             deadlines: permit?.deadlines,
             usesNotifications: usesNotifications
         )
-        let (requests, reports, output) = try await Self.start(
+        let (requests, reports, output, captured) = try await Self.start(
             WorkerGuard(
                 launch: launch,
                 executable: program.executable,
                 directory: program.directory,
                 user: program.user
-            )
+            ),
+            capturesOutput: outputLimit != nil
         )
+        self.capture = captured.map { reader in
+            Task(executorPreference: Engine.threads) { await reader.bytes(upTo: outputLimit ?? 0) }
+        }
         let (state, setter) = Watched.make(State())
         (self.state, self.executable, self.permit, self.requests, self.log) = (
             state, program.executable, permit, requests, log
@@ -105,6 +112,7 @@ final class GuardedProcess: Sendable {
             }
             // The program may have passed its output to another process.
             output.closeSoon()
+            captured?.closeSoon()
             await logging
         }
         guard await state.changes().first(where: { $0.id != nil || $0.outcome != nil })?.id == nil else { return }
@@ -114,18 +122,26 @@ final class GuardedProcess: Sendable {
 
     deinit { close(self.requests.descriptor) }
 
-    private static func start(_ workerGuard: WorkerGuard) async throws -> (
-        requests: MessageSocket, reports: LineReader, output: LineReader
+    private static func start(_ workerGuard: WorkerGuard, capturesOutput: Bool) async throws -> (
+        requests: MessageSocket, reports: LineReader, logged: LineReader, captured: LineReader?
     ) {
-        var pipe: [Int32] = [0, 0]
-        guard holdfast_pipe(&pipe) == 0 else { throw ProgramError("cannot create a pipe", errno) }
-        defer { for end in pipe { close(end) } }
+        var (logged, captured): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
+        defer { for end in logged + captured where end >= 0 { close(end) } }
+        guard holdfast_pipe(&logged) == 0, !capturesOutput || holdfast_pipe(&captured) == 0 else {
+            throw ProgramError("cannot create a pipe", errno)
+        }
         guard let (own, other) = socketPair() else { throw ProgramError("cannot create a socket", errno) }
         defer { close(other) }
         do {
-            let (reports, output) = (try await LineReader(copyOf: own), try await LineReader(copyOf: pipe[0]))
-            try await StarterConnection.start(workerGuard, socket: other, output: pipe[1])
-            return (MessageSocket(own), reports, output)
+            let (reports, output) = (try await LineReader(copyOf: own), try await LineReader(copyOf: logged[0]))
+            let capture = capturesOutput ? try await LineReader(copyOf: captured[0]) : nil
+            try await StarterConnection.start(
+                workerGuard,
+                socket: other,
+                output: (capturesOutput ? captured : logged)[1],
+                errors: logged[1]
+            )
+            return (MessageSocket(own), reports, output, capture)
         } catch {
             close(own)
             throw error
@@ -143,6 +159,14 @@ final class GuardedProcess: Sendable {
         return termination.exitStatus
     }
 
+    /// Waits for the end of the stored output. If that exceeds its limit, kills the program and returns nil.
+    func output() async -> [UInt8]? {
+        guard let capture = self.capture else { return [] }
+        let bytes = await capture.value
+        if bytes == nil { self.kill() }
+        return bytes
+    }
+
     /// Sends the program's stop signal, and kills all its processes after the stop time.
     func requestStop() { self.requests.send(StopRules.Event.stop) }
 
@@ -151,7 +175,7 @@ final class GuardedProcess: Sendable {
 
     func error(_ status: Int32) -> ProgramError {
         let signal = (129..<160).contains(status) ? " (\(String(cString: strsignal(status - 128))))" : ""
-        let output = self.log.lastLine.map { "; its last output: \($0.prefix(300))" } ?? ""
+        let output = self.log.lastLine.map { "; its last output: \(KnownSecrets.hide(in: $0).prefix(300))" } ?? ""
         return ProgramError(
             status: status,
             description: "\(self.executable) ended with status \(status)\(signal)\(output)"

@@ -37,6 +37,18 @@ struct LineReader: Sendable {
         if !line.isEmpty { body(line) }
     }
 
+    /// Returns the whole input, or nil as soon as it has more than `limit` bytes.
+    func bytes(upTo limit: Int) async -> [UInt8]? {
+        var bytes: [UInt8] = []
+        try? await self.input.executeThenClose { buffers, _ in
+            for try await buffer in buffers {
+                bytes += buffer.readableBytesView
+                if bytes.count > limit { return }
+            }
+        }
+        return bytes.count > limit ? nil : bytes
+    }
+
     /// Ends the input after a second, even if it still has a writer.
     func closeSoon() {
         let channel = self.input.channel

@@ -1,7 +1,7 @@
 public import DependencyEngine
 
 extension Manifold {
-    /// Declares a manifold that runs an external program, and logs its output. Others can need it as a `Resource<Void>`.
+    /// Declares a manifold that runs an external program, and logs its output.
     ///
     /// The program must stay in the foreground. If it ends by itself, the manifold fails with a `ProgramError`. The manifold is ready
     /// when the program has started. With `.readiness(.signalled)`, the program must send
@@ -10,19 +10,46 @@ extension Manifold {
     /// A stop sends `Program.stopSignal`, waits for the time in `stopping(graceful:cancelled:)`, and then kills the program and all
     /// its descendants. They are also killed if the agent is. `docs/agents/programs.md` is the guide.
     public static func process<each I: Input>(
+        _ resource: Resource<Void>,
+        needs input: repeat each I,
+        program: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Program,
+        fileID: StaticString = #fileID,
+        line: UInt = #line
+    ) -> Manifold {
+        Manifold(resource, site: "\(fileID):\(line)", edges: Self.edges(repeat each input), isProbed: false) { values in
+            try await Self.start(program(repeat (each input).received(from: values)), as: values.manifold) {}
+        }
+    }
+
+    /// Declares a manifold that runs an external program, and is ready when the probe `ready` returns without an error.
+    public static func process<each I: Input>(
+        _ resource: Resource<Void>,
+        needs input: repeat each I,
+        program: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Program,
+        ready: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Void,
+        fileID: StaticString = #fileID,
+        line: UInt = #line
+    ) -> Manifold {
+        Manifold(resource, site: "\(fileID):\(line)", edges: Self.edges(repeat each input), isProbed: true) { values in
+            let received = (repeat try (each input).received(from: values))
+            return try await Self.start(program(repeat each received), as: values.manifold) {
+                try await ready(repeat each received)
+            }
+        }
+    }
+
+    /// Declares a manifold called `name` that runs an external program. Others can need it as a `Resource<Void>`.
+    public static func process<each I: Input>(
         _ name: String,
         needs input: repeat each I,
         program: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Program,
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
-        Manifold(Resource<Void>(name), site: "\(fileID):\(line)", edges: Self.edges(repeat each input), isProbed: false)
-        { values in
-            try await Self.start(program(repeat (each input).received(from: values)), as: values.manifold) {}
-        }
+        .process(Resource<Void>(name), needs: repeat each input, program: program, fileID: fileID, line: line)
     }
 
-    /// Declares a manifold that runs an external program, and is ready when the probe `ready` returns without an error.
+    /// Declares a manifold called `name` that runs an external program, and is ready when the probe `ready` succeeds.
     public static func process<each I: Input>(
         _ name: String,
         needs input: repeat each I,
@@ -31,13 +58,14 @@ extension Manifold {
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
-        Manifold(Resource<Void>(name), site: "\(fileID):\(line)", edges: Self.edges(repeat each input), isProbed: true)
-        { values in
-            let received = (repeat try (each input).received(from: values))
-            return try await Self.start(program(repeat each received), as: values.manifold) {
-                try await ready(repeat each received)
-            }
-        }
+        .process(
+            Resource<Void>(name),
+            needs: repeat each input,
+            program: program,
+            ready: ready,
+            fileID: fileID,
+            line: line
+        )
     }
 
     private static func start(

@@ -16,11 +16,13 @@ package protocol Permit: Sendable {
 
 extension Permit {
     /// Runs `body`, which must not return before the program's last process has ended, and then releases the permit.
-    func use(_ body: () async throws -> Void) async throws {
-        do { try await body() } catch {
+    func use<Value>(_ body: () async throws -> Value) async throws -> Value {
+        let value: Value
+        do { value = try await body() } catch {
             await self.release()
             throw error
         }
         await self.release()
+        return value
     }
 }

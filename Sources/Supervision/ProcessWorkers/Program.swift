@@ -73,28 +73,54 @@ public struct Program: Sendable {
     /// Throws a `ProgramError` unless the exit status is 0. If the task is cancelled, sends the stop signal, kills all processes after
     /// `stopTime`, and then throws `CancellationError`.
     public func run(logLevel: Logger.Level = .info, stopTime: Duration = .seconds(3)) async throws {
-        guard
-            let permit = try await self.acquirePermit?({ [logger = Logger.current] what, _ in
-                logger.info("waiting for \(what)")
-            }
-            )
-        else {
-            return try await self.run(permit: nil, logLevel: logLevel, stopTime: stopTime)
-        }
-        try await permit.use { try await self.run(permit: permit, logLevel: logLevel, stopTime: stopTime) }
+        _ = try await self.run(logLevel: logLevel, stopTime: stopTime, outputLimit: nil)
     }
 
-    private func run(permit: (any Permit)?, logLevel: Logger.Level, stopTime: Duration) async throws {
-        let process = try await GuardedProcess(self, permit: permit, stopTime: stopTime, logLevel: logLevel)
-        let status = try await withTaskCancellationHandler {
-            try await process.status()
+    /// Runs the program until it ends, and returns its standard output as UTF-8 text. Logs only its standard error.
+    ///
+    /// If the output has more than `outputLimit` bytes, kills the program and throws a `ProgramError`. The other errors are those
+    /// of `run(logLevel:stopTime:)`.
+    public func run(outputLimit: Int, logLevel: Logger.Level = .info, stopTime: Duration = .seconds(3)) async throws
+        -> String
+    {
+        String(
+            decoding: try await self.run(logLevel: logLevel, stopTime: stopTime, outputLimit: outputLimit),
+            as: UTF8.self
+        )
+    }
+
+    private func run(logLevel: Logger.Level, stopTime: Duration, outputLimit: Int?) async throws -> [UInt8] {
+        let permit = try await self.acquirePermit? { [logger = Logger.current] what, _ in
+            logger.info("waiting for \(what)")
+        }
+        func run() async throws -> [UInt8] {
+            let process = try await GuardedProcess(
+                self,
+                permit: permit,
+                stopTime: stopTime,
+                logLevel: logLevel,
+                outputLimit: outputLimit
+            )
+            return try await self.output(of: process, permit: permit)
+        }
+        guard let permit else { return try await run() }
+        return try await permit.use(run)
+    }
+
+    private func output(of process: GuardedProcess, permit: (any Permit)?) async throws -> [UInt8] {
+        let (output, status) = try await withTaskCancellationHandler {
+            (await process.output(), try await process.status())
         } onCancel: {
             process.requestStop()
         }
         if let permit, process.state.current.isLate {
             throw ProgramError(description: "\(self.executable) was stopped, because \(permit.endReason)")
         }
+        guard let output else {
+            throw ProgramError(description: "\(self.executable) wrote too much output: raise outputLimit")
+        }
         if status != 0 { throw process.error(status) }
+        return output
     }
 }
 
@@ -106,6 +132,9 @@ public struct ProgramError: Error, Hashable, CustomStringConvertible {
     public var description: String
 }
 
-extension ProgramError {
+extension ProgramError: ShutdownAwareError {
+    /// Some platforms send SIGTERM to all processes at once, so a program can end before the engine asks it to.
+    package var isNormalInShutdown: Bool { self.status == 0 || self.status == 128 + SIGTERM }
+
     init(_ problem: String, _ code: Int32) { self.init(description: "\(problem): \(String(cString: strerror(code)))") }
 }

@@ -23,12 +23,13 @@ struct WorkerGuard: Codable {
     var fileLimit = holdfast_initial_file_limit()
 
     /// Runs the program in a process that `GuardStarter` has forked. Returns when its last process has ended.
-    func run(socket: Int32, output: Int32) {
+    func run(socket: Int32, output: Int32, errors: Int32) {
         let starter = getppid()
         holdfast_become_guard(Self.name)
         holdfast_set_name(Self.name)
         holdfast_adopt_orphans()
-        for stream in [STDOUT_FILENO, STDERR_FILENO] { dup2(output, stream) }
+        dup2(output, STDOUT_FILENO)
+        dup2(errors, STDERR_FILENO)
         let agent = MessageSocket(GuardStarter.closeAll(except: socket))
         let user: String?
         do { user = try self.prepareEnvironment() } catch {
@@ -68,8 +69,8 @@ struct WorkerGuard: Codable {
         getrlimit(Int32(RLIMIT_NOFILE.rawValue), &files)
         files.rlim_cur = min(self.fileLimit, files.rlim_max)
         setrlimit(Int32(RLIMIT_NOFILE.rawValue), &files)
-        // Let the program open /dev/stderr after it has changed its user.
-        fchmod(STDERR_FILENO, 0o666)
+        // Let the program open /dev/stdout and /dev/stderr after it has changed its user.
+        for stream in [STDOUT_FILENO, STDERR_FILENO] { fchmod(stream, 0o666) }
 
         guard let name = self.user else { return nil }
         guard let user = getpwnam(name) else {

@@ -44,7 +44,7 @@ package struct JSONError: Error, Hashable, Sendable, CustomStringConvertible {
 }
 
 extension JSONError.Reason {
-    fileprivate var sentence: String {
+    package var sentence: String {
         switch self {
         case .unexpectedEnd: "the text ends too early"
         case .unexpectedByte(let byte, let expected): "found \(Self.name(byte)), expected \(expected)"

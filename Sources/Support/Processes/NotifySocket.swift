@@ -77,7 +77,9 @@ package struct NotifySocket {
         var (bytes, sender) = ([UInt8](repeating: 0, count: Self.largestMessage), holdfast_attachments())
         let count = holdfast_receive_message(self.descriptor, &bytes, Self.largestMessage, &sender)
         // `systemd-notify` waits until the descriptor of its barrier is closed.
-        for descriptor in [sender.descriptors.0, sender.descriptors.1] where descriptor >= 0 { close(descriptor) }
+        for descriptor in [sender.descriptors.0, sender.descriptors.1, sender.descriptors.2] where descriptor >= 0 {
+            close(descriptor)
+        }
         guard (1...Self.largestMessage).contains(count), sender.process == firstProcess || Self.belongsToProgram(sender)
         else { return nil }
         return String(decoding: bytes[..<count].prefix { $0 != 0 }, as: UTF8.self)

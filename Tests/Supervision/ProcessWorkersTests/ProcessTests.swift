@@ -33,6 +33,16 @@ import Utilities
         return try #require(self.lines.compactMap { pid_t($0) }.first)
     }
 
+    @Test("a program returns its standard output up to a limit, and is killed if it writes more")
+    func output() async throws {
+        let script = "echo a; echo; echo log >&2; printf b"
+        #expect(try await Program("sh", ["-c", script]).run(outputLimit: 4) == "a\n\nb")
+        let error = await #expect(throws: ProgramError.self) {
+            try await Program("sh", ["-c", "\(script); sleep 999"]).run(outputLimit: 3)
+        }
+        #expect(error?.description.contains("raise outputLimit") == true)
+    }
+
     @Test("a program gets its arguments and environment from its inputs, and its end is a failure with its last output")
     func inputs() async throws {
         let word = Resource<String>("word")

@@ -5,8 +5,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-ssize_t holdfast_send_message(int socket, const void *bytes, size_t count, int first, int second) {
-    int descriptors[] = {first, second};
+ssize_t holdfast_send_message(int socket, const void *bytes, size_t count, int first, int second, int third) {
+    int descriptors[] = {first, second, third};
     _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof descriptors)] = {0};
     struct iovec content = {(void *)bytes, count};
     struct msghdr message = {.msg_iov = &content, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof control};
@@ -21,7 +21,7 @@ ssize_t holdfast_receive_message(int socket, void *bytes, size_t capacity, holdf
     _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(struct ucred)) + CMSG_SPACE(sizeof attachments->descriptors)];
     struct iovec content = {bytes, capacity};
     struct msghdr message = {.msg_iov = &content, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof control};
-    *attachments = (holdfast_attachments){.descriptors = {-1, -1}};
+    *attachments = (holdfast_attachments){.descriptors = {-1, -1, -1}};
     ssize_t count = recvmsg(socket, &message, MSG_DONTWAIT | MSG_TRUNC | MSG_CMSG_CLOEXEC);
     if (count < 0) return count;
     for (struct cmsghdr *header = CMSG_FIRSTHDR(&message); header; header = CMSG_NXTHDR(&message, header)) {
@@ -34,7 +34,7 @@ ssize_t holdfast_receive_message(int socket, void *bytes, size_t capacity, holdf
         for (size_t i = 0; header->cmsg_type == SCM_RIGHTS && CMSG_LEN((i + 1) * sizeof(int)) <= header->cmsg_len; i++) {
             int descriptor;
             memcpy(&descriptor, CMSG_DATA(header) + i * sizeof(int), sizeof(int));
-            if (i < 2) attachments->descriptors[i] = descriptor;
+            if (i < 3) attachments->descriptors[i] = descriptor;
             else close(descriptor);
         }
     }

@@ -56,12 +56,12 @@ typedef struct {
     /* The sender, if the socket has the option SO_PASSCRED. */
     int process;
     unsigned user;
-    /* The first two descriptors that were passed, or -1. The caller must close them. */
-    int descriptors[2];
+    /* The first three descriptors that were passed, or -1. The caller must close them. */
+    int descriptors[3];
 } holdfast_attachments;
 
-/* Sends a message with two descriptors. Returns the result of sendmsg. */
-long holdfast_send_message(int socket, const void *bytes, size_t count, int first, int second);
+/* Sends a message with three descriptors. Returns the result of sendmsg. */
+long holdfast_send_message(int socket, const void *bytes, size_t count, int first, int second, int third);
 
 /* Receives a message without blocking. Returns its whole size, which can exceed `capacity`, or -1 and errno. */
 long holdfast_receive_message(int socket, void *bytes, size_t capacity, holdfast_attachments *attachments);
