@@ -49,6 +49,9 @@ let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift
 
 // MARK: Kinds of targets
 
+/// Plugins share the engine of their agent, and recognize its build by the id.
+let forPlugins: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1"])]
+
 /// A target has the name of its folder.
 func name(of path: String) -> String { path.split(separator: "/").suffix(1).joined() }
 
@@ -191,6 +194,7 @@ let package = Package(
         library("Sources/Engine/EnginePlugins", ["CCrash", "DependencyEngine", logging]),
 
         // Supervision: the process around an engine
+        .target(name: "CAgent", path: "Sources/Supervision/CAgent"),
         .target(name: "CWorkerGuard", path: "Sources/Supervision/CWorkerGuard"),
         library(
             "Sources/Supervision/ProcessWorkers",
@@ -204,7 +208,8 @@ let package = Package(
             "Sources/Supervision/EngineAgent",
             [
                 "AgentCommands", "CommandLineSupport", "CProcess", "DependencyEngine", "DependencyEngineTools", "JSON",
-                "CCrash", "EnginePlugins", "Listening", "Processes", "ProcessWorkers", "Prometheus", "Systemd",
+                "CAgent", "CCrash", "EnginePlugins", "Listening", "Processes", "ProcessWorkers", "Prometheus",
+                "Systemd",
                 argumentParser,
                 logging, metrics, nioCore, nioHTTP1, nioPosix, unixSignals,
             ]
@@ -291,8 +296,7 @@ let package = Package(
                 "ClusterIdentity", "CommandLineSupport", "CProcess", "EngineAgent", "DependencyEngine",
                 "DependencyEngineTools", "EnginePlugins", "HoldfastController", argumentParser, lifecycle, logging,
             ],
-            // Plugins share the controller's engine, and know the build they fit by its id.
-            linking: [.unsafeFlags(["-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1"])]
+            linking: forPlugins
         ),
         executable(
             "Sources/Programs/holdfast",
@@ -358,7 +362,11 @@ let package = Package(
             "Tests/Supervision/ProcessWorkersTests",
             ["DependencyEngine", "DependencyEngineTesting", "Processes", "ProcessWorkers", logging]
         ),
-        executable("Tests/Supervision/shop", ["DependencyEngine", "EngineAgent", logging]),
+        executable(
+            "Tests/Supervision/shop",
+            ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging],
+            linking: forPlugins
+        ),
         tests(
             "Tests/Supervision/EngineAgentTests",
             ["DependencyEngine", "DependencyEngineTesting", "EngineAgent", "Prometheus", nioHTTP1]

@@ -17,7 +17,7 @@ public protocol Agent: SendableMetatype {
     /// The time limits of the engine.
     static var engineConfiguration: EngineConfiguration { get }
 
-    /// Declares the workers. Also called for each reload, which adds the new names and removes the missing ones.
+    /// Declares the workers. Each reload calls this again, and compares the result.
     @GraphBuilder static func graph(_ settings: Setting<Settings>) throws -> Graph
 }
 

@@ -1,6 +1,7 @@
 import AgentCommands
 import ArgumentParser
 import CommandLineSupport
+import CoreMetrics
 import DependencyEngine
 import FoundationEssentials
 import Glibc
@@ -42,7 +43,7 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
             await process.run {
                 try await GraphAgent(
                     self.options,
-                    socket: self.address.socket,
+                    address: self.address,
                     state: self.state ?? Program.serviceDirectory("STATE_DIRECTORY"),
                     in: process
                 )
@@ -60,25 +61,17 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
 
         @OptionGroup var settings: SettingsOption<Program>
 
+        @Flag(help: "Print each effective setting and its source.")
+        var show = false
+
         @concurrent func run() async throws {
-            do {
-                let engine = Engine()
-                try await engine.install(Program.self, settings: Setting.make(self.settings.load().settings).settings)
-                if let directory = self.settings.plugins {
-                    let logger = Logger(label: Program.name, factory: SwiftLogNoOpLogHandler.init)
-                    try await AgentPlugins(directory: directory, engine: engine, faults: nil, logger: logger)
-                        .requireAll()
-                }
-                let report = await engine.report()
-                let required = report.manifolds.flatMap(\.inputs).filter { $0.kind == .required }.map(\.name)
-                // This is only a warning, because a worker can install others later.
-                for name in Set(required + (Program.essentialWorkers ?? [])).sorted()
-                where (try? await engine.why(name).state) ?? .unknown == .unknown {
-                    Terminal.printError("warning: no manifold of the graph provides \(name)")
-                }
-            } catch {
-                Terminal.printError("\(error)")
-                throw ExitCode(EX_CONFIG)
+            try await ConfiguredEngine.check(
+                agent: Program.name,
+                path: self.settings.path,
+                showsValues: self.show,
+                essentialWorkers: Program.essentialWorkers ?? []
+            ) {
+                try await self.settings.makeEngine($0, logger: $1)
             }
         }
     }
@@ -107,7 +100,26 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
 
     var path: String? { self.config ?? ["/etc/\(Program.name).json"].first { access($0, F_OK) == 0 } }
 
-    func load() throws(ConfigurationError) -> SettingsFile<Program.Settings> { try SettingsFile(path: self.path) }
+    func makeEngine(
+        _ settings: LoadedSettings<Program.Settings>,
+        state: String? = nil,
+        logger: Logger,
+        metrics: (any MetricsFactory)? = nil
+    ) async throws -> ConfiguredEngine<Program.Settings> {
+        if let problem = Program.engineConfiguration.problem {
+            throw ConfigurationError("engineConfiguration: \(problem)")
+        }
+        let engine = Engine(configuration: Program.engineConfiguration, logger: logger, metrics: metrics)
+        return try await ConfiguredEngine(
+            engine,
+            settings: settings,
+            stateDirectory: state,
+            pluginDirectory: self.plugins,
+            logger: logger
+        ) {
+            try Program.graph($0)
+        }
+    }
 }
 
 struct RunOptions<Program: Agent>: ParsableArguments, Sendable {
@@ -152,11 +164,22 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         return lstat(Self.privateDirectory, &status) == 0 && status.st_uid == geteuid() && status.st_mode & 0o077 == 0
     }
 
-    static func makeDefaultPath() throws -> String {
+    /// Reserves the socket for this process, and returns its path.
+    func lock() async throws -> String {
+        let path = try self.socket ?? Self.makeDefaultPath()
+        try? FileManager.default.createDirectory(
+            at: URL(filePath: path).deletingLastPathComponent(),
+            withIntermediateDirectories: true
+        )
+        try await ProcessLock.acquire("\(path).lock", for: path)
+        return path
+    }
+
+    private static func makeDefaultPath() throws -> String {
         if let directory = Program.serviceDirectory("RUNTIME_DIRECTORY") { return "\(directory)/engine.socket" }
         mkdir(Self.privateDirectory, 0o700)
         guard Self.hasPrivateDirectory else {
-            throw CommandError("cannot create the private directory \(Self.privateDirectory): use --socket")
+            throw ConfigurationError("cannot create the private directory \(Self.privateDirectory): use --socket")
         }
         return "\(Self.privateDirectory)/engine.socket"
     }

@@ -1,9 +1,9 @@
+import CAgent
 import CProcess
 import DependencyEngine
 import FoundationEssentials
 import Glibc
 public import Logging
-import NIOPosix
 public import Systemd
 import UnixSignals
 import Utilities
@@ -16,6 +16,11 @@ public struct AgentProcess: Sendable {
     public let sink: LogSink
     /// The logger for the engine.
     public let logger: Logger
+    let name: String
+    private let terminal = TerminalWatch()
+
+    /// The variables before the agent has removed its secrets from them.
+    package static let initialEnvironment = ProcessInfo.processInfo.environment
 
     /// Prepares the process, and bootstraps swift-log. Call this only once.
     ///
@@ -25,6 +30,8 @@ public struct AgentProcess: Sendable {
     public init(name: String, messageIDs: [String: String]? = nil) {
         Self.prepareSignals()
         Self.raiseDescriptorLimit()
+        holdfast_flush_each_line()
+        self.name = name
         let ids = messageIDs ?? JournalCatalog(program: name).messageIDs
         let sink = LogSink(
             identifier: name,
@@ -52,6 +59,19 @@ public struct AgentProcess: Sendable {
     /// libdispatch logs with `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
     static func silenceDispatch() { setenv("LIBDISPATCH_LOG", "NO", 0) }
 
+    /// Reads the settings for the start, sets the log level, and removes the secrets from the environment.
+    package func start<Settings>(version: String, path: String?) throws -> LoadedSettings<Settings> {
+        let settings = try LoadedSettings<Settings>(agent: self.name, path: path)
+        for name in settings.secretVariables { unsetenv(name) }
+        self.sink.level = settings.logLevel
+        self.logger.notice(
+            "starting version \(version) with \(path ?? "no file of settings")",
+            metadata: ["event": "agent-started"]
+        )
+        for warning in settings.warnings { self.logger.warning("\(warning)") }
+        return settings
+    }
+
     /// Calls `prepare`, which reads the settings and installs the workers. Then runs the engine, and ends the process after it.
     ///
     /// The exit status is 0 after a clean shutdown, that of an `ExitStatusError` such as `ConfigurationError`, or 1.
@@ -65,12 +85,22 @@ public struct AgentProcess: Sendable {
         }
         let reporter = SystemdReporter(agent: agent, logger: self.logger)
         reporter.start()
-        Task(executorPreference: Engine.threads) { for await _ in reloads { await reporter.reload() } }
+        Task(executorPreference: Engine.threads) {
+            for await _ in reloads {
+                self.terminal.recordSignal()
+                await reporter.reload()
+            }
+        }
+        Task(executorPreference: Engine.threads) {
+            guard try await self.terminal.waitForHangUp() else { return }
+            self.logger.notice("the terminal was closed")
+            agent.control.engine.shutdown()
+        }
         let socket = Task(executorPreference: Engine.threads) {
-            guard let path = await agent.socketPath() else { return }
-            await EngineSocket(path: path, control: agent.control, logger: self.logger).run(
-                on: MultiThreadedEventLoopGroup.singleton
-            )
+            await keepServing("the engine commands", logger: self.logger) {
+                guard let path = try await agent.socketPath() else { return }
+                try await EngineSocket(path: path, control: agent.control, logger: self.logger).serve()
+            }
         }
         await agent.control.engine.runAndExit { error in
             if let error {
@@ -86,7 +116,7 @@ public struct AgentProcess: Sendable {
 
     private func report(_ error: any Error) {
         self.logger.critical("the agent failed: \(error)", metadata: ["event": "agent-failed"])
-        ServiceNotifier().notify(.status("failed: \(error)"))
+        ServiceNotifier().notify(.status(KnownSecrets.hide(in: "failed: \(error)")))
     }
 
     /// Raises the limit of open files as far as allowed. The usual limit of 1,024 is too low, because each client needs one.

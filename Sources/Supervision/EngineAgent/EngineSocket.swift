@@ -21,20 +21,17 @@ struct EngineSocket: Sendable {
     /// The limits for parsing the engine's responses. The default limits are too low for long reports.
     private static let responseLimits = JSONLimits(maximumBytes: 64 << 20, maximumDepth: 256)
 
-    /// Serves the socket until the task is cancelled.
-    func run(on group: any EventLoopGroup) async {
-        await keepServing("the engine socket \(self.path)", logger: self.logger) { try await self.serve(on: group) }
-    }
-
-    private func serve(on group: any EventLoopGroup) async throws {
+    /// Serves the socket until the task is cancelled or its file is deleted.
+    func serve() async throws {
+        let group = MultiThreadedEventLoopGroup.singleton
         var status = stat()
         if lstat(self.path, &status) == 0 {
             guard status.st_mode & S_IFMT == S_IFSOCK else {
-                throw ConfigurationError("another file has this name: use another path")
+                throw ConfigurationError("\(self.path) is not a socket: use another path")
             }
             if let other = try? await ClientBootstrap(group: group).connect(unixDomainSocketPath: self.path).get() {
                 try? await other.close()
-                throw ConfigurationError("another agent uses it: stop that agent first")
+                throw ConfigurationError("another agent uses \(self.path): stop that agent first")
             }
             unlink(self.path)
         }
@@ -46,6 +43,10 @@ struct EngineSocket: Sendable {
                 }
             }
         defer { unlink(self.path) }
+        async let _: Void = {
+            while access(self.path, F_OK) == 0 { try await Task.sleep(for: .seconds(1)) }
+            try await listener.channel.close()
+        }()
         chmod(self.path, 0o600)
         let openConnections = Locked(0)
         try await listener.executeThenClose { connections in
@@ -62,6 +63,7 @@ struct EngineSocket: Sendable {
                         try? await self.serve(connection)
                     }
                 }
+                tasks.cancelAll()
             }
         }
     }

@@ -3,55 +3,43 @@ import DependencyEngine
 import FoundationEssentials
 import Logging
 import Prometheus
-import Systemd
 import Utilities
 
 /// A running `Agent`.
 struct GraphAgent<Program: Agent>: Supervised {
-    let control: EngineControl
+    private let configured: ConfiguredEngine<Program.Settings>
     private let options: RunOptions<Program>
-    private let path: Locked<String?>
-    private let settings: Setting<Program.Settings>
-    /// The names in the latest result of `Agent.graph`.
-    private let names: Locked<Set<String>>
-    private let socket: String?
+    private let address: SocketAddressOption<Program>
     private let process: AgentProcess
-    private let update: @Sendable (Program.Settings) async -> [String]
+
+    var control: EngineControl { self.configured.control }
 
     /// Reads the settings, and installs the workers.
-    init(_ options: RunOptions<Program>, socket: String?, state: String?, in process: AgentProcess) async throws {
-        self.path = Locked(options.settings.path)
-        let file = try options.settings.load()
-        process.sink.level = file.logLevel
-        process.logger.notice(
-            "starting version \(Program.version) with \(options.settings.path ?? "the default settings")",
-            metadata: ["event": "agent-started"]
-        )
-        let metrics = MetricRegistry(prefix: "", helps: AgentProcess.engineMetrics, seriesLimit: 200_000)
-        _ = metrics.add { [process = ProcessMetrics()] in process.families }
-        MetricsSystem.bootstrap(metrics.factory)
-        let engine = Engine(
-            configuration: Program.engineConfiguration,
-            logger: process.logger,
-            metrics: options.listen == nil ? nil : metrics.factory
-        )
-        let (settings, update) = Setting.make(file.settings)
-        var control = EngineControl(engine)
+    init(
+        _ options: RunOptions<Program>,
+        address: SocketAddressOption<Program>,
+        state: String?,
+        in process: AgentProcess
+    ) async throws {
+        (self.options, self.address, self.process) = (options, address, process)
+        // An agent can run without its default socket, for example in a read-only container.
+        do { _ = try await address.lock() } catch is ConfigurationError where address.socket == nil {}
         if let state {
             do { try FileManager.default.createDirectory(atPath: state, withIntermediateDirectories: true) } catch {
                 throw ConfigurationError("cannot create \(state): check --state and the permissions")
             }
-            control.faults = await FaultHistory(directory: state, engine: engine, logger: process.logger)
+            try await ProcessLock.acquire(directory: state)
         }
-        self.settings = settings
-        self.names = Locked(Set(try await engine.install(Program.self, settings: settings).names))
-        if let directory = options.settings.plugins {
-            let plugins = try await AgentPlugins(
-                directory: directory,
-                engine: engine,
-                faults: control.faults,
-                logger: process.logger
-            )
+        let metrics = MetricRegistry(prefix: "", helps: AgentProcess.engineMetrics, seriesLimit: 200_000)
+        _ = metrics.add { [process = ProcessMetrics()] in process.families }
+        MetricsSystem.bootstrap(metrics.factory)
+        self.configured = try await options.settings.makeEngine(
+            process.start(version: Program.version, path: options.settings.path),
+            state: state,
+            logger: process.logger,
+            metrics: options.listen == nil ? nil : metrics.factory
+        )
+        if let plugins = self.control.plugins {
             _ = metrics.add {
                 [
                     FamilyBuilder(prefix: "", statistics: plugins).gauge(
@@ -60,79 +48,35 @@ struct GraphAgent<Program: Agent>: Supervised {
                     ) { $0.rejections.count }
                 ]
             }
-            control.plugins = plugins
         }
-        if let address = options.listen {
-            let pages = MonitorPages(
-                name: Program.name,
-                essentialWorkers: Program.essentialWorkers,
-                engine: engine,
-                metrics: metrics
-            )
-            Task(executorPreference: Engine.threads) {
-                await Monitor(pages: pages, address: address, logger: process.logger).run()
-            }
-        }
-        (self.control, self.options, self.socket, self.process, self.update) = (
-            control, options, socket, process, update
+        guard let address = options.listen else { return }
+        let pages = MonitorPages(
+            name: Program.name,
+            essentialWorkers: Program.essentialWorkers,
+            engine: self.control.engine,
+            metrics: metrics
         )
+        pages.recordEvents()
+        try await Monitor(pages: pages, address: address, logger: process.logger).start()
     }
 
-    func socketPath() -> String? {
-        do { return try self.socket ?? SocketAddressOption<Program>.makeDefaultPath() } catch {
-            self.process.logger.warning("the engine commands are not available: \(error)")
-            return nil
-        }
-    }
+    func socketPath() async throws -> String? { try await self.address.lock() }
 
     func status(_ report: EngineReport) async -> (isReady: Bool, text: String) {
         await self.control.engine.health(report, essential: Program.essentialWorkers)
     }
 
     func reload() async throws -> String {
-        // A file that has disappeared is an error, and not a return to the defaults.
-        let path = self.path.withLock { $0 } ?? self.options.settings.path
-        let file = try SettingsFile<Program.Settings>(path: path)
-        try await Engine().install(Program.self, settings: Setting.make(file.settings).settings)
-        self.path.withLock { $0 = path }
-        self.process.sink.level = file.logLevel
-        let affected = await self.update(file.settings)
-        let (graph, old) = (try Program.graph(self.settings), self.names.withLock { $0 })
-        let (added, removed) = (
-            Graph(graph.manifolds.filter { !old.contains($0.name) }), old.subtracting(graph.names).sorted()
-        )
-        try await self.control.engine.install(added)
-        for name in removed { try? await self.control.engine.uninstall(name) }
-        self.names.withLock { $0 = Set(graph.names) }
-        let changes = [("new settings for", affected), ("added", added.names), ("removed", removed)].filter {
-            !$1.isEmpty
-        }
-        return changes.isEmpty
-            ? "no worker has new settings" : changes.map { "\($0) \($1.abbreviated())" }.joined(separator: "; ")
+        try await self.configured.reload(in: self.process, path: self.options.settings.path)
     }
 }
 
 extension Engine {
-    /// Installs an agent's graph. Every problem is a `ConfigurationError`, because a restart cannot help.
-    @discardableResult
-    func install<Program: Agent>(_: Program.Type, settings: Setting<Program.Settings>) throws(ConfigurationError)
-        -> Graph
-    {
-        if let problem = Program.engineConfiguration.problem {
-            throw ConfigurationError("engineConfiguration: \(problem)")
-        }
-        do {
-            let graph = try Program.graph(settings)
-            try self.install(graph)
-            return graph
-        } catch { throw ConfigurationError("\(error)") }
-    }
-
     /// Whether the essential workers are ready or on standby, and a summary with the first root cause.
     func health(_ report: EngineReport, essential: [String]?) -> (isReady: Bool, text: String) {
         guard report.state == .running else { return (false, "the engine is \(report.state.rawValue)") }
         let installed = report.manifolds.filter { $0.state != .unknown }
-        let ready = Set(installed.filter { $0.state == .ready || $0.state == .finished }.map(\.name))
+        let ready = Set(installed.filter { $0.state == .ready }.map(\.name))
         let standby = report.standbyNames
         let missing =
             (essential

@@ -1,3 +1,4 @@
+import DependencyEngine
 import Listening
 import Logging
 import NIOCore
@@ -7,6 +8,7 @@ import Utilities
 
 /// A read-only HTTP server that answers one request on each connection. It is not a worker, so it also works during a shutdown.
 struct Monitor: Sendable {
+    typealias Listener = NIOAsyncChannel<Connection, Never>
     typealias Connection = NIOAsyncChannel<HTTPServerRequestPart, HTTPServerResponsePart>
 
     private static let maximumConnections = 32
@@ -16,10 +18,22 @@ struct Monitor: Sendable {
     let address: HostAndPort
     let logger: Logger
 
-    func run() async { await keepServing("http://\(self.address)", logger: self.logger) { try await self.serve() } }
+    /// Opens the port, and serves it until the process ends.
+    func start() async throws {
+        let first: Listener
+        do { first = try await self.listen() } catch {
+            throw StartError(
+                description: "cannot listen on \(self.address) (\(error)): use another address for --listen"
+            )
+        }
+        Task(executorPreference: Engine.threads) {
+            try? await self.serve(first)
+            await keepServing("http://\(self.address)", logger: self.logger) { try await self.serve(self.listen()) }
+        }
+    }
 
-    private func serve() async throws {
-        let listener = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+    private func listen() async throws -> Listener {
+        try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .pausingAfterFailedAccepts(logger: self.logger)
             .bind(host: self.address.host, port: self.address.port) { channel in
@@ -30,6 +44,9 @@ struct Monitor: Sendable {
                     return try Connection(wrappingChannelSynchronously: channel)
                 }
             }
+    }
+
+    private func serve(_ listener: Listener) async throws {
         self.logger.info("listening on http://\(self.address)")
         try await listener.executeThenClose { connections in
             try await withThrowingTaskGroup(of: Void.self) { tasks in

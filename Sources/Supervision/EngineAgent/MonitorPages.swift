@@ -13,6 +13,24 @@ struct MonitorPages: Sendable {
     let essentialWorkers: [String]?
     let engine: Engine
     let metrics: MetricRegistry
+    private let recentEvents = Locked<[String: [String]]>([:])
+
+    /// Keeps the last events of each worker, from now until the engine ends.
+    func recordEvents() {
+        Task(executorPreference: Engine.threads) { [events = self.engine.observe()] in
+            for await event in events {
+                let line =
+                    "\(Date().formatted(.iso8601)) "
+                    + [event.kind.rawValue, event.reason, event.error].compactMap(\.self).joined(separator: ": ")
+                self.recentEvents.withLock { recent in
+                    recent[event.manifold] = recent[event.manifold, default: []].suffix(19) + [String(line.prefix(500))]
+                    if event.kind == .uninstalled {
+                        recent = recent.filter { !"\($0.key)/".hasPrefix("\(event.manifold)/") }
+                    }
+                }
+            }
+        }
+    }
 
     func page(for request: HTTPRequestHead) async -> Page {
         func text(_ status: HTTPResponseStatus, _ line: String) -> Page {
@@ -37,12 +55,17 @@ struct MonitorPages: Sendable {
     }
 
     private func workers(focus: String?) async throws -> String {
-        let all = await self.engine.report()
+        let all = await focus == nil ? self.engine.report() : self.engine.detailedReport(within: .seconds(1))
         let health = await self.engine.health(all, essential: self.essentialWorkers)
         var (report, explanation) = (all.foldingNested(except: focus), "")
         if let focus {
             explanation =
                 "<h2>\(focus.escapedForMarkup)</h2><pre>\(try await self.engine.why(focus).text.escapedForMarkup)</pre>"
+            let details = all[focus]?.details?["pid"].map { ["pid: \($0)"] } ?? []
+            let events = self.recentEvents.withLock { $0[focus] ?? [] }
+            for (title, lines) in [("Process", details), ("Recent events", events)] where !lines.isEmpty {
+                explanation += "<h3>\(title)</h3><pre>\(lines.joined(separator: "\n").escapedForMarkup)</pre>"
+            }
             // The worker is missing while its nested engine is down.
             report = (try? report.focusing(on: focus)) ?? report
         }

@@ -3,7 +3,6 @@ package import DependencyEngine
 import EnginePlugins
 import FoundationEssentials
 import Glibc
-import JSON
 import Logging
 package import ProcessWorkers
 import Processes
@@ -30,14 +29,14 @@ struct ProgramPlugin: AgentSettings {
     var directory = "."
     var notify = false
     var probe: [String] = []
-    var probeSeconds = 2
-    var readySeconds = 30
-    var watchdogSeconds = 0
+    @InRange(1...86_400) var probeSeconds = 2
+    @InRange(1...86_400) var readySeconds = 30
+    @InRange(0...86_400) var watchdogSeconds = 0
     var stopSignal = "SIGTERM"
-    var stopSeconds = 10
+    @InRange(1...86_400) var stopSeconds = 10
     var signalAll = false
     var user: String?
-    var logLinesPerSecond = 100
+    @InRange(Program.logRates) var logLinesPerSecond = 100
     var lease: String?
     var leaseSeconds: Int?
 
@@ -62,7 +61,7 @@ struct ProgramPlugin: AgentSettings {
         throws(ConfigurationError) -> Manifold
     {
         do {
-            var plugin = try Self(JSONValue.parse(file.bytes))
+            var plugin = try SettingsDecoder(SettingsSources(file: file.bytes)).decode(Self.self)
             if !plugin.directory.hasPrefix("/") {
                 // Keep the links in the path, so that each start follows them.
                 plugin.directory = "\(directory.path)/\(plugin.directory)"
@@ -96,19 +95,10 @@ struct ProgramPlugin: AgentSettings {
             .environment,
             "must have names that are not empty and contain no \"=\""
         )
-        try Self.require((1...86_400).contains(self.readySeconds), .readySeconds, "must be from 1 to 86400")
-        try Self.require((0...86_400).contains(self.watchdogSeconds), .watchdogSeconds, "must be from 0 to 86400")
-        try Self.require((1...86_400).contains(self.stopSeconds), .stopSeconds, "must be from 1 to 86400")
-        try Self.require((1...86_400).contains(self.probeSeconds), .probeSeconds, "must be from 1 to 86400")
         try Self.require(
             signalNumber(named: self.stopSignal) != nil,
             .stopSignal,
             "must be the name of a signal, such as SIGINT or SIGRTMIN+3"
-        )
-        try Self.require(
-            Program.logRates.contains(self.logLinesPerSecond),
-            .logLinesPerSecond,
-            "must be from 1 to \(Program.logRates.upperBound)"
         )
         try Self.require((2...86_400).contains(self.leaseSeconds ?? 2), .leaseSeconds, "must be from 2 to 86400")
         guard let lease = self.lease else {

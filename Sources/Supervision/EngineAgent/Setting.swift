@@ -3,79 +3,62 @@ import Utilities
 
 /// An agent's settings, or a part of them such as `settings.http.port`, as the input of a manifold.
 ///
-/// The start function receives the current value. When a reload changes it, the manifold restarts, even if it has failed or runs in a nested
-/// engine. Thread-safe.
+/// The start function receives the value with which the manifold was declared. If a reload declares it with another value, it restarts,
+/// even if it has failed or runs in a nested engine. Thread-safe.
 @dynamicMemberLookup
 public struct Setting<Value: Equatable & Sendable>: Input {
-    private let read: @Sendable () -> Value
-    private let readers: SettingReaders
+    private let value: Value
+    fileprivate var latest: Locked<Value>?
 
-    /// Creates settings for a test, and a function that changes them as a reload does. That function returns the affected workers.
-    public static func make(_ value: Value) -> (settings: Setting, update: @Sendable (Value) async -> [String]) {
-        let (current, readers) = (Locked(value), SettingReaders())
-        let update = { @Sendable (value: Value) async in
-            current.withLock { $0 = value }
-            return await readers.restartOutdated()
-        }
-        return (Setting(read: { current.withLock { $0 } }, readers: readers), update)
+    /// Creates settings that never change, for example for a test.
+    public init(_ value: Value) { self.value = value }
+
+    /// The value with which the graph is declared. For the whole settings, a running worker gets those of the latest reload instead.
+    public var current: Value {
+        guard let latest = self.latest, !Graph.isBeingDeclared else { return self.value }
+        return latest.withLock { $0 }
     }
 
-    /// The value at this moment. A worker that reads it here is not restarted after a change.
-    public var current: Value { self.read() }
-
-    /// A part of the value.
-    public subscript<Part>(dynamicMember path: any KeyPath<Value, Part> & Sendable) -> Setting<Part> {
-        Setting<Part>(read: { self.current[keyPath: path] }, readers: self.readers)
+    /// A part of the value. Reloads do not change it.
+    public subscript<Part>(dynamicMember path: KeyPath<Value, Part>) -> Setting<Part> {
+        Setting<Part>(self.value[keyPath: path])
     }
 
-    /// Always empty, because this input depends on no manifold.
-    public var edges: [InputEdge] { [] }
-
-    /// Returns the current value, and records that the manifold uses it.
+    /// Passes the value to the manifold, so that a reload can compare it.
     @_documentation(visibility: internal)
-    public func received(from values: InputValues) throws(InputError) -> Value {
-        self.readers.add(values, reading: self.read)
-    }
+    public var edges: [InputEdge] { [InputEdge(setting: self.value)] }
+
+    /// Returns the value.
+    @_documentation(visibility: internal)
+    public func received(from values: InputValues) -> Value { self.value }
 }
 
-/// The manifolds that have received settings at their latest start.
-private final class SettingReaders: Sendable {
-    private struct Reader {
-        weak var engine: Engine?
-        let name: String
-        let generation: Int
-        var isOutdated: [@Sendable () -> Bool] = []
-    }
+/// Installs a graph that depends on settings, and reloads it as an agent does. Use it to test your reloads.
+///
+/// Thread-safe, but call `reload` from only one task at a time. An engine can have one such graph.
+public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
+    private let engine: Engine
+    private let graph: @Sendable (Setting<Settings>) throws -> Graph
+    private let latest: Locked<Settings>
 
-    private let byPath = Locked<[String: Reader]>([:])
-
-    func add<Value: Equatable & Sendable>(_ values: InputValues, reading read: @escaping @Sendable () -> Value) -> Value
+    /// Installs the graph for the first settings. Throws the errors of `graph` and of `Engine.install`.
+    public init(_ settings: Settings, in engine: Engine, graph: @escaping @Sendable (Setting<Settings>) throws -> Graph)
+        async throws
     {
-        let (engine, name, path, generation) = values.start
-        // Read the value under the lock, so that a simultaneous change finds this reader.
-        return self.byPath.withLock { readers in
-            // Before the dictionary grows, remove the readers of nested engines that have ended.
-            if readers.count == readers.capacity { readers = readers.filter { $1.engine != nil } }
-            if readers[path]?.generation != generation || readers[path]?.engine !== engine {
-                readers[path] = Reader(engine: engine, name: name, generation: generation)
-            }
-            let value = read()
-            readers[path]?.isOutdated.append { read() != value }
-            return value
-        }
+        (self.engine, self.graph, self.latest) = (engine, graph, Locked(settings))
+        _ = try await self.reload(settings)
     }
 
-    /// Returns the paths of the affected manifolds.
-    func restartOutdated() async -> [String] {
-        let outdated = self.byPath.withLock { readers in
-            let outdated = readers.filter { $1.engine != nil && $1.isOutdated.contains { $0() } }
-            readers = readers.filter { $1.engine != nil && outdated[$0] == nil }
-            return outdated
-        }
-        var restarted: [String] = []
-        for readers in Dictionary(grouping: outdated.values, by: { $0.engine.map(ObjectIdentifier.init) }).values {
-            restarted += await readers[0].engine?.settingsChanged(for: readers.map { ($0.name, $0.generation) }) ?? []
-        }
-        return restarted.sorted()
+    /// Adds, removes and restarts workers, so that they match the graph for these settings. Does not wait for them.
+    ///
+    /// Throws the errors of `graph` and of `Engine.install`, and then changes nothing.
+    public func reload(_ settings: Settings) async throws -> GraphChanges {
+        try await self.engine.reload(self.declare(settings)) { self.latest.withLock { $0 = settings } }
+    }
+
+    private func declare(_ settings: Settings) async throws -> ExpandedGraph {
+        var setting = Setting(settings)
+        setting.latest = self.latest
+        return try await self.engine.expand(Graph.$isBeingDeclared.withValue(true) { try self.graph(setting) })
     }
 }

@@ -6,8 +6,8 @@ public protocol Supervised: Sendable {
     /// The engine with its manifolds, which must not run yet.
     var control: EngineControl { get }
 
-    /// Returns the path for the control socket as soon as it may be used, or nil for no socket.
-    func socketPath() async -> String?
+    /// Returns the path for the control socket as soon as it may be used, or nil for no socket. Called again while there is no socket.
+    func socketPath() async throws -> String?
 
     /// Returns whether the program is ready, and one line for `systemctl status`. Called about once a second.
     func status(_ report: EngineReport) async -> (isReady: Bool, text: String)

@@ -42,7 +42,7 @@ struct SystemdReporter: Sendable {
                     "failed to reload the configuration, keeping the current one: \(error)",
                     metadata: ["event": "reload-failed"]
                 )
-                self.reloadError.withLock { $0 = "\(error)" }
+                self.reloadError.withLock { $0 = KnownSecrets.hide(in: "\(error)") }
             }
         }
     }

@@ -13,6 +13,21 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
     @Option(help: "An existing user for the service. (default: a temporary one)")
     var user: String?
 
+    @Option(
+        name: .customLong("credential"),
+        help: ArgumentHelp(
+            "Read a setting from a file that only root can read. Repeat for each.",
+            valueName: "key=file"
+        ),
+        transform: { argument in
+            guard let match = argument.wholeMatch(of: /([\w.\-]+)=(.+)/) else {
+                throw ValidationError("write KEY=FILE")
+            }
+            return "\(match.1):\(URL(filePath: String(match.2)).absoluteURL.path.replacing("%", with: "%%"))"
+        }
+    )
+    var credentials: [String] = []
+
     func run() throws {
         let program = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
         let config = [("--config", self.options.settings.config), ("--plugins", self.options.settings.plugins)].flatMap
@@ -39,7 +54,7 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
             ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
             # A signal has no result, so this command makes `systemctl reload` fail if the settings are invalid.
             ExecReload=\(Self.commandLine([program, "check"] + config))
-            \(self.user.map { "User=\($0)" } ?? "DynamicUser=yes")
+            \(self.user.map { "User=\($0)" } ?? "DynamicUser=yes")\(self.credentials.map { "\nLoadCredential=\($0)" }.joined())
             RuntimeDirectory=\(Program.name)
             RuntimeDirectoryMode=0700
             StateDirectory=\(Program.name)

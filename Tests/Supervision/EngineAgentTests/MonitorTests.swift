@@ -47,3 +47,12 @@ func healthyStandby() async throws {
         #expect(health.isReady && health.text == "0 of 3 workers are ready, 3 on standby")
     }
 }
+
+@Test("a worker that has ended makes the agent unhealthy, but a finished job does not")
+func endedWorker() async throws {
+    try await withEngine([.job("import") {}, Manifold("consumer") { ClosureWorker { _ in } }]) { engine, _ in
+        try await until(engine) { $0["consumer"]?.state == .finished && $0["import"]?.state == .ready }
+        #expect(await !engine.health(engine.report(), essential: nil).isReady)
+        #expect(await engine.health(engine.report(), essential: ["import"]).isReady)
+    }
+}

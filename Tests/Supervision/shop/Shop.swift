@@ -1,6 +1,7 @@
 import DependencyEngine
 import EngineAgent
 import Logging
+import ProcessWorkers
 
 /// The agent that `AgentTests` runs.
 @main struct Shop: Agent {
@@ -9,6 +10,7 @@ import Logging
         var savingSeconds = 0
         var canSave = true
         var traps = false
+        var password: Secret?
         var regions: [String] = []
     }
 
@@ -22,6 +24,12 @@ import Logging
             }
         }
         if settings.current.traps { Manifold.job("import") { fatalError("bad record") }.quarantinable() }
+        if let password = settings.current.password {
+            Manifold.process(Resource<Void>("cache"), needs: settings.password) { _ in
+                print("the password has \(password.value.count) letters")
+                return Program("sh", ["-c", "env; echo using $0; exec sleep 999", password.value])
+            }
+        }
         for region in settings.current.regions { Manifold.job(region) {} }
         Manifold.nested("tenants", passing: Resource<Void>("database")) { _ in
             Manifold("web", needs: settings.greeting) { greeting in

@@ -1,0 +1,28 @@
+/// The settings of an `Agent`, or a section of them. Give each property a default value.
+///
+/// A section in a list, a dictionary or an optional property must conform too, so that the agent can create its defaults.
+public protocol AgentSettings: Codable, Equatable, Sendable {
+    /// Creates the defaults, which apply to the keys that nobody sets.
+    init()
+    /// Throws an error if a value is not allowed, usually a `ConfigurationError` that names the key and the allowed values.
+    func validate() throws
+    /// The keys that keep their values until the agent restarts, such as `http` or `http.port`.
+    static var restartKeys: [String] { get }
+    /// The keys that running workers read through `Setting.current`. A reload does not warn that no worker has declared them.
+    static var liveKeys: [String] { get }
+}
+
+extension AgentSettings {
+    /// Allows all values.
+    public func validate() throws {}
+    /// None.
+    public static var restartKeys: [String] { [] }
+    /// None.
+    public static var liveKeys: [String] { [] }
+}
+
+/// The settings of an agent that declares none.
+public struct NoSettings: AgentSettings {
+    /// Creates the empty settings.
+    public init() {}
+}

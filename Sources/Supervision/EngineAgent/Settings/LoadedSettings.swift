@@ -1,0 +1,137 @@
+import CommandLineSupport
+import DependencyEngine
+import EnginePlugins
+import FoundationEssentials
+import JSON
+import Logging
+import Utilities
+
+/// The effective settings of an agent, with the source of each value. These include `log-level` and `plugins`, which every agent has.
+package struct LoadedSettings<Settings: AgentSettings>: Sendable {
+    package private(set) var value: Settings
+    private(set) var logLevel: Logger.Level
+    private(set) var plugins: PluginSettings
+    private var byKey: [SettingKey: DecodedSetting]
+    private let sources: SettingsSources
+
+    /// Reads and checks the file, if there is one, and the variables and credentials of the agent with this name.
+    package init(agent: String, path: String?, environment: [String: String] = AgentProcess.initialEnvironment)
+        throws(ConfigurationError)
+    {
+        do { try self.init(SettingsSources(agent: agent, path: path, environment: environment)) } catch {
+            throw ConfigurationError(KnownSecrets.hide(in: "\(path ?? "the settings"): \(error)"))
+        }
+    }
+
+    init(_ sources: SettingsSources, keeping kept: [SettingKey: DecodedSetting] = [:]) throws {
+        var decoder = SettingsDecoder(sources)
+        decoder.kept = kept
+        self.sources = sources
+        self.logLevel = try decoder.part("log-level", given: sources.file["log-level"], default: Logger.Level.info)
+            .decode(Logger.Level.self)
+        decoder.results.settings[[]]?.parts.insert("plugins")
+        self.value = try decoder.decode(Settings.self)
+        self.byKey = decoder.results.settings.merging(kept) { $1 }
+        self.plugins = PluginSettings(file: sources.path ?? "")
+        // The agent's own type can have a key with this name.
+        if self.byKey[["plugins"]] == nil {
+            guard let plugins = (sources.file["plugins"] ?? [:]).object, plugins.allSatisfy({ $0.value.object != nil })
+            else {
+                throw ConfigurationError("\"plugins\" must be an object that contains an object for each plugin")
+            }
+            for plugin in plugins { self.plugins.plugins[plugin.key] = plugin.value.serialized }
+        }
+        if let key = self.restartKeys.first(where: self.isInList) {
+            throw ConfigurationError(
+                "restartKeys cannot contain \"\(key.dotted)\", because elements can move: name the whole list"
+            )
+        }
+        for key in self.restartKeys + self.liveKeys
+        where self.byKey[key] == nil && self.byKey[Array(key.dropLast())]?.parts.isEmpty == false {
+            throw ConfigurationError(
+                "restartKeys or liveKeys contains the unknown key \"\(key.dotted)\": correct the program"
+            )
+        }
+    }
+
+    var path: String? { self.sources.path }
+    var restartKeys: [SettingKey] { self.listedKeys { $0.restartKeys } }
+    var liveKeys: [SettingKey] { self.listedKeys { $0.liveKeys } + [["log-level"]] }
+
+    private func listedKeys(_ list: (any AgentSettings.Type) -> [String]) -> [SettingKey] {
+        self.byKey.flatMap { key, setting -> [SettingKey] in
+            guard let section = setting.value as? any AgentSettings else { return [] }
+            return list(type(of: section)).map { key + $0.split(separator: ".").map(String.init) }
+        }
+    }
+
+    /// The keys whose values differ. A list, a dictionary or a section counts only if it has gained or lost parts.
+    func keysChanged(since old: Self) -> [SettingKey] {
+        self.byKey.filter { key, new in
+            guard let old = old.byKey[key], new.parts.isEmpty || new.parts != old.parts else { return false }
+            guard let value = new.value as? any Equatable, let previous = old.value else {
+                return (new.value == nil) != (old.value == nil)
+            }
+            return !areEqual(value, previous)
+        }.keys.sorted { $0.dotted < $1.dotted }
+    }
+
+    /// Whether a changed key has reached a worker. Declarations contain values and no keys, so this compares values.
+    func isReflected(_ key: SettingKey, in changes: GraphChanges, since old: Self) -> Bool {
+        guard let setting = self.byKey[key] else { return false }
+        let isDeclared = (0...key.count).contains { length in
+            let value = self.byKey[Array(key.prefix(length))]?.value as Any
+            // An element can move within its list, and keep its worker.
+            return changes.settings.contains { ($0.isNew || self.isInList(key)) && areEqual($0.value, value) }
+        }
+        // A key can also decide which workers exist.
+        let isSwitch =
+            setting.value is Bool || setting.value == nil || old.byKey[key]?.value == nil
+            || setting.parts != old.byKey[key]?.parts
+        let values = [setting.value, old.byKey[key]?.value].compactMap { $0.map { "\($0)" } }.filter { !$0.isEmpty }
+        return isDeclared
+            || (changes.added + changes.removed).contains { name in isSwitch || values.contains { name.contains($0) } }
+    }
+
+    private func isInList(_ key: SettingKey) -> Bool {
+        key.indices.contains { self.byKey[Array(key.prefix($0))]?.value is [Any] }
+    }
+
+    /// Returns these settings with the old values of some keys. Throws if that combination is not valid.
+    func keeping(_ keys: [SettingKey], of old: Self) throws -> Self {
+        keys.isEmpty ? self : try Self(self.sources, keeping: old.byKey.filter { keys.contains(where: $0.key.starts) })
+    }
+
+    /// The variables through which a child process could find a secret.
+    var secretVariables: [String] {
+        self.byKey.filter { $1.value is Secret }.keys.flatMap { key in
+            (1...key.count).flatMap { self.sources.variables(revealing: Array(key.prefix($0))) }
+        }
+    }
+
+    /// A warning for each variable that has the agent's prefix but no effect.
+    var warnings: [String] {
+        let used = Set(self.byKey.keys.map(\.variableName))
+        return self.sources.variables.keys.sorted().filter { !used.contains($0) }.map {
+            "the variable \(self.sources.prefix)\($0) matches no setting: 'check --show' lists the settings"
+        }
+    }
+
+    /// Each key with its value and its source. Secrets and the values of credentials are hidden.
+    package var table: [(key: String, value: String, source: String)] {
+        self.byKey.filter { $1.parts.isEmpty }.map { key, setting in
+            var text = setting.value.map(Self.describe) ?? "null"
+            if case .credential = setting.source { text = KnownSecrets.placeholder }
+            return (key: key.dotted, value: KnownSecrets.hide(in: text), source: "\(setting.source)")
+        }.sorted { $0.key < $1.key }
+    }
+
+    private static func describe(_ value: Any) -> String {
+        switch value {
+        case let duration as Duration: DurationArgument(milliseconds: Int64(duration.inMilliseconds)).text
+        case let text as String: JSONValue.string(text).description
+        case let choice as any RawRepresentable: "\(choice.rawValue)"
+        default: "\(value)"
+        }
+    }
+}

@@ -1,0 +1,76 @@
+import FoundationEssentials
+import Utilities
+
+/// A setting such as a password, which the agent never shows and does not pass on to programs.
+///
+/// Its description and its encoding are a placeholder. If a value of six or more characters appears in a log line or an error, the
+/// agent replaces it there too.
+public struct Secret: Codable, Hashable, Sendable, CustomStringConvertible, CustomReflectable {
+    /// The default for a secret that the operator must set.
+    public static let required = Secret("")
+
+    /// The secret text.
+    public let value: String
+
+    /// Creates a secret, for example in a test.
+    public init(_ value: String) { self.value = value }
+
+    /// Decodes a text that is not empty.
+    public init(from decoder: any Decoder) throws {
+        self.init(try String(from: decoder))
+        guard !self.value.isEmpty else { throw SettingProblem("must not be empty") }
+        KnownSecrets.add(self.value)
+    }
+
+    /// Encodes the placeholder.
+    public func encode(to encoder: any Encoder) throws { try self.description.encode(to: encoder) }
+    /// The placeholder.
+    public var description: String { KnownSecrets.placeholder }
+    /// Has no children, so that `dump` does not show the value.
+    public var customMirror: Mirror { Mirror(self, children: []) }
+}
+
+/// A setting that is a whole number in a range.
+@propertyWrapper package struct InRange: Codable, Equatable, Sendable, CustomStringConvertible {
+    package var wrappedValue: Int
+    private let range: ClosedRange<Int>
+
+    package init(wrappedValue: Int, _ range: ClosedRange<Int>) {
+        (self.wrappedValue, self.range) = (wrappedValue, range)
+    }
+
+    package init(from decoder: any Decoder) throws {
+        let range = ((decoder as? SettingsDecoder)?.defaultValue as? Self)?.range ?? .min ... .max
+        self.init(wrappedValue: try Int(from: decoder), range)
+        guard range.contains(self.wrappedValue) else {
+            throw SettingProblem("must be from \(range.lowerBound) to \(range.upperBound)")
+        }
+    }
+
+    package func encode(to encoder: any Encoder) throws { try self.wrappedValue.encode(to: encoder) }
+    package var description: String { "\(self.wrappedValue)" }
+}
+
+/// A setting that names a file, relative to the file of settings. If a credential sets it, it names the credential's file.
+package struct PathSetting: Codable, Equatable, Sendable, CustomStringConvertible {
+    /// The absolute path. It keeps its links, because a deployment may change them while the agent runs.
+    package let path: String
+
+    package init(_ path: String) { self.path = path }
+
+    package init(from decoder: any Decoder) throws {
+        let (text, settings) = (try String(from: decoder), decoder as? SettingsDecoder)
+        guard !text.isEmpty else { throw SettingProblem("must be a path") }
+        if case .credential(let file) = settings?.source {
+            self.init(file.path)
+        } else {
+            let parent = settings?.sources.path.map {
+                URL(filePath: $0).standardizedFileURL.deletingLastPathComponent()
+            }
+            self.init(URL(filePath: text, relativeTo: parent).absoluteURL.path)
+        }
+    }
+
+    package func encode(to encoder: any Encoder) throws { try self.path.encode(to: encoder) }
+    package var description: String { self.path }
+}
