@@ -14,38 +14,38 @@ package func runController(configurationPath path: String) async -> Never {
     ControllerProcess.keepMemory()
     // New files are readable only by the user that runs the controller, because they contain secrets and leases.
     umask(0o077)
-    let process = AgentProcess(name: "holdfastd", messageIDs: JournalEvents.messageIDs)
+    let process = AgentProcess(name: ControllerConfiguration.agent, messageIDs: JournalEvents.messageIDs)
     await process.run {
-        let configuration = try ControllerConfiguration.load(path: path)
-        process.sink.level = configuration.logLevel
-        process.logger.notice("starting version \(programVersion) with \(path)", metadata: ["event": "agent-started"])
+        let settings: LoadedSettings<ControllerConfiguration> = try process.start(version: programVersion, path: path)
+        // The worker `data-directory` waits for a directory that is not mounted yet, and then locks it.
+        let directory = settings.value.dataDirectory
+        if access("\(directory)/identity", F_OK) == 0 { try await ProcessLock.acquire(directory: directory) }
         let agent = try await ControllerAgent(
-            configuration: configuration,
+            settings: settings,
             logger: process.logger,
             recordsFaults: true,
             droppedLogLines: { process.sink.droppedLines }
         )
-        return ControllerProcess(agent: agent, path: path, process: process)
+        return ControllerProcess(agent: agent, process: process)
     }
 }
 
 private struct ControllerProcess: Supervised {
     let agent: ControllerAgent
-    let path: String
     let process: AgentProcess
 
     var control: EngineControl { self.agent.control }
 
     func socketPath() async -> String? {
         // The socket belongs to the controller that has locked the data directory.
-        guard (try? await self.agent.engine.ready(["data-directory"])) != nil else { return nil }
-        return "\(self.agent.configuration.current.dataDirectory)/engine.socket"
+        guard (try? await self.control.engine.ready(["data-directory"])) != nil else { return nil }
+        return "\(self.agent.settings.value.dataDirectory)/engine.socket"
     }
 
     /// A controller is ready without a leader, because an election may need other controllers that are started later.
     func status(_ report: EngineReport) async -> (isReady: Bool, text: String) {
-        let address = await self.agent.engine.currentValue(of: .apiServer)?.address
-        guard let address, let raft = await self.agent.engine.currentValue(of: .raft)?.status else {
+        let address = await self.control.engine.currentValue(of: .apiServer)?.address
+        guard let address, let raft = await self.control.engine.currentValue(of: .raft)?.status else {
             let problem = ["data-directory", "identity", "apiserver", "raft"].compactMap { report[$0] }.first(
                 where: \.isFailing
             )?.lastError
@@ -60,22 +60,12 @@ private struct ControllerProcess: Supervised {
         return (true, "serving on \(address); \(role ?? "no leader yet")")
     }
 
-    func reload() throws -> String {
-        let file = try ControllerConfiguration.load(path: self.path)
-        let needsRestart = self.agent.reload(file)
-        self.process.sink.level = file.logLevel
-        if !needsRestart.isEmpty {
-            self.process.logger.warning(
-                "some changed settings take effect only after a restart: \(needsRestart.joined(separator: ", "))"
-            )
-        }
-        return "log-level is \(file.logLevel), lease-transport is \(file.leaseTransport.rawValue)"
-    }
+    func reload() async throws -> String { try await self.agent.reload(in: self.process) }
 
     /// Waits for the API server and Raft. Raft does not have to run or to have a leader, because a restart would not help with that.
     func respond() async {
-        for loop in self.agent.group.makeIterator() { try? await loop.submit {}.get() }
-        await self.agent.engine.currentValue(of: .raft)?.ping()
+        for loop in MultiThreadedEventLoopGroup.singleton.makeIterator() { try? await loop.submit {}.get() }
+        await self.control.engine.currentValue(of: .raft)?.ping()
     }
 
     /// A fatal error of a controller needs an operator, unless it has a status of its own.

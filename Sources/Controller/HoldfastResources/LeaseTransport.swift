@@ -13,7 +13,7 @@ package protocol LeaseTransport: Sendable {
 }
 
 /// How followers forward operations to the leader.
-package enum LeaseTransportKind: String, Sendable, Hashable, CaseIterable {
+package enum LeaseTransportKind: String, Sendable, Hashable, CaseIterable, Codable {
     /// Operations are sent to the leader as direct messages over the connection between the two controllers.
     case direct = "api"
     /// Operations are published on a topic (see `Topics`). The messages use the same connection as with `direct`.

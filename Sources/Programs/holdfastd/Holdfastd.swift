@@ -62,20 +62,15 @@ struct CheckCommand: AsyncParsableCommand {
     @Flag(help: "Also verify the data directory, without changing it. The controller must be stopped.")
     var data = false
 
+    @Flag(help: "Print each effective setting and its source.")
+    var show = false
+
     @concurrent func run() async throws {
-        do {
-            var configuration = try ControllerConfiguration.load(path: self.config)
-            try configuration.tls.check()
-            if self.data { print(try configuration.checkData()) }
-            guard configuration.pluginDirectory != nil else { return }
-            configuration.requiresPlugins = true
-            _ = try await ControllerAgent(
-                configuration: configuration,
-                logger: Logger(label: "check", factory: SwiftLogNoOpLogHandler.init)
-            )
-        } catch {
-            Terminal.printError("\(error)")
-            throw ExitCode(EX_CONFIG)
+        try await ControllerAgent.check(agent: ControllerConfiguration.agent, path: self.config, showsValues: self.show)
+        { settings, logger in
+            try settings.value.tls.check()
+            if self.data { print(try settings.value.checkData()) }
+            return try await ControllerAgent(settings: settings, logger: logger)
         }
     }
 }
@@ -155,7 +150,7 @@ struct SalvageCommand: ParsableCommand {
 
     func run() throws {
         umask(0o077)
-        do { print(try ControllerConfiguration.load(path: self.config).salvageData(to: self.file)) } catch {
+        do { print(try ControllerConfiguration.load(path: self.config).value.salvageData(to: self.file)) } catch {
             Terminal.printError("\(error)")
             throw ExitCode(1)
         }
@@ -176,7 +171,7 @@ struct AdoptCommand: ParsableCommand {
     var config: String
 
     func run() throws {
-        do { try ControllerConfiguration.load(path: self.config).adoptDataDirectory() } catch {
+        do { try ControllerConfiguration.load(path: self.config).value.adoptDataDirectory() } catch {
             Terminal.printError("\(error)")
             throw ExitCode(1)
         }
@@ -268,11 +263,9 @@ struct ManifoldsCommand: AsyncParsableCommand {
             throw ValidationError("--format must be one of \(Self.formats)")
         }
         do {
-            let configuration =
-                try self.config.map { try ControllerConfiguration.load(path: $0) }
-                ?? ControllerConfiguration(dataDirectory: ".", listen: HostAndPort("localhost:17070"))
+            let settings = try ControllerConfiguration.load(path: self.config)
             let logger = Logger(label: "holdfastd") { StreamLogHandler.standardError(label: $0) }
-            print(try await ControllerAgent(configuration: configuration, logger: logger).engine.graph(format))
+            print(try await ControllerAgent(settings: settings, logger: logger).control.engine.graph(format))
         } catch let error as ConfigurationError {
             Terminal.printError(error.description)
             throw ExitCode(EX_CONFIG)

@@ -1,15 +1,17 @@
+import Foundation
+import TestSupport
 import Testing
 
 /// Tests the program `shop`, which is built on the library `EngineAgent`.
 @Suite(.serialized, .enabled(if: canCreateNamespaces)) struct AgentTests {
-    private func run(_ script: String) async throws {
+    private func run(_ script: String, with files: [String] = []) async throws {
         let install = """
             dpkg-deb --extract holdfast.deb /package
             export LD_LIBRARY_PATH=/package/usr/lib/holdfast
             install shop /usr/local/bin
             get() { exec 4<>/dev/tcp/127.0.0.1/9100; printf 'GET %s HTTP/1.1\\r\\n\\r\\n' "$1" >&4; cat <&4; }
             """
-        try await Container.run("\(install)\n\(script)", with: ["shop"])
+        try await Container.run("\(install)\n\(script)", with: ["shop"] + files)
     }
 
     @Test("an agent runs with its own unit, reloads, explains itself, and gets the time that its workers need to stop")
@@ -74,6 +76,94 @@ import Testing
             echo '{"cansave": false}' >settings.json
             for command in run check; do [ $(shop $command --config settings.json || echo $?) = 78 ]; done
             """#
+        )
+    }
+
+    @Test("a secret from a credential or a variable reaches its worker, but no log, page or program")
+    func secrets() async throws {
+        try await self.run(
+            #"""
+            echo swordfish >/root/password
+            shop unit --listen 9100 --credential password=/root/password >/etc/systemd/system/shop.service
+            override shop Environment=LD_LIBRARY_PATH=$LD_LIBRARY_PATH
+            systemctl start shop
+            logged 'the password has 9 letters'
+            logged 'using <secret>' WORKER=cache
+            systemctl reload shop
+            logged 'no setting' EVENT=reloaded
+            get '/?worker=cache' | grep "pid: $(pgrep -f '^sleep 999').*Recent events"
+            fails journalctl --unit shop --grep 'swordfish|CREDENTIALS'
+            fails shop --listen 9100 2>log
+            grep 'cannot listen on 127.0.0.1:9100' log
+            systemctl stop shop
+
+            SHOP_PASSWORD=swordfish shop check --show | grep 'password = <secret> (variable SHOP_PASSWORD)'
+            SHOP_PASSWORD=swordfish shop 2>log &
+            await 'grep "using <secret>" log'
+            kill -HUP $!
+            await 'grep "no setting" log'
+            pkill -KILL -f '^sleep 999'
+            await 'shop engine why cache | grep "using <secret>"'
+            fails grep 'swordfish\|SHOP_PASSWORD' log
+            """#
+        )
+    }
+
+    @Test("an agent runs only once, restores its socket, ends with its terminal, and works as process 1")
+    func process() async throws {
+        try await self.run(
+            #"""
+            runs() { await "shop engine why database $* | grep ready"; }
+            refused() { fails shop "$@" 2>log; grep "another agent (process $!)" log; fails grep database log; }
+            shop --state state --socket /sockets/a 2>/dev/null &
+            runs --socket /sockets/a
+            refused --socket /sockets/a
+            refused --state state
+            rm -r /sockets
+            runs --socket /sockets/a
+            refused --socket /sockets/a
+            kill $!; wait $!
+
+            for prefix in nohup ''; do
+                script --quiet --command "exec $prefix shop --socket /sockets/t$prefix 2>log$prefix" /dev/null < <(sleep 998) &
+                runs --socket /sockets/t$prefix
+                kill -KILL $!
+            done
+            await 'grep agent-stopped log'
+            runs --socket /sockets/tnohup
+
+            SHOP_PASSWORD=swordfish SHOP_SAVING_SECONDS=1 unshare --fork --pid --mount-proc shop 2>log &
+            await 'grep "using <secret>" log'
+            inside() { nsenter --target $(pgrep --parent $!) --pid --mount sh -c "$1"; }
+            orphan=$(inside 'sleep 0.2 & echo $!')
+            await "! inside 'test -e /proc/$orphan'"
+            inside 'kill -TERM -1 1'
+            wait $!
+            """#
+        )
+    }
+
+    @Test("the template for plugins compiles for any agent, and gets its settings")
+    func plugin() async throws {
+        let folder = program("plugin-\(UUID())")
+        defer { try? FileManager.default.removeItem(at: folder) }
+        let build = """
+            Scripts/plugin-sdk --build "${0%/*}" --program shop --output "$0/sdk"
+            Examples/PluginTemplate/build --sdk "$0/sdk" --output "${0%/*}" --debug
+            """
+        let arguments = ["--chdir", Project.root.path, "sh", "-ec", build, folder.path]
+        try #require(await Process.run(URL(filePath: "/usr/bin/env"), arguments: arguments).status() == 0)
+        try await self.run(
+            #"""
+            install -D Greeter.so /plugins/Greeter.so
+            echo '{"plugins": {"Greeter": {"name": "Ada"}}}' >/etc/shop.json
+            shop --plugins /plugins 2>log &
+            await 'grep "Hello, Ada" log'
+            sed -i s/Ada/Bob/ /etc/shop.json
+            kill -HUP $!
+            await 'grep "Hello, Bob" log'
+            """#,
+            with: ["Greeter.so"]
         )
     }
 

@@ -12,15 +12,15 @@ import Testing
         return (cluster.waitForEnd(1), cluster.log(1))
     }
 
-    @Test("an agent waits for a data directory that is in use, and takes over its engine socket only afterwards")
+    @Test("a second controller with the same data directory fails, and leaves the first one its engine socket")
     func inUse() async throws {
         try await Shell.with { shell in
-            try shell.start("exec holdfastd run --config 1/holdfastd.json")
-            try await shell.waitForOutput("is in use by another controller (process ")
-            let isServing = "holdfast engine why raft --socket 1/data/engine.socket | grep 'raft: ready'"
-            #expect(try await shell.run(isServing) == 0)
-            #expect(shell.cluster.terminate(1) == 0)
-            try await eventually { try await shell.run(isServing) == 0 }
+            try await eventually {
+                FileManager.default.fileExists(atPath: shell.cluster.dataDirectory(1) + "/engine.socket")
+            }
+            #expect(try await shell.run("holdfastd run --config 1/holdfastd.json") == 1)
+            try await shell.waitForOutput("is in use by another agent (process ")
+            #expect(try await shell.run("holdfast engine why raft --socket 1/data/engine.socket") == 0)
         }
     }
 

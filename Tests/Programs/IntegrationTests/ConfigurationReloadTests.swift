@@ -1,72 +1,46 @@
-import APIServerManifold
-import ClusterIdentity
 import EngineAgent
-import EnginePlugins
 import Foundation
 import HoldfastController
-import HoldfastResources
 import Logging
 import Testing
-import Utilities
 
 @Suite struct ConfigurationReloadTests {
-    private func running() throws -> ControllerConfiguration {
-        ControllerConfiguration(dataDirectory: "/d", listen: try HostAndPort("localhost:17070"))
+    private func load(_ members: String) throws -> LoadedSettings<ControllerConfiguration> {
+        let path = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString).json"
+        defer { try? FileManager.default.removeItem(atPath: path) }
+        try Data(#"{"data-directory": "d", "listen": "localhost:17070"\#(members)}"#.utf8).write(
+            to: URL(filePath: path)
+        )
+        return try ControllerConfiguration.load(path: path)
     }
 
-    @Test("a reload applies the transport, the log level and the settings of plugins")
-    func applied() throws {
-        var file = try self.running()
-        file.leaseTransport = .pubsub
-        file.logLevel = .debug
-        file.pluginSettings.plugins = ["Report": Array("{}".utf8)]
-        let (configuration, needsRestart) = try self.running().reloaded(from: file)
-        #expect(configuration == file && needsRestart.isEmpty)
-    }
-
-    @Test("a reload reports all other changed settings and does not apply them")
-    func notApplied() throws {
-        var file = try self.running()
-        file.leaseTransport = .pubsub
-        file.listen = try HostAndPort("localhost:17071")
-        file.heartbeatMilliseconds = 60
-        let (configuration, needsRestart) = try self.running().reloaded(from: file)
-        #expect(needsRestart == ["listen", "raft.heartbeat-ms"])
-        var expected = try self.running()
-        expected.leaseTransport = .pubsub
-        #expect(configuration == expected)
-    }
-
-    @Test("a reload reports every changed setting by its name in the file")
-    func names() throws {
-        var file = ControllerConfiguration(dataDirectory: "/e", listen: try HostAndPort("localhost:17071"))
-        file.logLevel = .debug
-        file.leaseTransport = .pubsub
-        file.faultInjection = true
-        file.faultInjectionAppendMilliseconds = 1
-        file.batchOperations = 1
-        file.batchBytes = 1
-        file.electionTimeoutMilliseconds = 1
-        file.heartbeatMilliseconds = 1
-        file.snapshotThreshold = 1
-        file.trailingEntries = 1
-        file.pluginDirectory = "/p"
-        file.requiresPlugins = true
-        (file.peerListen, file.metricsListen, file.hasPublicMetrics) = (file.listen, file.listen, true)
-        file.limits.accountPins = 1
-        file.pluginSettings.plugins = ["Report": Array("{}".utf8)]
-        let settings = Mirror(reflecting: file).children.count
-        let named = try self.running().reloaded(from: file).needsRestart
-        #expect(named.count == settings - 4 && Set(named).count == named.count)
+    @Test(
+        "a reload applies the transport, the log level and the names, and keeps reporting the keys that need a restart"
+    )
+    func reload() async throws {
+        let agent = try await ControllerAgent(
+            settings: self.load(""),
+            logger: Logger(label: "test", factory: SwiftLogNoOpLogHandler.init)
+        )
+        let file = try self.load(
+            """
+            , "lease-transport": "pubsub", "log-level": "debug", "tls-names": ["a"], "peer-listen": "h:1", "raft.heartbeat-ms": 60,
+            "limits": {"account-pins": 1}
+            """
+        )
+        let warnings = [
+            "these changes take effect only after a restart of the agent: limits.account-pins, peer-listen, raft.heartbeat-ms"
+        ]
+        let first = try await agent.reload(file)
+        #expect(first.summary == "changed lease-transport, log-level, tls-names; restarted lease-transport-kind")
+        #expect(first.warnings == warnings)
+        #expect(try await agent.reload(file).warnings == warnings)
+        #expect(try agent.settings.value == self.load(#", "lease-transport": "pubsub", "tls-names": ["a"]"#).value)
     }
 
     @Test("an unknown transport is rejected with a list of the valid ones")
     func unknown() throws {
-        let path = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString).json"
-        defer { try? FileManager.default.removeItem(atPath: path) }
-        let text = #"{"data-directory": "d", "listen": "localhost:17070", "lease-transport": "pigeon"}"#
-        try Data(text.utf8).write(to: URL(fileURLWithPath: path))
-        let error = #expect(throws: ConfigurationError.self) { try ControllerConfiguration.load(path: path) }
+        let error = #expect(throws: ConfigurationError.self) { try self.load(#", "lease-transport": "pigeon""#) }
         #expect(error?.description.hasSuffix("\"lease-transport\" must be one of api, pubsub") == true)
     }
 }

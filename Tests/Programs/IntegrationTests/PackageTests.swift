@@ -48,7 +48,7 @@ import Testing
             systemctl start holdfastd@1
             sed -i s/warning/info/ 1/holdfastd.json
             systemctl reload holdfastd@1
-            logged 'log-level is info' EVENT=reloaded
+            logged 'reloaded the configuration' EVENT=reloaded
             cp 1/holdfastd.json valid
             sed -i s/info/critical/ 1/holdfastd.json
             setting '"colour": 1'

@@ -2,6 +2,7 @@ import ClusterIdentity
 import ControllerServices
 import CoreMetrics
 import DependencyEngine
+import EngineAgent
 import Foundation
 import HoldfastClient
 import Logging
@@ -27,9 +28,12 @@ import Utilities
         let directory = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString)"
         defer { try? FileManager.default.removeItem(atPath: directory) }
         try Bootstrap(directory: directory, controllers: [.init(id: 1, address: "127.0.0.1:1")]).write()
-        var configuration = try ControllerConfiguration.load(path: "\(directory)/1/holdfastd.json")
-        configuration.listen = HostAndPort(host: "127.0.0.1", port: 0)
-        let agent = try await ControllerAgent(configuration: configuration, logger: Self.silent)
+        let settings = try LoadedSettings<ControllerConfiguration>(
+            agent: "holdfastd",
+            path: "\(directory)/1/holdfastd.json",
+            environment: ["HOLDFASTD_LISTEN": "127.0.0.1:0"]
+        )
+        let agent = try await ControllerAgent(settings: settings, logger: Self.silent).control
         let registry = MetricRegistry(prefix: "test_")
         let (started, continuation) = AsyncStream.makeStream(of: Services.self)
         let plugin = Manifold("plugin", needs: .leadership, .leases, .topics, .metrics) {

@@ -174,7 +174,7 @@ struct PluginWorkshop {
         try self.run(
             [
                 "\(self.root)/Examples/PluginTemplate/build", "--sdk", self.sdk, "--name", name,
-                "--output", self.directory, "--debug", "--",
+                "--sources", "LeaseCount", "--output", self.directory, "--debug", "--",
             ] + objects
         )
     }

@@ -1,4 +1,5 @@
 import ClusterIdentity
+import EngineAgent
 import Foundation
 import HoldfastController
 import JSON
@@ -19,9 +20,10 @@ import Testing
         let alerts = try Project.text("Packaging/monitoring/alerts.yml").matches(of: /alert: (\w+)/).map {
             String($0.1)
         }
+        let keys = try ControllerConfiguration.load(path: nil).table.map(\.key)
         let page = try Project.text("docs/cluster/operations.md") + Project.text("docs/leases/api.md")
         #expect(
-            (alerts + JournalEvents.messageIDs.keys + ControllerConfiguration.keys).filter { !page.contains("`\($0)`") }
+            (alerts + JournalEvents.messageIDs.keys + keys).filter { !page.contains("`\($0)`") }
                 == []
         )
     }
