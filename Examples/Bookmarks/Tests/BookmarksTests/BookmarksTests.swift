@@ -12,18 +12,16 @@ import class GRDB.DatabaseQueue
     import FoundationNetworking
 #endif
 
-/// All manifolds of the server, with a database in memory, a free port, and a configuration that the test can change.
+/// All manifolds of the server, with a database in memory and a free port.
 private struct Fixture {
     let store: BookmarkStore
-    let reload: @Sendable (Configuration) async -> [String]
     /// The port of the server, or 0 until the manifold `client` starts.
     let port: Watched<Int>
     let graph: Graph
 
     init(port: UInt16 = 0) throws {
-        let (settings, reload) = Setting.make(Configuration(http: .init(port: port)))
+        let settings = Setting(Configuration(http: .init(port: port)))
         let (port, portSetter) = Watched.make(0)
-        self.reload = reload
         self.port = port
         self.store = try BookmarkStore(DatabaseQueue())
         self.graph = try Bookmarks.graph(settings)
@@ -65,13 +63,16 @@ private struct Fixture {
 
     @Test("a changed interval restarts only the tidier, and a changed address only the HTTP server")
     func configuration() async throws {
-        let fixture = try Fixture()
-        try await withEngine(fixture.graph.manifolds, clock: ManualClock()) { engine, _ in
+        let store = try BookmarkStore(DatabaseQueue())
+        try await withEngine { engine, _ in
+            let graph = try await ReloadableGraph(Configuration(http: .init(port: 0)), in: engine) {
+                try Bookmarks.graph($0).replacing(.database, with: store)
+            }
             try await engine.ready(["http", "tidier"])
             var changed = Configuration(http: .init(port: 0), tidier: .init(seconds: 5))
-            #expect(await fixture.reload(changed) == ["tidier"])
+            #expect(try await graph.reload(changed).restarted == ["tidier"])
             changed.http.host = "localhost"
-            #expect(await fixture.reload(changed) == ["http"])
+            #expect(try await graph.reload(changed).restarted == ["http"])
         }
     }
 
