@@ -166,7 +166,11 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
 
     /// Reserves the socket for this process, and returns its path.
     func lock() async throws -> String {
-        let path = try self.socket ?? Self.makeDefaultPath()
+        let (path, service) = (try self.socket ?? Self.makeDefaultPath(), "/run/\(Program.name)/engine.socket")
+        // Do not run next to the service by mistake. Its directory exists only while it runs.
+        if self.socket == nil, access("\(service).lock", W_OK) == 0 {
+            try await ProcessLock.acquire("\(service).lock", for: service)
+        }
         try? FileManager.default.createDirectory(
             at: URL(filePath: path).deletingLastPathComponent(),
             withIntermediateDirectories: true

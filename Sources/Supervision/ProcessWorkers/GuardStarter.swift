@@ -127,7 +127,10 @@ struct StarterConnection {
 
     /// Sending can block, so it happens on this queue.
     private static let queue = DispatchQueue(label: "starting guards")
-    private static let shared = Locked(StarterConnection())
+    private static let shared: Locked<StarterConnection> = {
+        atexit { StarterConnection.shared.withLock { $0.end() } }
+        return Locked(StarterConnection())
+    }()
 
     private var current: (socket: Int32, inherited: Inherited)?
     /// The starters that have not been reaped.
@@ -148,6 +151,15 @@ struct StarterConnection {
                     with: Result { try self.shared.withLock { try $0.send(request, socket, output, errors) } }
                 )
             }
+        }
+    }
+
+    /// Gives the starter a moment to end before the agent does. Otherwise systemd would kill it, and log that.
+    private mutating func end() {
+        if let current = self.current.take() { close(current.socket) }
+        for _ in 0..<100 where !self.processes.isEmpty {
+            usleep(1_000)
+            self.processes.removeAll { waitpid($0, nil, WNOHANG) != 0 }
         }
     }
 

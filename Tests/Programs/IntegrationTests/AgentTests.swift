@@ -93,7 +93,9 @@ import Testing
             logged 'no setting' EVENT=reloaded
             get '/?worker=cache' | grep "pid: $(pgrep -f '^sleep 999').*Recent events"
             fails journalctl --unit shop --grep 'swordfish|CREDENTIALS'
-            fails shop --listen 9100 2>log
+            fails shop 2>log
+            grep "process $(show MainPID shop)" log
+            fails shop --socket /other --listen 9100 2>log
             grep 'cannot listen on 127.0.0.1:9100' log
             systemctl stop shop
 

@@ -115,9 +115,11 @@ import Utilities
 
     @Test("a secret appears in no description, and its variable is removed")
     func secret() throws {
-        let loaded = try self.load("{}", variables: ["MY_SHOP_DATABASE_PASSWORD": "open sesame"])
-        #expect(loaded.value.database?.password.value == "open sesame")
-        var shown = "\(loaded.value) \(loaded.table)" + KnownSecrets.hide(in: "postgres://shop:open sesame@db")
+        let loaded = try self.load("{}", variables: ["MY_SHOP_DATABASE_PASSWORD": "o'pen sesame"])
+        #expect(loaded.value.database?.password.value == "o'pen sesame")
+        var shown =
+            "\(loaded.value) \(loaded.table)"
+            + KnownSecrets.hide(in: "postgres://shop:o%27pen%20sesame@db \(["o'pen sesame"]) o'pen sesame")
         dump(loaded.value, to: &shown)
         #expect(!shown.contains("sesame") && loaded.secretVariables == ["MY_SHOP_DATABASE_PASSWORD"])
     }
