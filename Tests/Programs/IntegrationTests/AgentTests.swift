@@ -105,7 +105,7 @@ import Testing
             kill -HUP $!
             await 'grep "no setting" log'
             pkill -KILL -f '^sleep 999'
-            await 'shop engine why cache | grep "using <secret>"'
+            await 'shop engine report | grep "using <secret>"'
             fails grep 'swordfish\|SHOP_PASSWORD' log
             """#
         )
