@@ -19,7 +19,7 @@ public struct AgentProcess: Sendable {
     let name: String
     private let terminal = TerminalWatch()
 
-    /// The variables before the agent has removed its secrets from them.
+    /// The environment with which the process started, including the secrets that the agent removes later.
     package static let initialEnvironment = ProcessInfo.processInfo.environment
 
     /// Prepares the process, and bootstraps swift-log. Call this only once.

@@ -7,7 +7,7 @@ package import Logging
 import Systemd
 import Utilities
 
-/// An engine with the workers that follow from an agent's settings and plugins. `Agent` and the controller both run and check one.
+/// An engine together with an agent's settings and plugins. The commands `run` and `check` use it, in `holdfastd` and in other agents.
 package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
 
     package var control: EngineControl
@@ -52,7 +52,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
 
     /// Reads the settings again, applies them, and describes the result. Changes nothing if it throws.
     ///
-    /// - Parameter path: the file to use if the agent has none yet. A file that has disappeared is an error.
+    /// - Parameter path: the settings file to read if the agent has run without one. Otherwise it reads the same file as before, which must still exist.
     package func reload(in process: AgentProcess, path: String? = nil) async throws -> String {
         let new = try LoadedSettings<Settings>(agent: process.name, path: self.settings.path ?? path)
         for name in new.secretVariables { unsetenv(name) }

@@ -51,7 +51,7 @@ public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
 
     /// Adds, removes and restarts workers, so that they match the graph for these settings. Does not wait for them.
     ///
-    /// Throws the errors of `graph` and of `Engine.install`, and then changes nothing.
+    /// Throws if the closure `graph` throws or returns an invalid graph. The workers then stay as they are.
     public func reload(_ settings: Settings) async throws -> GraphChanges {
         try await self.engine.reload(self.declare(settings)) { self.latest.withLock { $0 = settings } }
     }

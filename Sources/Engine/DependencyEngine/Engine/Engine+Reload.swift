@@ -1,4 +1,4 @@
-/// The value of an input that is a setting.
+/// The value that a setting had when a manifold was declared. A reload compares it with the new value.
 final class DeclaredSetting: Equatable, Sendable {
     let value: any Sendable
 

@@ -47,7 +47,7 @@ public actor Engine: Service {
     let ancestors: [(events: EventBroadcast, pathPrefix: String)]
     /// The engines that workers of this one run.
     var nested: [ManifoldID: Engine] = [:]
-    /// The manifolds that a reload replaces. It ignores those that plugins or workers have installed.
+    /// The names in the most recently declared graph. A reload leaves other manifolds alone, such as those of plugins.
     var declaredNames: [String] = []
     /// For a nested engine, the inputs from which its graph was declared.
     var outerValues: InputValues?

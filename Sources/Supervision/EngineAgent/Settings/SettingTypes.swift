@@ -22,9 +22,9 @@ public struct Secret: Codable, Hashable, Sendable, CustomStringConvertible, Cust
         KnownSecrets.add(self.value)
     }
 
-    /// Encodes the placeholder.
+    /// Encodes the text `<secret>` instead of the value.
     public func encode(to encoder: any Encoder) throws { try self.description.encode(to: encoder) }
-    /// The placeholder.
+    /// Always the text `<secret>`.
     public var description: String { KnownSecrets.placeholder }
     /// Has no children, so that `dump` does not show the value.
     public var customMirror: Mirror { Mirror(self, children: []) }
@@ -51,7 +51,7 @@ public struct Secret: Codable, Hashable, Sendable, CustomStringConvertible, Cust
     package var description: String { "\(self.wrappedValue)" }
 }
 
-/// A setting that names a file, relative to the file of settings. If a credential sets it, it names the credential's file.
+/// A path, relative to the directory of the settings file. For a systemd credential, it is the path of the credential itself.
 package struct PathSetting: Codable, Equatable, Sendable, CustomStringConvertible {
     /// The absolute path. It keeps its links, because a deployment may change them while the agent runs.
     package let path: String

@@ -20,7 +20,7 @@ struct SettingsError: Error, CustomStringConvertible {
 struct DecodedSetting: @unchecked Sendable {
     var value: Any?
     var source = SettingSource.standard
-    /// The keys or indices that the type has asked for.
+    /// The keys or list indices that this setting's `init(from:)` has read.
     var parts: Set<String> = []
     /// The keys that the operator has written.
     var givenParts: [String] = []
@@ -136,7 +136,7 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
                     "unknown setting \"\((self.key + [unknown]).dotted)\": remove it, or use a name such as \(names)"
             )
         }
-        // Nested containers, as in enumerations with values, are not decoded as values of their own.
+        // Also visit the parts that were read through a nested container, such as an enum's associated values.
         for name in setting.parts where self.results.settings[self.key + [name]]?.value == nil {
             var part = self
             part.key.append(name)
