@@ -91,11 +91,6 @@ extension LeaseManagerWorker {
             switch outcomes.first {
             case .applied(_, let index):
                 self.finish(.init(index: index, reads: reads))
-                // Make the leader send another entry, which tells this follower that the entry at `index` is committed. In an idle
-                // cluster, the follower would otherwise have to wait for the next heartbeat.
-                if let raft = self.raft.current, raft.status.role != .leader, raft.status.appliedIndex < index {
-                    self.outbox.add(LeaseCall(operations: [], timeout: .seconds(1)) { _, _ in })
-                }
             case .rejected(let rejection), .unknown(let rejection):
                 for read in reads { read.completion(.failure(LeaseServiceError(rejection))) }
             case nil: for read in reads { read.fail(.tryAgain) }

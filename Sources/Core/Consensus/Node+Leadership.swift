@@ -21,7 +21,7 @@ extension Node {
             self.leadership = nil
             self.snapshotTransfers.removeAll()
             self.forgetfulPeers = [:]
-            self.sentIndexes = [:]
+            (self.sentIndexes, self.announcedCommits) = ([:], [:])
             self.failProposals()
         }
         if isLeader, self.leadership == nil {

@@ -199,6 +199,35 @@ extension Node {
         }
     }
 
+    // MARK: Announcing commits
+
+    // libraft tells followers of a commit only with the next entry or heartbeat. In a quiet cluster, the followers'
+    // clients would hear of each change up to a heartbeat interval late.
+
+    /// Plans an announcement in 1 ms. In a busy cluster, the next entry makes it unnecessary before then.
+    mutating func scheduleAnnouncement(now: Milliseconds) {
+        let (commit, announced) = (self.core.commitIndex, self.announcedCommits)
+        let isNeeded = self.sentIndexes.contains { min(commit, $1) > announced[$0] ?? 0 }
+        self.announcementTime = isNeeded ? self.announcementTime ?? now + 1 : nil
+    }
+
+    /// Sends an append without entries to each peer that has been sent a committed entry, but not its commit.
+    mutating func announceCommit(now: Milliseconds) {
+        guard !self.isHalted, now >= self.announcementTime ?? .max else { return }
+        let commit = self.core.commitIndex
+        for (peer, sent) in self.sentIndexes.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
+            let index = min(commit, sent)
+            let announced = self.announcedCommits.updateValue(index, forKey: peer) ?? 0
+            guard announced < index, self.configuration[peer] != nil,
+                let term = self.log.term(at: sent)
+            else { continue }
+            self.send(
+                AppendEntries(term: self.core.term, previousIndex: sent, previousTerm: term, leaderCommit: index),
+                to: peer
+            )
+        }
+    }
+
     // MARK: Sending
 
     /// Sends a message that `RaftCore` has created. `RaftCore` has no entries and no snapshot data, so the node adds those
@@ -232,6 +261,7 @@ extension Node {
         }
         var remaining = Int(last - message.previousIndex)
         if remaining > 0 { self.sentIndexes[peer] = last }
+        self.announcedCommits[peer] = min(append.leaderCommit, last)
         repeat {
             var entries: [Entry] = []
             var bytes = 0

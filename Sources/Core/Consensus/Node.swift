@@ -31,6 +31,10 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     var snapshotTransfers = SnapshotTransfers()
     /// The last entry that this leader has sent to each peer since that peer's last rejection.
     var sentIndexes: [ServerID: LogIndex] = [:]
+    /// The last commit that each peer can learn from the messages that this leader has sent.
+    var announcedCommits: [ServerID: LogIndex] = [:]
+    /// When this leader tells its peers of a commit, unless a new entry does so earlier.
+    var announcementTime: Milliseconds?
     var leadershipTransfer: LeadershipTransfer?
     /// The time at which the last message from each peer arrived.
     var contacts: [ServerID: Milliseconds] = [:]
@@ -136,7 +140,9 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     ) -> [Action] {
         guard !self.isHalted else { return [] }
         switch event {
-        case .timeout: self.runTimer(now: now)
+        case .timeout:
+            self.runTimer(now: now)
+            self.announceCommit(now: now)
         case .voteSaved: self.voteSaved(now: now)
         case .peerStopped(let peer): self.peerStopped(peer, now: now)
         case .received(let message, let from):
@@ -176,7 +182,12 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// The time at which the driver must pass the event `timeout` to `handle`. It can change with every event.
     package var deadline: Milliseconds {
         if self.isHalted { return .max }
-        return min(self.leadershipTransfer?.deadline ?? .max, self.election.early?.next ?? .max, self.core.deadline)
+        return min(
+            self.leadershipTransfer?.deadline ?? .max,
+            self.election.early?.next ?? .max,
+            self.announcementTime ?? .max,
+            self.core.deadline
+        )
     }
 
     package var workaroundCounts: WorkaroundCounts { self.core.workaroundCounts }
@@ -229,6 +240,7 @@ extension Node {
             self.continueLeadershipTransfer(now: now)
             self.promoteStandby(now: now)
             self.requestSnapshot(now: now)
+            self.scheduleAnnouncement(now: now)
         }
         let status = self.status
         if status.differs(from: self.reported) {

@@ -30,6 +30,19 @@ import Testing
         }
     }
 
+    @Test("followers apply an entry long before the next heartbeat, and are told of its commit only once")
+    func announced() throws {
+        let cluster = try NodeTestCluster(3)
+        let leader = cluster.elect()
+        cluster.advance(200)
+        cluster.handle(leader, .propose([7], tag: 1))
+        cluster.settle()
+        cluster.sent = []
+        cluster.advance(10)
+        for controller in cluster.controllers { #expect(controller.node.machine.commands == [[7]]) }
+        #expect(cluster.sent.count { $0.from == leader } == 2)
+    }
+
     @Test("a node saves a new term before it sends messages or writes entries of that term")
     func voteFirst() throws {
         let cluster = try NodeTestCluster(3) { $0.core.preVote = false }
