@@ -19,9 +19,9 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         let connection = try SQLiteConnection(path: path)
         // Do not allow other processes to read or write the log. SQLite then also needs no file for shared memory.
         try connection.execute("PRAGMA locking_mode = EXCLUSIVE")
-        // Each commit writes at least one page, so larger pages would delay single claims. With smaller ones, large entries
-        // would need more system calls.
-        if isNew { try connection.execute("PRAGMA page_size = 8192; PRAGMA journal_mode = WAL") }
+        // Each commit writes at least two pages, one for the entry and one for the count of commits. So larger pages would wear
+        // out the disk. With smaller ones, large entries would need more system calls.
+        if isNew { try connection.execute("PRAGMA page_size = 4096; PRAGMA journal_mode = WAL") }
         try connection.execute("PRAGMA synchronous = FULL")
         // By default, Debian's SQLite overwrites deleted entries and snapshots with zeros, so each is written twice.
         try connection.execute("PRAGMA secure_delete = FAST")
