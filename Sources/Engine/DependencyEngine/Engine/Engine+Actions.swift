@@ -65,7 +65,8 @@ extension Engine {
             engine: self
         )
         self.slots[id].handle = handle
-        handle.launch(self.inputValues(for: id))
+        handle.setInputs(self.inputValues(for: id))
+        self.unlaunched.append(handle)
     }
 
     private func inputValues(for id: ManifoldID) -> [InputValues.Entry] {

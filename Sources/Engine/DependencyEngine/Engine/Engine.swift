@@ -31,6 +31,9 @@ public actor Engine: Service {
     /// The version of the engine. Plugins that were built for another version are rejected.
     public static var version: String { "0.5.0" }
 
+    /// One thread creates the tasks of this many workers.
+    private static let workersPerLaunch = 32
+
     let logger: Logger
     private(set) var metrics: EngineMetrics?
     /// The clock of the engine. Its time begins when the engine is created.
@@ -57,7 +60,8 @@ public actor Engine: Service {
     var parkReason: (@Sendable (String, String?) -> String?)?
     let metricsFactory: (any MetricsFactory)?
     /// The workers that need a task.
-    let launches = AsyncStream.makeStream(of: WorkerHandle.self)
+    var unlaunched: [WorkerHandle] = []
+    private let launches = AsyncStream.makeStream(of: [WorkerHandle].self)
     var waiters: [UInt64: Waiter] = [:]
     /// Whether all `waiters` wait for `Condition.settled`. The engine then need not check them after most messages.
     var waitsOnlyForSettled = true
@@ -189,9 +193,19 @@ public actor Engine: Service {
 
     /// Starts the task that creates the tasks of all workers, so that they inherit the current task-local values.
     private nonisolated func startLauncher() {
-        Task(executorPreference: WorkerThreads.shared) { [workers = self.launches.stream] in
+        Task(executorPreference: WorkerThreads.shared) { [turns = self.launches.stream] in
             // Hide the graceful shutdown of an enclosing service group, because it would reach all workers at once.
-            await testGracefulShutdown { _ in for await worker in workers { worker.createTask() } }
+            await testGracefulShutdown { _ in
+                await withDiscardingTaskGroup { group in
+                    for await workers in turns {
+                        for start in stride(from: 0, to: workers.count, by: Self.workersPerLaunch) {
+                            group.addTask {
+                                for worker in workers[start...].prefix(Self.workersPerLaunch) { worker.createTask() }
+                            }
+                        }
+                    }
+                }
+            }
         }
     }
 
@@ -230,7 +244,7 @@ extension Engine {
         for _ in 0..<16 {
             self.mailbox.takeAll(into: &messages)
             for message in messages { self.handle(message) }
-            self.setTimer()
+            self.endTurn()
             messages.removeAll(keepingCapacity: true)
             self.releaseEnded()
             if self.mailbox.endTurnIfEmpty(reusing: messages) { return }
@@ -241,7 +255,7 @@ extension Engine {
     /// Processes a message immediately, without the mailbox.
     func process(_ message: EngineMessage) {
         self.handle(message)
-        self.setTimer()
+        self.endTurn()
     }
 
     private func handle(_ message: EngineMessage) {
@@ -263,6 +277,7 @@ extension Engine {
         if !self.machine.addedIDs.isEmpty { self.addSlots() }
         self.perform(actions)
         self.machine.reuse(actions)
+        if self.unlaunched.count >= Self.workersPerLaunch { self.launchWorkers() }
         if self.machine.movingCount == 0 || !self.waitsOnlyForSettled { self.wakeWaiters() }
     }
 
@@ -280,7 +295,7 @@ extension Engine {
         let actions = self.machine.takeActions()
         self.addSlots()
         self.perform(actions)
-        self.setTimer()
+        self.endTurn()
         self.wakeWaiters()
     }
 
@@ -297,9 +312,15 @@ extension Engine {
         }
     }
 
-    private func setTimer() {
+    /// Passes the new workers to the launcher, and sets the timer.
+    private func endTurn() {
+        self.launchWorkers()
         guard let deadline = self.machine.nextDeadline(), self.machine.state != .stopped else { return }
         self.timer.set(to: deadline, clock: self.clock) { [weak self] in self?.post(.timer($0)) }
+    }
+
+    private func launchWorkers() {
+        if !self.unlaunched.isEmpty { self.launches.continuation.yield(exchange(&self.unlaunched, with: [])) }
     }
 
     /// Reports a problem of the engine itself. The engine must not log directly, because a log handler may block.
@@ -329,6 +350,7 @@ extension Engine {
             self.endProcessIfBlocked(self.fatalErrors.first)
         }
         for slot in self.slots { slot.cell?.finish() }
+        self.launchWorkers()
         self.launches.continuation.finish()
         if !self.ancestors.isEmpty { self.metrics.take()?.destroyAll() }
         self.finishWaiter?.resume()

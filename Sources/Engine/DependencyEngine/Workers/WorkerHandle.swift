@@ -27,11 +27,7 @@ final class WorkerHandle: TaskExecutor {
         WorkerThreads.shared.enqueue(job, of: self)
     }
 
-    /// Calls the start function and runs the worker in a new task.
-    func launch(_ inputs: [InputValues.Entry]) {
-        self.tasks.state.withLock { $0.inputs = inputs }
-        self.engine.launches.continuation.yield(self)
-    }
+    func setInputs(_ inputs: [InputValues.Entry]) { self.tasks.state.withLock { $0.inputs = inputs } }
 
     /// Creates the task that calls the start function and then runs the worker. See `Engine.startLauncher`.
     func createTask() {
