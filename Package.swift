@@ -52,6 +52,18 @@ let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift
 /// Plugins share the engine of their agent, and recognize its build by the id.
 let forPlugins: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1"])]
 
+/// Links the Swift runtime into one program. SwiftPM's `--static-swift-stdlib` would apply to the controller too, whose plugins
+/// need the shared runtime. The two libraries belong to the static FoundationEssentials. Without exported symbols, lld removes unused code.
+let forQuickStart: [LinkerSetting] = [
+    .unsafeFlags(
+        [
+            "-static-stdlib", "-l_FoundationCShims", "-l_FoundationCollections", "-use-ld=lld", "-Xlinker",
+            "--no-export-dynamic",
+        ],
+        .when(configuration: .release)
+    )
+]
+
 /// A target has the name of its folder.
 func name(of path: String) -> String { path.split(separator: "/").suffix(1).joined() }
 
@@ -303,7 +315,8 @@ let package = Package(
             [
                 "AgentCommands", "CommandLineSupport", "CProcess", "HoldfastClient", "Processes", "JSON", "RPC",
                 "Systemd", argumentParser, nioCore, nioPosix,
-            ]
+            ],
+            linking: forQuickStart
         ),
         library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast"]),
 

@@ -95,6 +95,7 @@ struct ShowCertificates: ClusterCommand {
 
 struct ReplaceKey: ClusterCommand {
     static let configuration = CommandConfiguration(
+        commandName: "replace-key",
         abstract: "Give a controller a new key and certificate, without ending connections.",
         discussion:
             "The old certificate stays valid until it expires. If its key was stolen, use rotate-authority instead."
@@ -115,6 +116,7 @@ struct ReplaceKey: ClusterCommand {
 
 struct RotateAuthority: ClusterCommand {
     static let configuration = CommandConfiguration(
+        commandName: "rotate-authority",
         abstract: "Replace the authority and the keys of all controllers.",
         discussion: """
             Run this twice, while all controllers are running. The first run creates a new authority, which the controllers trust in \

@@ -160,8 +160,13 @@ struct RetryOptions: ParsableArguments {
 
 // MARK: Operations
 
+// Each command states its name, because deriving the names from the types slows down every start.
+
 struct Claim: ClusterCommand {
-    static let configuration = CommandConfiguration(abstract: "Claim a lease that is free or already yours.")
+    static let configuration = CommandConfiguration(
+        commandName: "claim",
+        abstract: "Claim a lease that is free or already yours."
+    )
 
     @OptionGroup var options: LeaseOptions
     @OptionGroup var claim: ClaimOptions
@@ -200,7 +205,10 @@ struct Claim: ClusterCommand {
 }
 
 struct Extend: ClusterCommand {
-    static let configuration = CommandConfiguration(abstract: "Extend a lease. Only its holder can do that.")
+    static let configuration = CommandConfiguration(
+        commandName: "extend",
+        abstract: "Extend a lease. Only its holder can do that."
+    )
 
     @OptionGroup var options: LeaseOptions
 
@@ -232,7 +240,10 @@ struct Extend: ClusterCommand {
 }
 
 struct Revoke: ClusterCommand {
-    static let configuration = CommandConfiguration(abstract: "Give up a lease, or revoke it as an operator.")
+    static let configuration = CommandConfiguration(
+        commandName: "revoke",
+        abstract: "Give up a lease, or revoke it as an operator."
+    )
 
     @OptionGroup var options: LeaseOptions
 
@@ -273,7 +284,10 @@ struct Revoke: ClusterCommand {
 }
 
 struct Pin: ClusterCommand {
-    static let configuration = CommandConfiguration(abstract: "Pin a lease, so that it does not expire.")
+    static let configuration = CommandConfiguration(
+        commandName: "pin",
+        abstract: "Pin a lease, so that it does not expire."
+    )
 
     @OptionGroup var options: LeaseOptions
 
@@ -287,7 +301,10 @@ struct Pin: ClusterCommand {
 }
 
 struct Unpin: ClusterCommand {
-    static let configuration = CommandConfiguration(abstract: "Remove a pin, so that the lease can expire again.")
+    static let configuration = CommandConfiguration(
+        commandName: "unpin",
+        abstract: "Remove a pin, so that the lease can expire again."
+    )
 
     @OptionGroup var options: LeaseOptions
 
@@ -324,6 +341,7 @@ extension LeaseStatus {
 
 struct Check: ClusterCommand {
     static let configuration = CommandConfiguration(
+        commandName: "check",
         abstract: "Show the holder of a lease.",
         discussion: "Exit status with --holder, --instance or --token: 0 if the lease has all of them, 3 otherwise."
     )
@@ -367,6 +385,7 @@ struct Check: ClusterCommand {
 
 struct List: ClusterCommand {
     static let configuration = CommandConfiguration(
+        commandName: "list",
         abstract: "List the leases that are held or pinned, one page at a time."
     )
 
@@ -423,6 +442,7 @@ struct List: ClusterCommand {
 
 struct History: ClusterCommand {
     static let configuration = CommandConfiguration(
+        commandName: "history",
         abstract: "Show who held a lease recently.",
         discussion: "If the history is full, the cluster first forgets the old tenures of busy leases."
     )
@@ -453,6 +473,7 @@ struct History: ClusterCommand {
 
 struct Wait: ClusterCommand {
     static let configuration = CommandConfiguration(
+        commandName: "wait",
         abstract: "Wait until a lease is free.",
         discussion: "Exit status: 0 when the lease is free, 3 if it is still held after --timeout."
     )

@@ -6,6 +6,7 @@ import RPC
 
 struct Watch: ClusterCommand {
     static let configuration = CommandConfiguration(
+        commandName: "watch",
         abstract: "Print the current holders, and then each change, until interrupted.",
         discussion: """
             Each line has a cursor. To continue after a restart without missing a change, pass the last one as --after. Until the \
