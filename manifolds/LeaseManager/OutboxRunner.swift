@@ -21,6 +21,8 @@ final class OutboxRunner: Sendable {
     private let transport: Deferred<any LeaseTransport>
     private let raft: Deferred<any RaftService>
     private let clock: any UptimeClock
+    /// The calls that wait for the end of each event loop's turn.
+    private let incoming = Locked<[ObjectIdentifier: [LeaseCall]]>([:])
     private let timer: SoonestTimer
     private let state = Locked(State())
 
@@ -60,15 +62,29 @@ final class OutboxRunner: Sendable {
     func count(_ body: (inout LeaseStatistics) -> Void) { self.state.withLock { body(&$0.statistics) } }
 
     /// Adds a call. One without operations asks the leader for a read index.
+    ///
+    /// On an event loop, the calls of one turn are assessed and sent together.
     func add(_ call: LeaseCall) {
+        guard let eventLoop = MultiThreadedEventLoopGroup.currentEventLoop else { return self.add([call]) }
+        let id = ObjectIdentifier(eventLoop)
+        let isFirst = self.incoming.withLock { calls in
+            calls[id, default: []].append(call)
+            return calls[id]?.count == 1
+        }
+        if isFirst { eventLoop.execute { self.add(self.incoming.withLock { $0.removeValue(forKey: id) ?? [] }) } }
+    }
+
+    private func add(_ calls: [LeaseCall]) {
         let assessed = self.raft.current.map { raft in
             let appliedIndex = raft.status.appliedIndex
-            return raft.read { AssessedCall(call, by: $0, appliedIndex: appliedIndex) }
+            return raft.read { state in calls.map { AssessedCall($0, by: state, appliedIndex: appliedIndex) } }
         }
         self.change { state, now in
-            if !call.operations.isEmpty { state.statistics.calls += 1 }
-            state.outbox.add(assessed ?? AssessedCall(call), now: now)
+            for call in calls where !call.operations.isEmpty { state.statistics.calls += 1 }
+            for call in assessed ?? calls.map({ AssessedCall($0) }) { state.outbox.add(call, now: now) }
+            state.isSendScheduled = true
         }
+        self.send()
     }
 
     /// Ends all calls. With the reason `stopping`, also rejects later ones.
