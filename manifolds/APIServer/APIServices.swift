@@ -62,6 +62,11 @@ final class APIServices: Sendable {
     /// The global time according to this controller's replica. `nil` while Raft is not running.
     var globalTime: GlobalTime? { self.raft.current?.globalTime }
 
+    /// The address of the leader, unless this controller leads or knows none.
+    var otherLeader: String? {
+        self.raft.current.map(\.status).flatMap { $0.role == .leader ? nil : $0.leader?.address }
+    }
+
     /// The position after the last change that this controller has applied. `nil` while Raft is not running.
     ///
     /// Get it before reading leases. A watch that begins at this position then misses no change after the read.

@@ -1,6 +1,5 @@
 package import JSON
 import NIOCore
-import NIOPosix
 import NIOSSL
 import RPC
 import Utilities
@@ -14,9 +13,12 @@ public final class ControllerConnection: Sendable {
     /// Whether `address` can lead to several controllers, as that of a load balancer does.
     let isShared: Bool
     private let rpc: RPCClient
-    private let globalTime: GlobalTimeEstimate
-    /// Called with the largest id of a controller, if the members of the cluster have ever changed.
-    private let foundLastID: @Sendable (Int64, ControllerConnection) -> Void
+    let globalTime: GlobalTimeEstimate
+    let eventLoop: any EventLoop
+    /// The operations of the current turn of the event loop.
+    let unsent = Locked<[CombinedCall]>([])
+    /// Passes the responses of the facade `Lease` to the connector.
+    private let onResponse: @Sendable (JSONValue, ControllerConnection) -> Void
     private let pings: Task<Void, Never>
     /// The waits and watches in progress.
     private let polls = Locked<Set<Task<JSONValue, any Error>>>([])
@@ -35,7 +37,8 @@ public final class ControllerConnection: Sendable {
         self.isShared = isShared
         self.rpc = rpc
         self.globalTime = connector.globalTime
-        self.foundLastID = { [weak connector] in connector?.found(lastID: $0, on: $1) }
+        self.eventLoop = connector.eventLoop
+        self.onResponse = { [weak connector] in connector?.learn(from: $0, on: $1) }
         self.pings = Task { await Self.sendPings(rpc) }
     }
 
@@ -44,7 +47,7 @@ public final class ControllerConnection: Sendable {
     /// Connects to a controller and logs in.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`.
-    fileprivate static func connect(
+    static func connect(
         to address: String,
         _ connector: ControllerConnector
     ) async throws -> ControllerConnection {
@@ -61,7 +64,7 @@ public final class ControllerConnection: Sendable {
                 tls: settings.tls,
                 serverName: settings.trustsOnlyCluster
                     ? "juju-apiserver" : endpoint.host.isIPAddress ? nil : endpoint.host,
-                group: MultiThreadedEventLoopGroup.singleton,
+                group: connector.eventLoop,
                 timeout: .seconds(5)
             )
         } catch {
@@ -70,7 +73,6 @@ public final class ControllerConnection: Sendable {
         }
         do {
             let login = try await Self.logIn(rpc, settings.configuration)
-            if let time = login["global-time-ms"]?.int { connector.globalTime.update(time) }
             let version = (login["holdfast-version"] ?? login["server-version"])?.string
             let members = (login["servers"]?.array ?? []).compactMap(\.array?.first).map {
                 HostAndPort(host: $0["value"]?.string ?? "", port: Int($0["port"]?.int ?? 0))
@@ -84,7 +86,7 @@ public final class ControllerConnection: Sendable {
                 rpc: rpc,
                 connector: connector
             )
-            if let id = login["last-id"]?.int { connector.found(lastID: id, on: connection) }
+            connector.learn(from: login, on: connection)
             return connection
         } catch {
             await rpc.close()
@@ -127,8 +129,7 @@ public final class ControllerConnection: Sendable {
         version: Int,
         method: String,
         params: JSONValue = [:],
-        timeout: Duration = .seconds(30),
-        mayWait: Bool = false
+        timeout: Duration = .seconds(30)
     ) async throws -> JSONValue {
         // Releasing the connection would close it.
         defer { withExtendedLifetime(self) {} }
@@ -138,16 +139,16 @@ public final class ControllerConnection: Sendable {
                 version: version,
                 method: method,
                 params: params,
-                timeout: timeout,
-                mayWait: mayWait
+                timeout: timeout
             )
-            if facade == "Lease", let time = response["global-time-ms"]?.int { self.globalTime.update(time) }
-            if facade == "Lease", let id = response["last-id"]?.int { self.foundLastID(id, self) }
+            if facade == "Lease" { self.onResponse(response, self) }
             return response
-        } catch {
-            if (error as? RPCCallError)?.code == .timedOut { self.hasTimedOut.withLock { $0 = true } }
-            throw Self.clientError(error, at: "\(self.address): ")
-        }
+        } catch { throw self.failed(with: error) }
+    }
+
+    private func failed(with error: any Error) -> any Error {
+        if (error as? RPCCallError)?.code == .timedOut { self.hasTimedOut.withLock { $0 = true } }
+        return Self.clientError(error, at: "\(self.address): ")
     }
 
     /// The client waits for a response this much longer than the time limit of the call. So it still receives the
@@ -156,23 +157,47 @@ public final class ControllerConnection: Sendable {
 
     /// Calls a method of the `Lease` facade.
     ///
-    /// - Parameters:
-    ///   - wait: the time limit that is sent to the controller, for processing the call or for waiting for an event.
-    ///   - mayWait: see `RPCClient.call`.
-    func callLeases(_ method: String, _ params: JSONObject, wait: Duration, mayWait: Bool = false) async throws
-        -> JSONValue
-    {
-        var params = params
-        // Send only time limits that every method accepts: 1 ms to 60 s.
-        params.append("timeout-ms", .int(min(max(wait.clampedMilliseconds, 1), 60_000)))
-        return try await self.call(
+    /// - Parameter wait: the time limit that is sent to the controller, for processing the call or for waiting for an event.
+    func callLeases(_ method: String, _ params: JSONObject, wait: Duration) async throws -> JSONValue {
+        try await self.call(
             facade: "Lease",
             version: 1,
             method: method,
-            params: .object(params),
+            params: Self.adding(wait, to: params),
+            timeout: wait + Self.responseSlack
+        )
+    }
+
+    /// Does the same as `callLeases` without a task. `RPCClient.begin` explains `mayWait`.
+    func beginLeases(
+        _ method: String,
+        _ params: JSONObject,
+        wait: Duration,
+        mayWait: Bool,
+        completion: @escaping @Sendable (Result<JSONValue, any Error>) -> Void
+    ) {
+        self.rpc.begin(
+            facade: "Lease",
+            version: 1,
+            method: method,
+            params: Self.adding(wait, to: params),
             timeout: wait + Self.responseSlack,
             mayWait: mayWait
-        )
+        ) { result in
+            if case .success(let response) = result { self.onResponse(response, self) }
+            completion(result.mapError(self.failed))
+        }
+    }
+
+    private static func adding(_ wait: Duration, to params: consuming JSONObject) -> JSONValue {
+        // Send only time limits that every method accepts: 1 ms to 60 s.
+        params.append("timeout-ms", .int(min(max(wait.clampedMilliseconds, 1), 60_000)))
+        return .object(params)
+    }
+
+    /// Asks for the global time, which a new operation needs for its `notAfter`. The response to any `Check` contains it.
+    func updateGlobalTime(wait: Duration) async throws {
+        _ = try await self.callLeases("Check", ["leases": []], wait: wait)
     }
 
     /// Calls a method that waits for an event. If the client changes to another controller in the meantime, the call fails
@@ -194,7 +219,7 @@ public final class ControllerConnection: Sendable {
 
     /// Cancels the waits and watches, but at most once a minute. The controller stores cancelled ones until their time limit, so
     /// frequent changes of the controller would otherwise use up the limit of the connection.
-    fileprivate func cancelPolls() {
+    func cancelPolls() {
         let isAllowed = self.nextCancellation.withLock { $0 <= .now }
         guard isAllowed else { return }
         self.nextCancellation.withLock { $0 = .now + .seconds(60) }
@@ -202,7 +227,7 @@ public final class ControllerConnection: Sendable {
     }
 
     /// Whether the connection is open and has answered all calls. A broken connection can stay open for minutes.
-    fileprivate var isUsable: Bool { self.isOpen && !self.hasTimedOut.withLock { $0 } }
+    var isUsable: Bool { self.isOpen && !self.hasTimedOut.withLock { $0 } }
 
     private static func clientError(_ error: any Error, at address: String = "") -> any Error {
         switch error {
@@ -235,213 +260,5 @@ public final class ControllerConnection: Sendable {
             }
         }
         await rpc.close()
-    }
-}
-
-/// A valid configuration with its TLS settings.
-struct ConnectionSettings: Sendable {
-    let configuration: ClientConfiguration
-    let tls: NIOSSLContext
-    let trustsOnlyCluster: Bool
-
-    init(_ configuration: ClientConfiguration) throws(LeaseClientError) {
-        try configuration.validate()
-        self.configuration = configuration
-        self.trustsOnlyCluster = configuration.trustsOnlyCluster
-        self.tls = try configuration.makeTLSContext()
-    }
-}
-
-/// Provides a connection to one of the controllers, and opens a new one after the connection was lost.
-actor ControllerConnector {
-    fileprivate nonisolated let settings: Locked<ConnectionSettings>
-    /// The estimate of the cluster's global time. It is updated by responses on all connections.
-    nonisolated let globalTime = GlobalTimeEstimate()
-    private let monitor: ClientMonitor
-    /// The controllers' addresses, in the order in which the client tries them. The first one is in use.
-    private var addresses: [String]
-    /// The connections by address. They stay open when the client changes the controller, so that an overload does not
-    /// cause many TLS handshakes.
-    private var connections: [String: ControllerConnection] = [:]
-    /// The attempt to find a controller, if one is in progress. Concurrent callers share it.
-    private var search: Task<Void, any Error>?
-    private var isClosed = false
-    /// `ControllerConnection.isShared` of the latest connection. Nil before the first one.
-    nonisolated let hasSharedAddress = Locked<Bool?>(nil)
-    /// Limits how often a working connection to a shared address is replaced.
-    private var replacements = TokenBucket(capacity: 4, interval: .seconds(2))
-    /// The addresses that the cluster has reported after a change of its members. They are used in addition to the configured ones.
-    private var memberAddresses: [String] = []
-    /// The largest id of a controller that the client has asked the cluster about.
-    private nonisolated let lastID = Locked<Int64>(0)
-
-    init(_ settings: ConnectionSettings, monitor: ClientMonitor) {
-        self.settings = Locked(settings)
-        self.monitor = monitor
-        self.addresses = settings.configuration.controllers.shuffled()
-    }
-
-    nonisolated var configuration: ClientConfiguration { self.settings.withLock { $0.configuration } }
-
-    private var current: ControllerConnection? { self.connections[self.addresses[0]] }
-
-    /// Returns the current connection if it is usable. Otherwise connects to the first controller that answers.
-    ///
-    /// - Throws: `LeaseClientError`, or `CancellationError`.
-    func connection() async throws -> ControllerConnection {
-        guard !self.isClosed else { throw LeaseClientError(.closed, "the client is closed") }
-        if let current = self.current {
-            if current.isUsable { return current }
-            self.stopUsing(current)
-            self.connections[current.address] = nil
-            current.cancelPolls()
-            return try await self.connection()
-        }
-        let search = self.search ?? Task { try await self.connectToAny() }
-        self.search = search
-        // `update` and `close` cancel the search.
-        do { try await search.value } catch { if !search.isCancelled { throw error } }
-        if let current = self.current { return current }
-        return try await self.connection()
-    }
-
-    private func connectToAny() async throws {
-        defer { if !Task.isCancelled { self.search = nil } }
-        // Learn the addresses of all names now, because DNS may be down when another controller is needed.
-        Task { [addresses] in await HostResolver.shared.waitForAny(of: addresses) }
-        let connection: ControllerConnection
-        do { connection = try await self.findController(self.addresses, known: self.connections) } catch {
-            // Clients behind a load balancer often cannot reach the members directly, so they try them last.
-            let members = self.memberAddresses.filter { !self.addresses.contains($0) }
-            guard let member = try? await self.findController(members, known: [:]) else { throw error }
-            connection = member
-        }
-        try Task.checkCancellation()
-        self.connections[connection.address] = connection
-        // The members may have changed during the search.
-        if !self.addresses.contains(connection.address) { self.addresses.append(connection.address) }
-        while self.addresses[0] != connection.address { self.addresses.append(self.addresses.removeFirst()) }
-    }
-
-    /// Uses the next controller for new calls, if `connection` is in use and there is another controller. Calls in progress
-    /// continue, except for waits and watches.
-    func stopUsing(_ connection: ControllerConnection) {
-        guard self.current === connection else { return }
-        // A new connection to a shared address can reach another controller.
-        let isReplaced = connection.isShared && self.replacements.take(now: .sinceBoot())
-        guard isReplaced || self.addresses.count > 1 else { return }
-        if isReplaced { self.connections[connection.address] = nil }
-        self.addresses.append(self.addresses.removeFirst())
-        if self.current?.isUsable == false { self.connections[self.addresses[0]] = nil }
-        connection.cancelPolls()
-        self.monitor.stoppedUsing(connection.address)
-    }
-
-    func update(_ settings: ConnectionSettings) {
-        let (old, new) = (self.configuration, settings.configuration)
-        self.settings.withLock { $0 = settings }
-        self.search.take()?.cancel()
-        // Keep the connections if possible, because the controllers may not accept a new token yet. The other connections close
-        // when their last call has ended.
-        self.updateAddresses(keepingConnections: new.account == old.account)
-    }
-
-    private func updateAddresses(keepingConnections: Bool) {
-        let all = Set(
-            self.configuration.controllers + (self.hasSharedAddress.withLock { $0 } == true ? [] : self.memberAddresses)
-        )
-        for address in self.connections.keys where !all.contains(address) || !keepingConnections {
-            self.connections.removeValue(forKey: address)?.cancelPolls()
-        }
-        self.addresses = self.addresses.filter(all.contains) + all.subtracting(self.addresses).shuffled()
-    }
-
-    /// Asks a controller for the addresses of all members, if one was added since the last time.
-    fileprivate nonisolated func found(lastID: Int64, on connection: ControllerConnection) {
-        guard self.lastID.withLock({ exchange(&$0, with: max($0, lastID)) }) < lastID else { return }
-        Task {
-            guard let status = try? await connection.call(facade: "Cluster", version: 1, method: "Status") else {
-                return self.lastID.withLock { $0 = 0 }
-            }
-            await self.use(
-                members: status["controllers"]?.array?.compactMap { $0["address"]?.string } ?? [],
-                lastID: lastID
-            )
-        }
-    }
-
-    private func use(members: [String], lastID: Int64) {
-        guard self.lastID.withLock({ $0 }) <= lastID else { return }
-        self.memberAddresses = members
-        self.updateAddresses(keepingConnections: true)
-    }
-
-    func close() async {
-        self.isClosed = true
-        self.search.take()?.cancel()
-        await withDiscardingTaskGroup { group in
-            for connection in exchange(&self.connections, with: [:]).values {
-                group.addTask { await connection.close() }
-            }
-        }
-    }
-
-    /// Opens a separate connection to one controller.
-    nonisolated func connect(to address: String) async throws -> ControllerConnection {
-        try await ControllerConnection.connect(to: address, self)
-    }
-
-    /// Tries to connect to the controllers in the given order, and returns the first connection that succeeds. The next
-    /// attempt starts when one has failed, and also 500 ms after the start of the previous one. So several attempts can
-    /// be in progress at the same time. If an address may be shared, a slow attempt is followed by further ones at the same address.
-    private nonisolated func findController(_ addresses: [String], known: [String: ControllerConnection]) async throws
-        -> ControllerConnection
-    {
-        typealias Attempt = Result<ControllerConnection, any Error>
-        return try await withTaskGroup(of: Attempt?.self) { attempts -> Attempt in
-            // When there is a connection, cancel the other attempts. If one of them still succeeds, its connection is
-            // released, which closes it.
-            defer { attempts.cancelAll() }
-            let isShared = self.hasSharedAddress.withLock { $0 }
-            let (repeats, repeatDelay): (Int, Duration) =
-                isShared == true
-                ? (5, .milliseconds(250)) : (isShared == nil && addresses.count == 1 ? 1 : 0, .seconds(2))
-            var (started, errors) = (0, [any Error]())
-            func startNext() {
-                guard !addresses.isEmpty, started < addresses.count + repeats else { return }
-                let address = addresses[started % addresses.count]
-                started += 1
-                let delay = started < addresses.count ? .milliseconds(500) : repeatDelay
-                attempts.addTask {
-                    if let connection = known[address], connection.isUsable { return .success(connection) }
-                    do { return .success(try await self.connect(to: address)) } catch { return .failure(error) }
-                }
-                attempts.addTask {
-                    try? await Task.sleep(for: delay, clock: .continuous)
-                    return nil
-                }
-            }
-            startNext()
-            for await result in attempts {
-                switch result {
-                case .success(let connection): return .success(connection)
-                case .failure(let error): errors.append(error)
-                case nil: break
-                }
-                if errors.count == started, started >= addresses.count { break }
-                startNext()
-            }
-            return .failure(Self.mostUseful(errors))
-        }.get()
-    }
-
-    /// Chooses the error to throw when all attempts have failed. An error that the user can fix is preferred.
-    private static func mostUseful(_ errors: [any Error]) -> any Error {
-        let errors = errors.compactMap { $0 as? LeaseClientError }
-        if let error = errors.first(where: { !$0.isTransient && $0.code != .notTrusted }) { return error }
-        guard let error = errors.first(where: \.isTransient) ?? errors.first else { return CancellationError() }
-        guard error.isTransient, errors.count > 1 else { return error }
-        let problems = Set(errors.map(\.message)).sorted().joined(separator: "; ")
-        return LeaseClientError(.unreachable, "no controller answers: \(problems)", cause: error)
     }
 }

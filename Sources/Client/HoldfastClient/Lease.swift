@@ -28,7 +28,9 @@ public struct Lease: Hashable, Sendable, CustomStringConvertible, ExpressibleByS
 
     /// Returns the lease as JSON, with additional members. Members that are `nil` are omitted.
     func json(_ members: KeyValuePairs<String, JSONValue?> = [:]) -> JSONObject {
-        var json: JSONObject = ["lease": .string(self.name), "namespace": .string(self.namespace)]
+        var json = JSONObject(capacity: members.count + 5)
+        json.append("lease", .string(self.name))
+        json.append("namespace", .string(self.namespace))
         if let model = self.model { json.append("model", .string(model)) }
         for (key, value) in members { if let value { json.append(key, value) } }
         return json

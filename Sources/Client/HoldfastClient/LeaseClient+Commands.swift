@@ -261,19 +261,6 @@ extension LeaseClient {
         try await self.perform(method, [request], timeout)[0].validated()
     }
 
-    /// Sends one operation to one controller, without repeating it.
-    func attempt(_ method: String, _ request: some LeaseRequest, on connection: ControllerConnection, timeout: Duration)
-        async throws -> LeaseResult
-    {
-        var operations = [PendingOperation(request)]
-        do {
-            try await self.send(method, &operations, on: connection, timeout: timeout, wait: timeout)
-        } catch let error as LeaseClientError {
-            if operations[0].result == nil { throw error }
-        }
-        return try operations.compactMap(\.result)[0].validated()
-    }
-
     private func perform(_ method: String, _ requests: [some LeaseRequest], _ timeout: Duration) async throws
         -> [LeaseResult]
     {
@@ -308,29 +295,15 @@ extension LeaseClient {
         timeout: Duration,
         wait: Duration
     ) async throws {
-        // A new operation needs the global time to choose its `notAfter`. The response to `Check` contains this time, even
-        // if the call names no leases.
         if self.connector.globalTime.isOutdated(), operations.contains(where: { !$0.request.operation.isLimitChosen }) {
-            _ = try await connection.callLeases("Check", ["leases": []], wait: wait)
+            try await connection.updateGlobalTime(wait: wait)
         }
         let open = operations.indices.filter { operations[$0].needsAnotherAttempt }
-        let items = open.map { index -> JSONValue in
-            let request = operations[index].request
-            var item = request.json(for: method)
-            item.append("operation-id", .string(request.operation.text))
-            if let limit = request.operation.limit(timeout: timeout, now: self.connector.globalTime) {
-                item.append("not-after-ms", .int(limit))
-            }
-            return .object(item)
+        let items = open.map {
+            operations[$0].request.item(for: method, timeout: timeout, now: self.connector.globalTime)
         }
         do {
-            let mayWait = operations.allSatisfy { ($0.request as? ClaimRequest)?.mayWait == true }
-            let response = try await connection.callLeases(
-                method,
-                ["leases": .array(items)],
-                wait: wait,
-                mayWait: mayWait
-            )
+            let response = try await connection.callLeases(method, ["leases": .array(items)], wait: wait)
             for (index, json) in zip(open, try response.results(count: open.count)) {
                 let request = operations[index].request
                 var result = try LeaseResult(json, of: request.lease, request.operation)

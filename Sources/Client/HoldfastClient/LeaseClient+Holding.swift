@@ -137,7 +137,7 @@ extension LeaseClient {
         terms.expectsOtherHolder = self.contended.withLock { $0.remove(claim.lease) != nil }
         claim.holder = self.configuration.resolving(holder: claim.holder)
         let operations = ControllerOperations(client: self)
-        return try await HoldingRunner(claim, terms, waiting: waiting, operations, self.monitor) {
+        return try await HoldingRunner(claim, terms, waiting: waiting, operations, self.context) {
             [lease = claim.lease] reason in
             onWait(reason)
             guard case .held = reason else { return }

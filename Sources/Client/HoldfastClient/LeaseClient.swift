@@ -24,7 +24,8 @@ public final class LeaseClient: Sendable {
     /// The current configuration.
     public var configuration: ClientConfiguration { self.connector.configuration }
     let connector: ControllerConnector
-    let monitor: ClientMonitor
+    let context: HoldingContext
+    var monitor: ClientMonitor { self.context.monitor }
     let retries = RetryBudget()
     /// Leases for which the latest call of `hold` had to wait.
     let contended = Locked<Set<Lease>>([])
@@ -41,8 +42,12 @@ public final class LeaseClient: Sendable {
         logger: Logger? = nil,
         metrics: any MetricsFactory = MetricsSystem.factory
     ) throws(LeaseClientError) {
-        self.monitor = ClientMonitor(logger: logger, metrics: metrics)
-        self.connector = ControllerConnector(try ConnectionSettings(configuration), monitor: self.monitor)
+        self.context = HoldingContext(monitor: ClientMonitor(logger: logger, metrics: metrics))
+        self.connector = ControllerConnector(
+            try ConnectionSettings(configuration),
+            monitor: self.context.monitor,
+            eventLoop: self.context.eventLoop
+        )
     }
 
     /// Replaces the addresses, the certificate or the account's token while the client is in use.

@@ -124,6 +124,16 @@ protocol LeaseRequest: Sendable {
     func json(for method: String) -> JSONObject
 }
 
+extension LeaseRequest {
+    /// Returns the operation with its id and its time limit, as an item of a call.
+    func item(for method: String, timeout: Duration, now: GlobalTimeEstimate) -> JSONValue {
+        var item = self.json(for: method)
+        item.append("operation-id", .string(self.operation.text))
+        if let limit = self.operation.limit(timeout: timeout, now: now) { item.append("not-after-ms", .int(limit)) }
+        return .object(item)
+    }
+}
+
 extension JSONValue {
     static func token(_ token: UInt64?) -> JSONValue? { token.map { .int(Int64(clamping: $0)) } }
 }

@@ -16,7 +16,7 @@ import Utilities
 /// The leases of the cluster, for plugins. All operations use this controller's lease manager.
 ///
 /// `HoldingOperations` extends a held lease in the same way as for clients.
-struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations {
+struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSender {
     private static let namespace = "lease"
     private static let longestList = 10_000
     private static let timeout = LeaseClient.defaultTimeout
@@ -99,36 +99,59 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations {
 
     // MARK: Operations for holding a lease
 
-    func claim(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult {
-        let (holder, duration) = (Holder(request.holder, instance: request.instance), request.duration)
-        let milliseconds = UInt64(duration.clampedMilliseconds)
-        return try await self.perform(request.operation, on: request.lease, timeout: timeout) { key in
-            guard let priority = request.priority else {
-                return .claim(key, holder: holder, milliseconds: milliseconds)
+    func readySender(for request: HoldingRequest) -> (any OperationSender)? { self }
+    func makeSender(for request: HoldingRequest, timeout: Duration) -> any OperationSender { self }
+
+    func send(
+        _ request: HoldingRequest,
+        timeout: Duration,
+        completion: @escaping @Sendable (Result<LeaseResult, any Error>) -> Void
+    ) {
+        let (lease, id, token) =
+            switch request {
+            case .claim(let request), .extend(let request): (request.lease, request.operation, request.token)
+            case .revoke(let request): (request.lease, request.operation, request.token)
             }
+        let operation = LeaseOperation(
+            id: Leases.OperationID(high: .random(in: .min ... .max), low: .random(in: .min ... .max)),
+            notAfter: .zero,
+            command: Self.command(for: request, on: self.key(of: lease)),
+            token: token.map { FencingToken($0) }
+        )
+        self.service.perform(
+            LeaseCall(operations: [operation], timeout: timeout) { _, outcomes in
+                // This closure can run on Raft's event loop, which must not be delayed.
+                Task {
+                    // Convert the outcome to JSON and back, so that plugins get the same results as clients.
+                    var json = ByteBuffer()
+                    json.writeJSON { $0.writeOutcome(outcomes[0], of: operation) }
+                    completion(Result { try LeaseResult(JSONValue.parse(json), of: lease, id).validated() })
+                }
+            }
+        )
+    }
+
+    private static func command(for request: HoldingRequest, on key: LeaseKey) -> LeaseCommand {
+        switch request {
+        case .claim(let claim), .extend(let claim):
+            let (holder, milliseconds) = (
+                Holder(claim.holder, instance: claim.instance), UInt64(claim.duration.clampedMilliseconds)
+            )
+            if case .extend = request { return .extend(key, holder: holder, milliseconds: milliseconds) }
+            guard let priority = claim.priority else { return .claim(key, holder: holder, milliseconds: milliseconds) }
             return .candidate(
                 key,
                 holder: holder,
                 milliseconds: milliseconds,
                 priority: UInt8(clamping: priority),
-                requestsHandover: request.requestsHandover
+                requestsHandover: claim.requestsHandover
             )
-        }
-    }
-
-    func extend(_ request: ClaimRequest, timeout: Duration) async throws -> LeaseResult {
-        let (holder, duration) = (Holder(request.holder, instance: request.instance), request.duration)
-        let (id, lease) = (request.operation, request.lease)
-        return try await self.perform(id, on: lease, token: request.token, timeout: timeout) {
-            .extend($0, holder: holder, milliseconds: UInt64(duration.clampedMilliseconds))
-        }
-    }
-
-    func revoke(_ request: RevokeRequest, timeout: Duration) async throws -> LeaseResult {
-        let holder = request.holder.map { Holder($0, instance: request.instance) }
-        let (id, lease) = (request.operation, request.lease)
-        return try await self.perform(id, on: lease, token: request.token, timeout: timeout) {
-            .revoke($0, holder: holder, force: request.force)
+        case .revoke(let revoke):
+            return .revoke(
+                key,
+                holder: revoke.holder.map { Holder($0, instance: revoke.instance) },
+                force: revoke.force
+            )
         }
     }
 
@@ -154,31 +177,6 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations {
         case .success(let outcome): return outcome != .timedOut
         case .failure(let error): throw LeaseClientError(.unreachable, error.description)
         }
-    }
-
-    private func perform(
-        _ id: HoldfastClient.OperationID,
-        on lease: HoldfastClient.Lease,
-        token: UInt64? = nil,
-        timeout: Duration,
-        _ command: (LeaseKey) -> LeaseCommand
-    ) async throws -> LeaseResult {
-        let operation = LeaseOperation(
-            id: Leases.OperationID(high: .random(in: .min ... .max), low: .random(in: .min ... .max)),
-            notAfter: .zero,
-            command: command(self.key(of: lease)),
-            token: token.map { FencingToken($0) }
-        )
-        let outcome = await self.result { cancellation, completion in
-            self.service.perform(
-                LeaseCall(operations: [operation], timeout: timeout, cancellation: cancellation) { completion($1[0]) }
-            )
-        }
-        // Convert the outcome to JSON and back, as the API server and the client do. So plugins get the same results as
-        // clients.
-        var json = ByteBuffer()
-        json.writeJSON { $0.writeOutcome(outcome, of: operation) }
-        return try LeaseResult(JSONValue.parse(json), of: lease, id).validated()
     }
 
     private func key(of lease: HoldfastClient.Lease) -> LeaseKey {

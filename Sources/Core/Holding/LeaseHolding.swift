@@ -91,6 +91,9 @@ package struct LeaseHolding: Sendable {
     /// How long a client that does not wait for other holders tries to reach the cluster.
     private static let answerTimeout = Duration.seconds(5)
 
+    /// `LatencyEstimate.usual` of the client. An attempt gets twice this time before it is repeated, as far as the lease allows.
+    package var latency = Duration.zero
+
     private let terms: HoldingTerms
     private let start: Uptime
     private let waiting: Duration?
@@ -202,7 +205,7 @@ package struct LeaseHolding: Sendable {
         case .ended: return nil
         }
         self.attempts += 1
-        self.nextAttempt = now + interval
+        self.nextAttempt = now + max(interval, min(self.latency * 2, timeout, self.longestInterval(now: now)))
         defer { self.lacksAnswer = true }
         return Attempt(
             request: request,
@@ -212,6 +215,18 @@ package struct LeaseHolding: Sendable {
             sent: now,
             number: self.attempts
         )
+    }
+
+    /// The longest time between two attempts that leaves enough time to try another controller.
+    private func longestInterval(now: Uptime) -> Duration {
+        let interval =
+            switch self.phase {
+            case .holding: (self.safeUntil - self.terms.grace - now) / 3
+            case .claiming where !self.isCandidate: Self.answerTimeout
+            case .claiming, .granted: self.terms.claimDuration / 2
+            case .releasing, .ended: Self.answerTimeout / 2
+            }
+        return self.timeLimit.map { min(interval, ($0 - now) / 3) } ?? interval
     }
 
     private var neededWait: Wait? {

@@ -129,6 +129,11 @@ package struct JSONObject: Hashable, Sendable {
 
     package init() { self.members = [] }
 
+    package init(capacity: Int) {
+        self.members = []
+        self.members.reserveCapacity(capacity)
+    }
+
     package init(uniqueMembers members: [Member]) { self.members = members }
 
     init(literal elements: [(String, JSONValue)]) {

@@ -23,6 +23,7 @@ final class SimulatedProgram {
     let terms: HoldingTerms
     let clock: SimulatedClock
     var holding: LeaseHolding
+    var latency = LatencyEstimate()
     /// All attempts. The position of each is part of its operation's id.
     var attempts: [LeaseHolding.Attempt] = []
     /// The operations that have reached the network, by the number of their attempt.
@@ -112,7 +113,11 @@ extension Simulation {
             try self.drive(program, .timer)
         case .reply(let id, let reply):
             if case .granted = reply.answer { program.hasSeenGrant = true }
-            try self.drive(program, .answered(program.attempts[Int(id.low)], reply.answer))
+            let attempt = program.attempts[Int(id.low)]
+            let now = Duration.milliseconds(program.clock.reading(at: self.now))
+            program.latency.record(reply.answer, sent: attempt.sent, now: now)
+            program.holding.latency = program.latency.usual(now: now)
+            try self.drive(program, .answered(attempt, reply.answer))
         case .input(let input): try self.drive(program, input)
         }
         // A fault can follow each step. During its release, a program can only lose its controller.

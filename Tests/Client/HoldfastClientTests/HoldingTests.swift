@@ -1,7 +1,9 @@
 import Holding
 import JSON
 import MetricsTestKit
+import NIOCore
 import RPC
+import TestSupport
 import Testing
 import Utilities
 
@@ -222,6 +224,66 @@ struct HoldingTests {
                 try await held.run { held in await Task { await Self.nextExtension(of: held) }.value }
             }.value
         }
+    }
+
+    @Test(
+        "the operations of one turn share calls of a limited size, and a bad one fails alone",
+        arguments: ["", "forbidden"]
+    )
+    func combinedCalls(bad: String) async throws {
+        let leases = FakeLeases()
+        let controller = try await FakeController.start { request, _ in
+            let isForbidden = request.params["leases"]?.array?.contains { $0["lease"] == "forbidden" } == true
+            return isForbidden
+                ? .failure(RPCFailure(code: "forbidden", message: "no")) : .success(leases.answer(request))
+        }
+        let client = try LeaseClient(.test([controller.address]))
+        let (connection, outcomes) = (try await client.connection(), Locked<[String: Bool]>([:]))
+        let names = [bad] + (1...50).map { "\($0)" + String(repeating: "\"", count: 100) }
+        connection.eventLoop.execute {
+            for name in names {
+                connection.send(
+                    .claim(ClaimRequest(Lease(name), holder: "a", for: .seconds(60))),
+                    timeout: .seconds(60)
+                ) { result in
+                    outcomes.withLock { $0[name] = (try? result.get().outcome) == .applied }
+                }
+            }
+        }
+        try await eventually { outcomes.withLock { $0.count } == names.count }
+        #expect(outcomes.withLock { $0 }.allSatisfy { $1 == ($0 != bad) })
+        #expect(controller.received.count < 30 && controller.received.allSatisfy { $0.params.serialized.count < 8_100 })
+        await client.close()
+        await controller.stop()
+    }
+
+    @Test("a busy client moves to the leader, and returns to its follower if the leader fails")
+    func leader() async throws {
+        let leases = FakeLeases()
+        let leader = try await FakeController.start { request, _ in .success(leases.answer(request)) }
+        let follower = try await FakeController.start { request, _ in
+            .success(["results": leases.answer(request)["results"] ?? [], "leader": .string(leader.address)])
+        }
+        let client = try LeaseClient(.test([follower.address]))
+        let first = try await client.connection()
+        try await client.update(.test([follower.address, leader.address]))
+        while try await client.connection() === first { try await client.withLease("db") { _ in } }
+        await leader.stop()
+        try await client.withLease("db") { _ in }
+        #expect(try await client.connection() === first)
+        await client.close()
+        await follower.stop()
+    }
+
+    @Test(
+        "a quiet client stays at its follower, and a busy one tries the leader only now and then",
+        arguments: [(200, 0), (10, 2)]
+    )
+    func preference(interval: Int, moves: Int) {
+        var preference = LeaderPreference()
+        #expect(
+            stride(from: 0, to: 15_000, by: interval).count { preference.shouldMove(now: .milliseconds($0)) } == moves
+        )
     }
 
     @Test("the metrics count tenures and lost leases")

@@ -40,6 +40,35 @@ struct LeaseHoldingTests {
         }
     }
 
+    @Test("the cluster counts as slow only after two recent, slow answers in a row")
+    func latency() {
+        var estimate = LatencyEstimate()
+        for _ in 0..<3 { estimate.record(.notHeld, sent: .zero, now: .seconds(3)) }
+        estimate.record(.failed("timed out"), sent: .seconds(3), now: .seconds(8))
+        #expect(estimate.usual(now: .seconds(8)) == .zero)
+        estimate.record(.notHeld, sent: .seconds(8), now: .seconds(10))
+        #expect(estimate.usual(now: .seconds(10)) == .seconds(2) && estimate.usual(now: .seconds(60)) == .zero)
+    }
+
+    @Test("attempts are repeated later in a slow cluster, but still several times before the lease ends")
+    func slowCluster() throws {
+        var holding = LeaseHolding(terms: HoldingTerms(duration: .seconds(10)), waiting: nil, seed: 1, now: .zero)
+        holding.latency = .seconds(2)
+        var sent: [Duration] = []
+        while let now = holding.deadline, now < .seconds(8) {
+            for case .send(let attempt) in holding.handle(.timer, now: now) {
+                sent.append(now)
+                guard attempt.number == 1 else { continue }
+                #expect(holding.deadline == .seconds(4))
+                _ = holding.handle(
+                    .answered(attempt, .granted(token: 1, remaining: .seconds(10), sessionVersion: 0)),
+                    now: .seconds(2)
+                )
+            }
+        }
+        #expect(sent.count == 4 && sent[2] - sent[1] > .seconds(1))
+    }
+
     @Test("only an extension with enough time left may wait for others", arguments: [(3, false), (10, true)])
     func mayWait(seconds: Int, expected: Bool) {
         var holding = LeaseHolding(terms: HoldingTerms(duration: .seconds(seconds)), waiting: nil, seed: 1, now: .zero)

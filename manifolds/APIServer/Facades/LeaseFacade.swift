@@ -122,7 +122,9 @@ extension FacadeCall {
                     operations.indices,
                     invalid,
                     globalTime: services.globalTime,
-                    lastID: services.currentIdentity.lastID
+                    lastID: services.currentIdentity.lastID,
+                    // Only client libraries ask for brief results. Extensions run in the background, so they gain nothing at the leader.
+                    leader: client.wantsBriefResults && operations.first?.kind != .extend ? services.otherLeader : nil
                 ) {
                     $0.writeOutcome(outcomes[$1], of: operations[$1], isBrief: client.wantsBriefResults)
                 }

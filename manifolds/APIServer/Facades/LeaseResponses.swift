@@ -39,6 +39,7 @@ extension JSONWriter {
     ///   - invalid: the invalid items. The result of each is its error.
     ///   - globalTime: the current global time. Clients use it to choose the `notAfter` of their next operations.
     ///   - cursor: the position at which the client can begin a watch.
+    ///   - leader: the address of the leader, if that is another controller.
     ///   - write: appends the result of one valid item.
     mutating func writeResults<Item>(
         _ items: some Sequence<Item>,
@@ -46,6 +47,7 @@ extension JSONWriter {
         globalTime: GlobalTime? = nil,
         cursor: WatchCursor? = nil,
         lastID: UInt64? = nil,
+        leader: String? = nil,
         _ write: (inout JSONWriter, Item) -> Void
     ) {
         self.writeStaticString("{\"results\":[")
@@ -68,6 +70,7 @@ extension JSONWriter {
         writeErrors(to: &self)
         self.writeStaticString("]")
         if let lastID { self.writeMember(",\"last-id\":", lastID) }
+        if let leader { self.writeMember(",\"leader\":", leader) }
         self.writeEnd(globalTime, cursor: cursor)
     }
 

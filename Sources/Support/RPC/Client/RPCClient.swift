@@ -99,9 +99,6 @@ package final class RPCClient: Sendable {
 
     /// Sends a call and waits for the response.
     ///
-    /// With `mayWait`, the call is delayed for up to 50 ms if another such call was sent just before. The delayed calls share one
-    /// write, so the server wakes up only once for them. Any other call ends the delay.
-    ///
     /// - Throws: `RPCFailure` if the controller answers with an error. `RPCCallError` if the connection is closed or
     ///   the time limit passes before a response arrives. `CancellationError` if the task is cancelled. After an
     ///   `RPCCallError` or a `CancellationError`, the controller may still have executed the call.
@@ -110,14 +107,13 @@ package final class RPCClient: Sendable {
         version: Int,
         method: String,
         params: JSONValue = [:],
-        timeout: Duration = .seconds(30),
-        mayWait: Bool = false
+        timeout: Duration = .seconds(30)
     ) async throws -> JSONValue {
         try Task.checkCancellation()
         let request = RPCRequest(id: self.nextID(), facade: facade, version: version, method: method, params: params)
         let result = FirstResult<JSONValue>()
         return try await withTaskCancellationHandler {
-            self.begin(request, timeout: timeout, mayWait: mayWait) { result.complete($0) }
+            self.begin(request, timeout: timeout, mayWait: false) { result.complete($0) }
             return try await result.value()
         } onCancel: {
             if result.complete(.failure(CancellationError())) { self.commands.append(.forget(request.id)) }
@@ -129,16 +125,20 @@ package final class RPCClient: Sendable {
     /// - Parameter completion: called exactly once, with the response or with the error that `call` would throw. It
     ///   must not block, because it usually runs on the connection's event loop. But if the connection is already
     ///   closed, it runs on the current thread before this method returns.
+    ///
+    /// With `mayWait`, the call is delayed for up to 50 ms if another such call was sent just before. The delayed calls share one
+    /// write, so the server wakes up only once for them. Any other call ends the delay.
     package func begin(
         facade: String,
         version: Int,
         method: String,
         params: JSONValue = [:],
         timeout: Duration = .seconds(30),
+        mayWait: Bool = false,
         completion: @escaping @Sendable (Result<JSONValue, any Error>) -> Void
     ) {
         let request = RPCRequest(id: self.nextID(), facade: facade, version: version, method: method, params: params)
-        self.begin(request, timeout: timeout, mayWait: false, completion: completion)
+        self.begin(request, timeout: timeout, mayWait: mayWait, completion: completion)
     }
 
     private func nextID() -> UInt64 { self.lastID.add(1, ordering: .relaxed).newValue }

@@ -1,0 +1,108 @@
+import JSON
+import NIOCore
+import Utilities
+
+/// Operations of different leases that a client sends as one call.
+///
+/// They have the same method and time limit, because a response waits for its slowest operation. For the same reason,
+/// extensions share only a write and not a call: an overloaded leader delays those that are early or cannot succeed.
+struct CombinedCall: Sendable {
+    struct Kind: Equatable {
+        let method: String
+        let timeout: Duration
+        /// See `LeaseHolding.Attempt.mayWait`.
+        let mayWait: Bool
+    }
+
+    struct Operation: Sendable {
+        let lease: Lease
+        let id: OperationID
+        let item: JSONValue
+        let completion: @Sendable (Result<LeaseResult, any Error>) -> Void
+
+        /// An upper limit for the size of a valid item. Each member has 6 bytes of punctuation, a number has up to 16 digits, and
+        /// escapes can double the length of a text.
+        var bytes: Int {
+            self.item.object?.members.reduce(0) { $0 + $1.key.utf8.count + 6 + 2 * ($1.value.string?.utf8.count ?? 8) }
+                ?? 0
+        }
+    }
+
+    /// A controller's setting `message-bytes` is at least 8 KiB.
+    static let mostBytes = 8_000
+
+    let kind: Kind
+    var operations: [Operation]
+    var bytes = 0
+}
+
+extension ControllerConnection: OperationSender {
+    /// Sends an operation at the end of this turn of the event loop, together with the others of that turn.
+    package func send(
+        _ request: HoldingRequest,
+        timeout: Duration,
+        completion: @escaping @Sendable (Result<LeaseResult, any Error>) -> Void
+    ) {
+        func add(_ method: String, _ request: some LeaseRequest, mayWait: Bool = false) {
+            let item = request.item(for: method, timeout: timeout, now: self.globalTime)
+            self.add(
+                .init(lease: request.lease, id: request.operation, item: item, completion: completion),
+                .init(method: method, timeout: timeout, mayWait: mayWait)
+            )
+        }
+        switch request {
+        case .claim(let claim): add("Claim", claim)
+        case .extend(let claim): add("Extend", claim, mayWait: claim.mayWait)
+        case .revoke(let revoke): add("Revoke", revoke)
+        }
+    }
+
+    private func add(_ operation: CombinedCall.Operation, _ kind: CombinedCall.Kind) {
+        let bytes = operation.bytes
+        let isFirst = self.unsent.withLock { calls in
+            guard kind.method != "Extend", let index = calls.lastIndex(where: { $0.kind == kind }),
+                calls[index].bytes + bytes <= CombinedCall.mostBytes
+            else {
+                calls.append(CombinedCall(kind: kind, operations: [operation], bytes: bytes))
+                return calls.count == 1
+            }
+            calls[index].operations.append(operation)
+            calls[index].bytes += bytes
+            return false
+        }
+        guard isFirst else { return }
+        self.eventLoop.execute { for call in self.unsent.withLock({ exchange(&$0, with: []) }) { self.send(call) } }
+    }
+
+    private func send(_ call: CombinedCall) {
+        let (kind, operations) = (call.kind, call.operations)
+        self.beginLeases(
+            kind.method,
+            ["leases": .array(operations.map(\.item))],
+            wait: kind.timeout,
+            mayWait: kind.mayWait
+        ) { response in
+            do {
+                let results = try zip(operations, response.get().results(count: operations.count)).map {
+                    try LeaseResult($1, of: $0.lease, $0.id)
+                }
+                for (operation, result) in zip(operations, results) {
+                    operation.completion(Result { try result.validated() })
+                }
+            } catch let error as LeaseClientError where error.isRejection {
+                if operations.count == 1 || kind.method == "Claim" && error.isTransient {
+                    for operation in operations { operation.completion(.failure(error)) }
+                    return
+                }
+                // A controller rejects the whole call if one operation lacks a permission or exceeds a quota.
+                for operation in operations { self.send(CombinedCall(kind: kind, operations: [operation])) }
+            } catch {
+                for operation in operations {
+                    operation.completion(
+                        .success(LeaseResult(operation.lease, .unknown, operation: operation.id, reason: "\(error)"))
+                    )
+                }
+            }
+        }
+    }
+}

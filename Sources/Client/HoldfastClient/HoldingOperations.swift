@@ -1,0 +1,130 @@
+package import Holding
+import NIOCore
+import NIOPosix
+import Utilities
+
+/// One attempt to get, keep or release a lease.
+package enum HoldingRequest: Sendable {
+    case claim(ClaimRequest)
+    case extend(ClaimRequest)
+    case revoke(RevokeRequest)
+}
+
+/// Sends each operation once.
+package protocol OperationSender: Sendable {
+    /// Calls `completion` once, on any thread. It receives an error only if the operation was not applied.
+    func send(
+        _ request: HoldingRequest,
+        timeout: Duration,
+        completion: @escaping @Sendable (Result<LeaseResult, any Error>) -> Void
+    )
+}
+
+/// The operations with which one lease is held. `ControllerOperations` sends them to a controller. A controller performs them
+/// without a connection, for its plugins.
+package protocol HoldingOperations: Sendable {
+    /// Returns nil if the caller must wait for `makeSender`.
+    func readySender(for request: HoldingRequest) -> (any OperationSender)?
+    func makeSender(for request: HoldingRequest, timeout: Duration) async throws -> any OperationSender
+    /// Ensures that a claim is not applied after this call has returned. Throws if the cluster has not confirmed this.
+    func resolve(_ claim: ClaimRequest, timeout: Duration) async throws
+    /// Waits for an event of the lease of `claim`. Returns false if the event has not happened in time.
+    ///
+    /// - Parameter orRevoking: whether an ordinary revoke or a request for a hand-over also counts as a change.
+    func wait(for event: LeaseHolding.Wait, orRevoking: Bool, of claim: ClaimRequest, timeout: Duration) async throws
+        -> Bool
+    /// Stops using the controller that has received the latest operation.
+    func useAnotherController() async
+}
+
+extension HoldingOperations {
+    /// Claims a lease and extends it until it is released, without log lines and metrics; see `LeaseClient.hold`.
+    /// All claims are short, so `resolve` is never called.
+    package func hold(
+        _ lease: Lease,
+        as contender: Contender,
+        waiting: Duration?,
+        onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
+    ) async throws -> HeldLease {
+        var terms = contender.terms
+        terms.claimsDirectly = false
+        return try await HoldingRunner(
+            contender.claim(of: lease),
+            terms,
+            waiting: waiting,
+            self,
+            HoldingContext(monitor: .none),
+            onWait: onWait
+        )
+        .hold()
+    }
+}
+
+/// What the leases of one client share.
+struct HoldingContext: Sendable {
+    let monitor: ClientMonitor
+    /// Runs the leases and the connections.
+    let eventLoop = MultiThreadedEventLoopGroup.singleton.next()
+    /// The times of `latency` and of each `LeaseHolding` are counted from this instant.
+    let start = ContinuousClock.now
+    let latency = Locked(LatencyEstimate())
+}
+
+/// Sends each operation to the controller that the client uses at that time.
+struct ControllerOperations: HoldingOperations {
+    let client: LeaseClient
+    private let latest = Locked<ControllerConnection?>(nil)
+
+    func readySender(for request: HoldingRequest) -> (any OperationSender)? {
+        guard let connection = self.client.connector.usableConnection, !self.needsGlobalTime(request) else {
+            return nil
+        }
+        self.latest.withLock { $0 = connection }
+        return connection
+    }
+
+    func makeSender(for request: HoldingRequest, timeout: Duration) async throws -> any OperationSender {
+        let connection = try await self.connection()
+        if self.needsGlobalTime(request) { try await connection.updateGlobalTime(wait: timeout) }
+        return connection
+    }
+
+    private func needsGlobalTime(_ request: HoldingRequest) -> Bool {
+        if case .claim = request { self.client.connector.globalTime.isOutdated() } else { false }
+    }
+
+    private func connection() async throws -> ControllerConnection {
+        let connection = try await self.client.connector.connection()
+        self.latest.withLock { $0 = connection }
+        return connection
+    }
+
+    func resolve(_ claim: ClaimRequest, timeout: Duration) async throws {
+        guard claim.operation.sentLimit != nil else { return }
+        _ = try await self.connection()
+        let result = try await self.client.resolve([(claim.lease, claim.operation)], timeout: timeout)[0]
+        guard result.isFinal else { throw LeaseClientError(.timedOut, result.explanation) }
+    }
+
+    func wait(for event: LeaseHolding.Wait, orRevoking: Bool, of claim: ClaimRequest, timeout: Duration) async throws
+        -> Bool
+    {
+        let expected =
+            switch event {
+            case .granted: CheckRequest(claim.lease, holder: claim.holder, instance: claim.instance)
+            case .changed(let number): CheckRequest(claim.lease, token: number)
+            }
+        do { return try await self.client.wait(for: expected, orRevoking: orRevoking, timeout: timeout) } catch let
+            error as LeaseClientError where orRevoking && error.code == .notValid
+        {
+            // Controllers of release 0.5 reject that field.
+            return try await self.client.wait(for: expected, timeout: timeout)
+        }
+    }
+
+    func useAnotherController() async {
+        if let connection = self.latest.withLock({ $0.take() }) {
+            await self.client.connector.stopUsing(connection)
+        }
+    }
+}

@@ -1,0 +1,21 @@
+package import Utilities
+
+/// How long the cluster takes to answer a client's operations.
+package struct LatencyEstimate: Sendable {
+    private var latest = (Duration.zero, Duration.zero)
+    private var lastAnswer = Uptime.zero
+
+    package init() {}
+
+    /// Returns the shorter of the last two times, so that one stall does not count as a slow cluster. Returns zero if they are outdated.
+    package func usual(now: Uptime) -> Duration {
+        now - self.lastAnswer < .seconds(30) ? min(self.latest.0, self.latest.1) : .zero
+    }
+
+    /// Records the time from an attempt to its answer. Ignores failures, which can be time-outs, and attempts that were in progress
+    /// together with the last recorded one.
+    package mutating func record(_ answer: LeaseHolding.Answer, sent: Uptime, now: Uptime) {
+        if case .failed = answer { return }
+        if sent >= self.lastAnswer { (self.latest, self.lastAnswer) = ((self.latest.1, now - sent), now) }
+    }
+}
