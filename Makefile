@@ -170,7 +170,7 @@ bench-juju: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	ulimit -n $$(ulimit -Hn) && .build/release/benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick --output run/juju/quick.html)
 
-# Compares Holdfast with etcd, in RUNS alternations of about two minutes each.
+# Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over selects rows.
 bench-peers: setup
 	$(SWIFT_RELEASE) --product benchmarks
 	Scripts/bench-peers $(RUNS)

@@ -16,6 +16,8 @@ struct PeerBenchmark {
         case generator(String)
         /// `holdfast lease run` runs `true`, again and again.
         case command
+        /// One client releases a lease for which another waits at a follower, in an otherwise quiet cluster.
+        case handOver
     }
 
     private struct Work {
@@ -32,6 +34,7 @@ struct PeerBenchmark {
         Work(name: "locks-256", etcd: "lock:256", holdfast: .library(tasks: 256, leases: 256)),
         Work(name: "locks-shared", etcd: "lockshared:8", holdfast: .library(tasks: 8, leases: 1)),
         Work(name: "locks-command", etcd: "lockcommand:1", holdfast: .command),
+        Work(name: "hand-over", etcd: "handover:1", holdfast: .handOver, isLatency: true),
         Work(name: "claims", etcd: "claim:256", holdfast: .generator("--mix claim=1 --in-flight 256")),
         Work(name: "extensions", etcd: "extend:256", holdfast: .generator("--mix extend=1 --in-flight 256")),
         Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
@@ -46,7 +49,8 @@ struct PeerBenchmark {
 
     func measure() async throws -> [Figure] {
         var figures: [Figure] = []
-        for work in Self.works {
+        let rows = ProcessInfo.processInfo.environment["ROWS"]?.split(separator: ",").map(String.init)
+        for work in Self.works where rows?.contains(work.name) != false {
             var (etcd, holdfast): ([Double], [Double]) = ([], [])
             for _ in 0..<self.runs {
                 etcd.append(try await self.measureEtcd(work))
@@ -81,6 +85,7 @@ struct PeerBenchmark {
         return try await LocalCluster.with(self.children, ClusterSettings(hasDefaultQuotas: !isGenerator)) { cluster in
             switch work.holdfast {
             case .library(let tasks, let leases): try await self.lockCycles(tasks: tasks, leases: leases, on: cluster)
+            case .handOver: try await self.handOverTime(on: cluster)
             case .command: try await self.commandRuns(on: cluster)
             case .generator(let flags): try await self.generateLoad(flags, isLatency: work.isLatency, on: cluster)
             }
@@ -109,6 +114,23 @@ struct PeerBenchmark {
         }
         for client in clients { await client.close() }
         return Double(cycles) / Double(Self.seconds)
+    }
+
+    /// Returns the median time from the beginning of a release until the next holder has the lease, in milliseconds.
+    private func handOverTime(on cluster: LocalCluster) async throws -> Double {
+        let leader = try await cluster.leader()
+        let clients = try [leader, leader % 3 + 1].map { try LeaseClient(.load(path: cluster.clientFile(of: $0))) }
+        var times: [Double] = []
+        for _ in 0..<21 {
+            let first = try await clients[0].hold("job")
+            async let taken = clients[1].withLease("job") { _ in ContinuousClock.now }
+            try await Task.sleep(for: .milliseconds(170))
+            let start = ContinuousClock.now
+            await first.release()
+            times.append((try await taken - start) / .milliseconds(1))
+        }
+        for client in clients { await client.close() }
+        return times.sorted()[times.count / 2]
     }
 
     /// Returns how often the command runs in a second.

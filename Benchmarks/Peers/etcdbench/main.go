@@ -8,6 +8,7 @@
 //	lock       takes and releases a mutex of the worker's own; the clients know all three servers
 //	lockshared the same with one mutex for all workers
 //	lockcommand runs "etcdctl lock"
+//	handover   releases a mutex at the leader while another client waits for it at a follower
 package main
 
 import (
@@ -47,7 +48,7 @@ var servers []*exec.Cmd
 
 func stopAll() {
 	for _, c := range servers {
-		c.Process.Signal(syscall.SIGTERM)
+		c.Process.Signal(syscall.SIGKILL)
 	}
 	for _, c := range servers {
 		c.Wait()
@@ -244,6 +245,37 @@ func (b *bench) measure(op string, conc int, secs float64) result {
 	return result{float64(len(all)*per) / elapsed, float64(all[len(all)/2]) / 1e6, errs}
 }
 
+// handOver measures the time from the beginning of a release until the next client has the mutex.
+func handOver(eps []string) result {
+	ctx, leader, follower := context.Background(), leaderOf(eps), eps[0]
+	if follower == leader {
+		follower = eps[1]
+	}
+	mutexAt := func(ep string) *concurrency.Mutex {
+		c, err := clientv3.New(clientv3.Config{Endpoints: []string{ep}})
+		must(err)
+		session, err := concurrency.NewSession(c)
+		must(err)
+		return concurrency.NewMutex(session, "/job")
+	}
+	first, next, taken := mutexAt(leader), mutexAt(follower), make(chan time.Time, 1)
+	var times []float64
+	for len(times) < 21 {
+		must(first.Lock(ctx))
+		go func() {
+			must(next.Lock(ctx))
+			taken <- time.Now()
+		}()
+		time.Sleep(170 * time.Millisecond)
+		begun := time.Now()
+		must(first.Unlock(ctx))
+		times = append(times, (<-taken).Sub(begun).Seconds()*1000)
+		must(next.Unlock(ctx))
+	}
+	sort.Float64s(times)
+	return result{P50: times[len(times)/2]}
+}
+
 func main() {
 	dir := flag.String("dir", "etcdbench.data", "scratch directory, removed first")
 	cells := flag.String("cells", "claim:256", "operation:calls-in-flight")
@@ -251,6 +283,12 @@ func main() {
 	conns := flag.Int("conns", 16, "client connections, at most one per worker")
 	flag.Parse()
 	eps := start(*dir)
+	defer os.RemoveAll(*dir)
+	defer stopAll()
+	if strings.HasPrefix(*cells, "handover") {
+		must(json.NewEncoder(os.Stdout).Encode(handOver(eps)))
+		return
+	}
 	if leader := leaderOf(eps); !strings.HasPrefix(*cells, "lock") {
 		eps = []string{leader}
 	}
@@ -285,6 +323,4 @@ func main() {
 		out, _ := json.Marshal(b.measure(f[0], conc, *secs))
 		fmt.Println(string(out))
 	}
-	stopAll()
-	os.RemoveAll(*dir)
 }
