@@ -188,3 +188,13 @@ tests:
       - expr: count by (job) (ALERTS{alertname="HoldfastPluginRejected",alertstate="firing"})
         eval_time: 30m
         exp_samples: *bad
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_state_bytes{job="holdfast-bad"}', values: '75x60'}
+      - {series: 'holdfast_state_bytes{job="holdfast-good"}', values: '69x60'}
+      - {series: 'holdfast_state_limit_bytes{job="holdfast-bad"}', values: '100x60'}
+      - {series: 'holdfast_state_limit_bytes{job="holdfast-good"}', values: '100x60'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HoldfastStateLarge",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: *bad

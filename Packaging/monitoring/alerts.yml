@@ -77,6 +77,10 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Less than 512 MiB are left for the data directory."}
+      - alert: HoldfastStateLarge
+        expr: holdfast_state_bytes >= 0.7 * holdfast_state_limit_bytes
+        labels: {severity: warning}
+        annotations: {summary: "The state uses 70 % of its limit. The largest accounts are refused new leases from 75 % on."}
       - alert: HoldfastCertificateDue
         expr: holdfast_certificate_expiry_seconds - time() < 30 * 86400
         labels: {severity: warning}

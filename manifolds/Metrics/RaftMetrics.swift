@@ -91,6 +91,8 @@ enum RaftMetrics {
             byNamespace("leases", .gauge, "Leases that are held.") { $0.heldLeases },
             build.gauge("pins", "Pins on leases.") { $0.pins },
             build.gauge("candidates", "Clients that wait for a lease as candidates.") { $0.candidates },
+            build.gauge("state_bytes", "The size of all leases, candidacies and pins.") { $0.stateBytes },
+            build.gauge("state_limit_bytes", "The size at which the state stops growing.") { $0.stateLimitBytes },
             build.gauge("remembered_results", "Stored results, with which retries are recognized.") {
                 $0.storedResults
             },

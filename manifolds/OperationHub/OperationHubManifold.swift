@@ -9,9 +9,13 @@ import Utilities
 extension Manifold {
     /// The queue of operations between the lease manager and Raft. It requires no other worker, so both can depend on
     /// it.
-    package static func operationHub(clock: any UptimeClock = .system) -> Manifold {
-        Manifold(.operations) {
-            OperationHubWorker(clock: clock)
+    package static func operationHub(stateBytes: Int = LeaseLimits.defaultStateBytes, clock: any UptimeClock = .system)
+        -> Manifold
+    {
+        Manifold(.operations) { () -> OperationHubWorker in
+            var limits = OperationLimits()
+            limits.stateBytes = stateBytes
+            return OperationHubWorker(clock: clock, limits: limits)
         } provides: {
             $0
         }

@@ -65,6 +65,17 @@ extension ClusterView {
                 )
             )
         }
+        if let percent = self.leader?.report?.statePercent, percent >= 70 {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastStateLarge",
+                    text:
+                        "The state uses \(percent) % of its limit. The largest accounts are refused new leases from 75 % on.",
+                    remedy:
+                        "Release leases and pins, or raise \"limits.state-bytes\" on all controllers and restart them."
+                )
+            )
+        }
         let elections = self.history.leaders.count { self.now - $0.time < .seconds(600) }
         if elections > 5 {
             alarms.append(

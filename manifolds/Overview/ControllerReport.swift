@@ -20,6 +20,8 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var term: UInt64?
     var leader: UInt64?
     var leases: Int?
+    /// How much of its limit the state uses. Release 0.5 does not send this.
+    var statePercent: Int?
     /// On the leader, how many committed entries each other controller lacks.
     var lags: [UInt64: UInt64] = [:]
     /// See `RaftStatistics.clockLagSeconds`.
@@ -39,6 +41,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
     mutating func add(_ raft: RaftStatistics) {
         (self.role, self.term, self.leader) = (raft.status.role.rawValue, raft.status.term, raft.status.leader?.id)
         self.leases = NamespaceKind.allCases.reduce(0) { $0 + Int(raft.heldLeases[$1]) }
+        self.statePercent = raft.stateBytes * 100 / max(raft.stateLimitBytes, 1)
         (self.lags, self.clockLag) = (raft.peerLag, raft.clockLagSeconds)
         (self.health, self.digest) = (raft.status.health.rawValue, raft.digest)
     }

@@ -53,7 +53,12 @@ package struct Bootstrap: Sendable {
         }
         let lastToken = FencingToken(max(self.tokensAbove, Self.microsecondsSince1970))
         let restored = try self.backup.map { try self.restore($0, tokensAbove: lastToken) }
-        let snapshot = (restored?.state ?? LeaseState(lastToken: lastToken)).encodedSnapshot()
+        var state = restored?.state ?? LeaseState(lastToken: lastToken)
+        // The base comes from the clock. An earlier cluster would need 1,024 log entries per microsecond for its cursors to reach it.
+        state.begin(
+            with: ClusterRules(cursorBase: Self.microsecondsSince1970 * 1_024, salt: .random(in: .min ... .max))
+        )
+        let snapshot = state.encodedSnapshot()
         let cluster = try ClusterBootstrap(controllers: self.controllers, model: restored?.model)
         for (description, certificate) in cluster.controllers {
             try self.writeController(description, certificate, cluster.authority, snapshot)

@@ -95,7 +95,7 @@ extension ControllerAgent {
         api.hasPublicMetrics = configuration.hasPublicMetrics
         api.accountsFile = "\(configuration.dataDirectory)/accounts.json"
         api.socket = PassedDescriptor.all.first?.descriptor
-        let raft = RaftOptions(
+        var raft = RaftOptions(
             electionTimeout: .milliseconds(configuration.raft.electionTimeoutMilliseconds),
             heartbeat: .milliseconds(configuration.raft.heartbeatMilliseconds),
             snapshotThreshold: configuration.raft.snapshotThreshold,
@@ -104,11 +104,12 @@ extension ControllerAgent {
             batchBytes: configuration.batchBytes,
             appendDelay: .milliseconds(configuration.faultInjectionAppendMilliseconds)
         )
+        raft.stateLimitBytes = api.limits.stateBytes
         return Graph {
             Manifold.dataDirectory(path: configuration.dataDirectory)
             Manifold.identity(tls: { settings.current.tls })
             Manifold.peerLinks()
-            Manifold.operationHub()
+            Manifold.operationHub(stateBytes: api.limits.stateBytes)
             Manifold.raft(options: raft)
             Manifold.leaderFlag()
             Manifold.globalClockUpdater()

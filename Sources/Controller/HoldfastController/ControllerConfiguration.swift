@@ -189,6 +189,8 @@ private struct LimitSettings: Codable, Equatable {
         Key("account-waits", \.accountWaits, 1...1_000_000),
         Key("account-leases", \.accountLeases, 1...2_000_000),
         Key("users-at-full-rate", \.usersAtFullRate, 1...10_000),
+        // SQLite stores at most 10^9 bytes in one value, and a snapshot also contains the results of operations.
+        Key("state-bytes", \.stateBytes, 1 << 20...512 << 20),
         Key("account-pins", \.accountPins, 1...100_000),
     ]
 

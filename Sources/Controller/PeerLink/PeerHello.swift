@@ -5,7 +5,8 @@ import NIOCore
 /// cluster, id and supported versions. The other controller answers with its own hello if it uses the connection.
 struct PeerHello: Hashable, Sendable {
     /// The versions of the protocol that this build supports. From version 2, lease requests can contain accounts.
-    static let supportedVersions: ClosedRange<UInt16> = 1...2
+    /// From version 3, the controller can follow `ClusterRules`.
+    static let supportedVersions: ClosedRange<UInt16> = 1...3
     private static let textLimit = 512
 
     var versions = Self.supportedVersions

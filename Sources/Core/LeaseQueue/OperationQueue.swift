@@ -15,6 +15,8 @@ import Leases
     package var reads = 8_192
     /// The space for results that accounts share. It is a little below the number at which replicas refuse all claims.
     package var storedResults = LeaseLimits.storedResults / 64 * 47
+    /// The limit for `LeaseState.bytes`. The entries in flight can exceed it.
+    package var stateBytes = LeaseLimits.defaultStateBytes
 
     @usableFromInline package init() {}
 }
@@ -22,7 +24,7 @@ import Leases
 /// The reason why the queue rejected an operation. The operation was not added to the log.
 @usableFromInline package struct QueueRejection: Error, Hashable, Sendable {
     package enum Reason: Int, CaseIterable, Sendable {
-        /// The queue has reached a limit for the number of operations.
+        /// The queue has reached a limit for the number of operations, or the state has reached its limit.
         case full
         /// The operation would have to wait too long in the queue.
         case late

@@ -6,6 +6,8 @@ import Leases
 extension OperationScheduler {
     /// However long the queue is, each account can queue this many claims, and as many other operations that rank as claims.
     private static let guaranteedCount = 8
+    /// Further copies of a due renewal or revoke rank as claims.
+    private static let dueOperationsPerTenure = 4
     /// The longest expected wait with which the queue accepts an early renewal, in seconds. It is longer than that for claims, so
     /// an account's claims are rejected first.
     private static let longestEarlyWait = 1.0
@@ -13,6 +15,10 @@ extension OperationScheduler {
     /// Adds an operation to the queue and returns its slot. Throws a `QueueRejection` if the operation is not accepted.
     /// Call `advance(to:)` first.
     @usableFromInline mutating func accept(_ operation: QueuedOperation) throws(QueueRejection) -> Int {
+        var operation = operation
+        if self.dueCounts[operation.assessment.token, default: 0] >= Self.dueOperationsPerTenure {
+            operation.assessment.isDue = false
+        }
         let rank = operation.assessment.rank
         let wait = self.drainTime(of: rank, count: self.queues[rank.rawValue].countAhead(of: operation.account))
         if let reason = self.rejectionReason(for: operation, rank: rank, wait: wait) {
@@ -38,6 +44,8 @@ extension OperationScheduler {
         .Reason?
     {
         guard self.count(rank) < self.limit(rank) else { return .full }
+        let (added, used) = (operation.assessment.addedBytes, operation.assessment.stateBytes + self.addedBytes)
+        guard added == 0 || used + added <= self.limits.stateBytes else { return .full }
         guard self.hasSpace(for: operation, rank: rank), self.hasSpace(forResultOf: operation, rank: rank) else {
             return .unfair
         }

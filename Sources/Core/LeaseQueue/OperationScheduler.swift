@@ -18,6 +18,10 @@ import Leases
     var queues = [FairQueue](repeating: FairQueue(costPerTurn: 256), count: OperationClass.allCases.count)
     /// How many claims each account has queued, without the other operations that rank as claims.
     private(set) var claims = AccountUsage()
+    /// How many due operations are queued for each tenure, by its token.
+    private(set) var dueCounts: [UInt64: Int] = [:]
+    /// The bytes that the queued operations would add to the state.
+    private(set) var addedBytes = 0
     var results = StoredResultShares()
     /// The accounts whose due renewals have not fitted into their turns. Only these lose leases to `extensionControl`.
     var overloadedAccounts: Set<AccountID> = []
@@ -81,6 +85,11 @@ import Leases
 
     private mutating func changeCounts(by change: Int, for operation: QueuedOperation) {
         self.count += change
+        self.addedBytes += change * operation.assessment.addedBytes
+        if operation.assessment.isDue, operation.assessment.token != 0 {
+            let count = self.dueCounts[operation.assessment.token, default: 0] + change
+            self.dueCounts[operation.assessment.token] = count == 0 ? nil : count
+        }
         if operation.operationClass == .claim { self.claims.add(change, to: operation.account) }
         self.statistics[operation.operationClass].queued += change
         self.statistics[operation.operationClass].queuedBytes += change * operation.bytes

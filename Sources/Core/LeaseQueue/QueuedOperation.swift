@@ -2,7 +2,7 @@ package import Leases
 
 /// The properties of an operation that the queue needs to order it, and to decide whether to accept it.
 @usableFromInline package struct QueuedOperation: Sendable {
-    let assessment: Assessment
+    var assessment: Assessment
     let account: AccountID
     /// See `LeaseKey.sheddingBucket`.
     let sheddingBucket: UInt8

@@ -1,3 +1,5 @@
+import Glibc
+
 /// Identifies the program that claims or holds a lease: by a name, which people can read, and optionally by an
 /// *instance*. Programs with the same name choose different random instances, so that only one of them can hold the
 /// lease.
@@ -57,7 +59,10 @@ package struct Holder: Hashable, Sendable {
 
     /// Returns the bytes of a holder's `text` without the value.
     static func identity(in text: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
-        text.firstIndex(of: Self.valueSeparator).map { UnsafeRawBufferPointer(rebasing: text[..<$0]) } ?? text
+        guard let start = text.baseAddress, let end = memchr(start, Int32(Self.valueSeparator), text.count) else {
+            return text
+        }
+        return UnsafeRawBufferPointer(start: start, count: start.distance(to: UnsafeRawPointer(end)))
     }
 
     package static func == (left: Holder, right: Holder) -> Bool {

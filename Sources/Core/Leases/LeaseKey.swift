@@ -16,14 +16,7 @@ package struct LeaseKey: Hashable, Sendable {
         left.name.hasSameBytes(as: right.name) && left.hasSameGroup(as: right)
     }
 
-    package func hash(into hasher: inout Hasher) {
-        for text in [self.namespace, self.model, self.name] {
-            text.withBytes { hasher.combine(bytes: $0) }
-            // Add a separator after each text, so that "ab" + "c" and "a" + "bc" get different hashes. The byte 0xff
-            // never occurs in UTF-8.
-            hasher.combine(0xff as UInt8)
-        }
-    }
+    package func hash(into hasher: inout Hasher) { hasher.combine(KeyedHash.process(self)) }
 }
 
 extension LeaseKey: Comparable {
@@ -51,7 +44,7 @@ extension LeaseKey {
         (namespace.map(self.namespace.hasSameBytes) ?? true) && (model.map(self.model.hasSameBytes) ?? true)
     }
 
-    /// Whether this lease belongs to the controllers themselves. All operations on such a lease are critical, so they
+    /// Whether this lease belongs to the controllers themselves. Claims and extensions of such a lease are critical, so they
     /// are the last ones to be rejected during an overload. Its extensions never get more than the requested duration.
     package var isSingularController: Bool { self.namespace.hasSameBytes(as: LeaseNamespace.singularController) }
 

@@ -33,6 +33,8 @@ package enum LeaseLimits {
     static let rejectionMilliseconds: UInt64 = 20_000
     /// The maximum number of held leases in a cluster.
     package static let heldLeases = 2_000_000
+    /// The default limit for `LeaseState.bytes`. Only the leader checks it, before it accepts an operation.
+    package static let defaultStateBytes = 256 << 20
     /// The maximum number of pins in a cluster.
     package static let pins = 100_000
     package static let pinsPerKey = 256

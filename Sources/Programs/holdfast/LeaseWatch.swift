@@ -53,7 +53,6 @@ struct Watch: ClusterCommand {
                 prefix: self.name ?? self.prefix,
                 after: self.after
             )
-            if let after = self.after, try await Self.isInFuture(after, client) { query.after = WatchQuery.beginning }
             // The tokens in the printed state. The first changes can be older than this state.
             var printed: [Lease: UInt64] = [:]
             if query.after == nil { (query.after, printed) = try await self.printState(self.state(client)) }
@@ -90,14 +89,6 @@ struct Watch: ClusterCommand {
                 }
             }
         }
-    }
-
-    /// Whether the cluster has not reached a cursor yet, for example because the cursor is from an earlier cluster.
-    private static func isInFuture(_ cursor: String, _ client: LeaseClient) async throws -> Bool {
-        func index(_ cursor: String?) -> UInt64 { cursor.flatMap { UInt64($0.prefix { $0 != "." }) } ?? 0 }
-        // A check returns the cursor from before its read. After the first one, the controller is up to date.
-        for _ in 0..<2 where index(try await client.check("any").cursor) >= index(cursor) { return false }
-        return true
     }
 
     /// Reads the selected leases. The cursor is from before the first page.

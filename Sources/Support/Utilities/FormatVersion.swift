@@ -17,10 +17,11 @@ package struct FormatVersion: Sendable {
     package let readable: ClosedRange<UInt8>
 
     /// Lease operations in the payload of a Raft log entry. An entry has version 5 if a holder in it has a value,
-    /// and version 6 if it changes an account.
-    package static let logEntry = FormatVersion(written: 4, readable: 3...6)
-    /// A snapshot of the replicated lease state. It has version 5 after the first change of an account.
-    package static let leaseSnapshot = FormatVersion(written: 4, readable: 3...5)
+    /// version 6 if it changes an account, and version 7 if it sets the `ClusterRules`.
+    package static let logEntry = FormatVersion(written: 4, readable: 3...7)
+    /// A snapshot of the replicated lease state. It has version 5 after the first change of an account, and
+    /// version 6 with `ClusterRules`.
+    package static let leaseSnapshot = FormatVersion(written: 4, readable: 3...6)
     /// A Raft message between two controllers.
     package static let raftMessage = FormatVersion(written: 1, readable: 1...1)
     /// A lease request or response between two controllers. A request has version 3, with accounts, if its receiver can read that.

@@ -24,8 +24,11 @@ struct LeaseChecker {
         /// The end of the candidacy, or nil if it lasts as long as the session.
         var end: GlobalTime?
         var priority: UInt8
+        /// The token that the holder's session had at the time of the claim.
+        var sessionToken: FencingToken?
     }
 
+    var rules: ClusterRules?
     private(set) var globalTime = GlobalTime.zero
     private(set) var held: [LeaseKey: HeldLease] = [:]
     private var pins: [LeaseKey: Set<String>] = [:]
@@ -166,15 +169,19 @@ struct LeaseChecker {
         }
     }
 
+    private func isValid(_ candidate: Candidate, _ key: LeaseKey) -> Bool {
+        if let end = candidate.end { return end > self.globalTime }
+        guard let session = self.session(of: candidate.holder, key) else { return false }
+        return self.rules == nil || self.held[session]?.token == candidate.sessionToken
+    }
+
     /// Checks that a lease that has ended is granted to the best candidate, if there is one.
     private mutating func takeGrant(
         of key: LeaseKey,
         _ events: inout ArraySlice<LeaseEvent>,
         now: UInt64
     ) throws(Violation) {
-        let valid = (self.candidates[key] ?? []).filter {
-            $0.end.map { $0 > self.globalTime } ?? (self.session(of: $0.holder, key) != nil)
-        }
+        let valid = (self.candidates[key] ?? []).filter { self.isValid($0, key) }
         let highest = valid.map(\.priority).max()
         guard let best = valid.first(where: { $0.priority == highest }) else {
             self.candidates[key] = nil
@@ -289,7 +296,11 @@ struct LeaseChecker {
             try self.claimed(key, holder, milliseconds, result, isClaim: true, priority: priority, &events, now: now)
             guard case .held = result, let lease = self.held[key] else { break }
             let end = milliseconds == 0 ? nil : self.globalTime.advanced(byMilliseconds: milliseconds)
-            let candidate = Candidate(holder: holder, end: end, priority: priority)
+            let token = self.session(of: holder, key).flatMap { self.held[$0]?.token }
+            let candidate = Candidate(holder: holder, end: end, priority: priority, sessionToken: token)
+            if self.rules != nil {
+                self.candidates[key] = self.candidates[key]?.filter { $0.holder != holder || self.isValid($0, key) }
+            }
             if let index = self.candidates[key]?.firstIndex(where: { $0.holder == holder }) {
                 self.candidates[key]?[index] = candidate
             } else {

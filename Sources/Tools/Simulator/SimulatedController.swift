@@ -45,7 +45,7 @@ final class SimulatedController {
     var isDiskBusy = false
     /// The disk completes no write before this time.
     var hungUntil: UInt64 = 0
-    /// When a proposal has last failed, for example during a transfer of the leadership.
+    /// When a proposal last failed because of a transfer of the leadership.
     var lastFailedProposal: UInt64 = 0
     /// When the write of the latest vote ends. Messages and other writes wait until then.
     var savingUntil: UInt64 = 0

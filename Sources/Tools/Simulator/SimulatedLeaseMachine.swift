@@ -14,7 +14,10 @@ package struct SimulatedLeaseMachine: ReplicatedStateMachine {
     package private(set) var state = LeaseState()
     private let sabotage: Sabotage?
 
-    package init(sabotage: Sabotage? = nil) { self.sabotage = sabotage }
+    package init(sabotage: Sabotage? = nil, rules: ClusterRules? = nil) {
+        self.sabotage = sabotage
+        if let rules { self.state.begin(with: rules) }
+    }
 
     package var size: Int { self.state.count }
 
@@ -60,7 +63,8 @@ extension SimulatedLeaseMachine {
         case .grantHeld: return try self.applyGrantingAll(batch)
         case .expirePinned: try self.unpinExpired(batch.clock)
         case .forgetVote, .reportEarly, .hastyClock, .carelessHolder, .ignoreSessionVersion, .hurriedNever,
-            .laggingClock, .omitInstance, .forgetRelease, .claimWholeDuration, .keepController, .ignoreVersions,
+            .laggingClock, .failingProposals, .omitInstance, .forgetRelease, .claimWholeDuration, .keepController,
+            .ignoreVersions,
             .ignoreDamage:
             break
         }

@@ -17,7 +17,7 @@ extension Simulation {
         var options = self.nodeOptions
         options.core.seed = UInt32(truncatingIfNeeded: self.random.next())
         let local = controller.clock.reading(at: self.now)
-        let machine = SimulatedLeaseMachine(sabotage: self.options.sabotage)
+        let machine = SimulatedLeaseMachine(sabotage: self.options.sabotage, rules: self.leases.rules)
         do {
             controller.node = try Node(
                 server: controller.server,
@@ -77,6 +77,7 @@ extension Simulation {
             case .restored(let index):
                 self.report.totals[.installs] += 1
                 controller.lastApplied = index
+            case .replayed(let index): controller.lastApplied = index
             case .takeSnapshot(let index): try self.takeSnapshot(index, controller)
             case .transferEnded(let succeeded):
                 if succeeded { self.report.totals[.transfers] += 1 }

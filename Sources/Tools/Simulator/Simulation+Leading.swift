@@ -25,7 +25,7 @@ extension Simulation {
             case .notLeader, .draining: .rejected(Rejection(.notLeader))
             case .unknown, .overloaded, .tooLarge: .rejected(Rejection(.overloaded))
             }
-        controller.lastFailedProposal = self.now
+        if controller.node?.isTransferringLeadership == true { controller.lastFailedProposal = self.now }
         controller.inFlight.remove(tag)?.submissions.reply(outcome)
     }
 
@@ -54,8 +54,8 @@ extension Simulation {
     /// Throws if global time is too far behind the leader's clock.
     ///
     /// Global time advances only with log entries. The leader proposes an entry in each `tickInterval`, unless it still
-    /// waits for the result of another one. This method allows a delay of two intervals and half a second, which is
-    /// more than the cluster needs without faults.
+    /// waits for the result of another one. This method allows two intervals, half a second, and the time for a full
+    /// pipeline. It makes an exception only during and just after a transfer of the leadership.
     private func checkLag(_ controller: SimulatedController) throws(Violation) {
         // A transfer that has begun with slow disks has a long time limit, which can end well after the faults.
         guard self.now > max(self.healAt + 6_000, controller.lastFailedProposal + 2 * self.tickInterval),
@@ -90,6 +90,9 @@ extension Simulation {
         )
         controller.nextTag += 1
         controller.inFlight.add(waiting.submissions, tag: controller.nextTag, now: self.uptime)
+        if self.options.sabotage == .failingProposals, self.now > self.healAt {
+            return self.failed(controller.nextTag, .draining, controller)
+        }
         try self.drive(controller, .propose(batch.encoded(), tag: controller.nextTag))
     }
 

@@ -142,8 +142,14 @@ package final class Simulation {
         self.random = random
         self.faults = FaultProfile(controllers: count)
         self.report = SimulationReport(seed: options.seed, controllers: count)
+        // Some runs follow the rules of an upgraded cluster before its switch.
+        if !options.seed.isMultiple(of: 4) {
+            self.leases.rules = ClusterRules(cursorBase: options.seed % 2, salt: options.seed)
+        }
         // Real clusters begin with a snapshot, which a new member must install.
-        let state = options.changesMembers && self.random.chance(permille: 500) ? LeaseState().encodedSnapshot() : nil
+        let state =
+            options.changesMembers && self.random.chance(permille: 500)
+            ? SimulatedLeaseMachine(rules: self.leases.rules).encodedSnapshot() : nil
         if let state { try? self.consensus.snapshot(state, at: 1, by: ServerID(1)) }
         let start = DurableState.bootstrap(self.configuration, machineState: state)
         for (index, server) in self.configuration.servers.enumerated() {

@@ -70,6 +70,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case ignoreDurationPercent = "ignore-stretch"
     /// When the random faults have ended, leaders advance global time by only 1 ms with each entry.
     case laggingClock = "lagging-clock"
+    /// When the random faults have ended, leaders reject all proposals, as they do during a transfer.
+    case failingProposals = "failing-proposals"
     /// Programs claim without an instance, so a new run shares the tenure of an earlier run with the same name.
     case omitInstance = "omit-instance"
     /// Cancelled programs do not release their leases.

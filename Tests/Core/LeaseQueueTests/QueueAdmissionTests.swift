@@ -145,4 +145,28 @@ import Testing
         #expect(delays.count > 20 || delays == [250])
         #expect((delays.max() ?? 0) < 2_000)
     }
+
+    @Test(
+        "the leader counts queued operations against the limit of the state, and still accepts those that add nothing"
+    )
+    func stateLimit() {
+        var (queue, assessment) = (OperationQueue<TestOperation>(), Assessment(.claim, bytes: 100))
+        assessment.stateBytes = LeaseLimits.defaultStateBytes - 200
+        let accepted = [100, 100, 1, 0].map { bytes in
+            assessment.addedBytes = bytes
+            return queue.enqueue(0, QueuedOperation(assessment, account: 1, sheddingBucket: 0, deadline: .seconds(60)))
+        }
+        #expect(accepted == [true, true, false, true])
+    }
+
+    @Test("guarantee 5: only a few copies of a due revoke go before the renewals of others")
+    func copies() {
+        var (queue, assessment) = (OperationQueue<TestOperation>(), Assessment(.critical, bytes: 100))
+        assessment.token = 7
+        for _ in 0..<10 {
+            queue.enqueue(1, QueuedOperation(assessment, account: 1, sheddingBucket: 0, deadline: .seconds(60)))
+        }
+        queue.enqueue(2, .test(.extend, account: 2))
+        #expect(queue.nextNumbers(6).contains(2))
+    }
 }

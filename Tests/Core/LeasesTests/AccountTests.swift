@@ -53,15 +53,18 @@ import Utilities
         }
         scene.apply(.candidate(key("db3"), holder: "alice", milliseconds: 5_000, priority: 0, requestsHandover: false))
         scene.apply(.pin(key("db"), entity: "user-alice"))
-        #expect(scene.state.usage(of: "alice").leases == 4 && scene.state.usage(of: "alice").pins == 1)
-        #expect(scene.state.usage(of: "bob") == Usage())
+        #expect(
+            scene.state.usage(of: "alice", in: ["model"]).leases == 4
+                && scene.state.usage(of: "alice", in: ["model"]).pins == 1
+        )
+        #expect(scene.state.usage(of: "bob", in: ["model"]) == Usage())
         // A repeated candidacy counts once, and a revoke takes effect immediately.
         scene.apply(.candidate(key("db3"), holder: "alice", milliseconds: 5_000, priority: 0, requestsHandover: false))
         scene.apply(.revoke(key("db0"), holder: "alice", force: false))
-        #expect(scene.state.usage(of: "alice").leases == 3)
+        #expect(scene.state.usage(of: "alice", in: ["model"]).leases == 3)
         scene.state.globalTime = scene.state.globalTime.advanced(byMilliseconds: 6_000)
-        scene.state.stopCountingEndedCandidacies()
-        #expect(scene.state.usage(of: "alice").leases == 2)
+        scene.state.removeEndedCandidacies(since: .zero)
+        #expect(scene.state.usage(of: "alice", in: ["model"]).leases == 2)
     }
 }
 

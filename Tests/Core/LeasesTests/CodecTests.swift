@@ -185,7 +185,7 @@ import Testing
     @Test("unknown versions, kinds and flags cause different errors")
     func unknown() {
         var bytes = LeaseBatch(clock: at(1), operations: [Self.operations[3]]).encoded()
-        for version: UInt8 in [0, 1, 2, 7] {
+        for version: UInt8 in [0, 1, 2, 8] {
             bytes[2] = version
             #expect(Self.code { () throws(LeaseCodecError) in try LeaseBatch(decoding: bytes) } == .unknownVersion)
         }

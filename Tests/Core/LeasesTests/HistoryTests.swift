@@ -42,12 +42,15 @@ import Testing
         var history = LeaseHistory()
         history.append(.claimed(key("quiet"), holder: "a", token: FencingToken(1)), date: 1)
         history.append(.revoked(key("quiet"), holder: "a", token: FencingToken(1)), date: 2)
-        #expect(!history.hasBeenFull)
+        #expect(!history.mayLackEntries(of: "model"))
         for number in 2...UInt64(2 * LeaseLimits.historyEntries) {
             let other = isOtherModel ? LeaseKey(namespace: "lease", model: "other", name: "\(number)") : key("busy")
             history.append(.claimed(other, holder: "b", token: FencingToken(number)), date: number)
         }
-        #expect(history.hasBeenFull && history.entries.count <= LeaseLimits.historyEntries)
+        #expect(
+            history.mayLackEntries(of: "model") != isOtherModel && history.mayLackEntries(of: "other") == isOtherModel
+                && history.entries.count <= LeaseLimits.historyEntries
+        )
         #expect(
             history.tenures(of: key("quiet"), current: nil) == [
                 Tenure(holder: "a", token: FencingToken(1), start: 1, end: 2, reason: .revoked)

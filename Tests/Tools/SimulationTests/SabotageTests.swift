@@ -62,9 +62,12 @@ import Testing
         #expect(try #require(self.caught(.ignoreDurationPercent)).contains("was granted"))
     }
 
-    @Test("a lease clock that lags behind its leader is detected")
-    func laggingClock() throws {
-        #expect(try #require(self.caught(.laggingClock)).contains("lags"))
+    @Test(
+        "a lease clock that lags behind its leader is detected",
+        arguments: [Sabotage.laggingClock, .failingProposals]
+    )
+    func laggingClock(sabotage: Sabotage) throws {
+        #expect(try #require(self.caught(sabotage)).contains("lags"))
     }
 
     @Test("guarantee 1: a held lease that is granted to another holder is detected")

@@ -14,6 +14,11 @@ package struct Assessment: Sendable, Hashable {
     /// How long the replicas would store the operation's result, in seconds.
     package var resultSeconds = 0
     package var isSession = false
+    /// For a renewal or a revoke, the token of the tenure. Otherwise 0.
+    package var token: UInt64 = 0
+    /// How many bytes the operation would add to the state, and how many the state has.
+    package var addedBytes = 0
+    package var stateBytes = 0
 
     package init(_ operationClass: OperationClass, bytes: Int) {
         self.operationClass = operationClass
@@ -44,11 +49,15 @@ extension LeaseState {
         var assessment = Assessment(operation)
         guard let operation, operation.kind != .account else { return assessment }
         let key = operation.command.key
-        guard !key.isSingularController else { return assessment }
+        // Operators can also pin and revoke the leases of controllers, but cannot claim them.
+        guard !(key.isSingularController && operation.kind.requestsLease) else { return assessment }
         assessment.isDue = false
         assessment.storedResults = self.results.count
         assessment.setResultSeconds(of: operation, now: self.globalTime)
 
+        (assessment.addedBytes, assessment.stateBytes) = (self.growth(by: operation.command).bytes, self.bytes)
+        // Replicas copy the lease's list of pins for each such operation.
+        if operation.kind == .pin || operation.kind == .unpin { assessment.bytes += 16 * self.pins(key).count }
         guard let slot = self.table.slot(of: key) else { return assessment }
         let lease = self.table.leases[slot]
         let isHolder = operation.holder?.text.withBytes { self.table.isHeld(slot, by: $0) } ?? true
@@ -57,10 +66,9 @@ extension LeaseState {
             assessment.bytes += 8 * (self.table.candidates.byLease[key]?.count ?? 0)
         }
         guard isHolder, operation.token?.rawValue ?? lease.token == lease.token else { return assessment }
-        // An expired or repeated operation changes nothing, so its copies would stay due.
-        guard operation.notAfter == .zero || operation.notAfter >= self.globalTime, self.results[operation.id] == nil
-        else { return assessment }
-        assessment.isDue = operation.kind == .revoke
+        // An operation that changes nothing would stay due, however often a client sends it.
+        guard self.canTakeEffect(operation, on: slot) else { return assessment }
+        (assessment.isDue, assessment.token) = (operation.kind == .revoke, lease.token)
         guard let requested = operation.command.milliseconds, requested > 0, !lease.isInSession, !lease.isRevoking
         else { return assessment }
 
@@ -71,5 +79,19 @@ extension LeaseState {
         let percent = operation.kind == .extend && !key.isSession ? self.durationPercent : 100
         assessment.isDue = remaining * 400 / 3 / requested <= percent
         return assessment
+    }
+
+    /// Returns false if an operation on a held lease is expired, repeated or invalid.
+    private func canTakeEffect(_ operation: LeaseOperation, on slot: Int) -> Bool {
+        if case .revoke(_, holder: nil, force: false) = operation.command, self.table.leases[slot].isRevoking {
+            return false
+        }
+        let hasValidHolder = operation.holder?.text.withBytes {
+            self.table.hasHolderText(slot, $0) || LeaseLimits.violation(ofHolder: $0) == nil
+        }
+        return hasValidHolder != false
+            && operation.command.milliseconds.map(LeaseLimits.durationMilliseconds.contains) != false
+            && (operation.notAfter == .zero || (self.globalTime...self.horizon).contains(operation.notAfter))
+            && self.storedOutcome(of: operation.id, model: operation.command.key.model) == nil
     }
 }

@@ -7,7 +7,7 @@ struct EncodedOperations {
     /// One operation. `name` and `holderOrEntity` are the positions of these texts in the encoded bytes.
     struct Item {
         let kind: OperationEncoding.Kind
-        let id: OperationID
+        var id: OperationID
         let notAfter: GlobalTime
         /// For a claim, a candidacy or an extension, the requested duration. For a `resolve`, the `notAfter` of the operation whose
         /// result is requested. 0 for all other commands.

@@ -24,7 +24,10 @@ extension LeaseBatch {
             if operation.kind == .claim, operation.holder?.hasValue == true {
                 bytes[2] = max(bytes[2], EncodedBatch.versionWithValues)
             }
-            if operation.kind == .account { bytes[2] = EncodedBatch.versionWithAccounts }
+            if operation.kind == .account {
+                let isSwitch = operation.command.key.name == ClusterRules.recordName
+                bytes[2] = max(bytes[2], isSwitch ? EncodedBatch.versionWithRules : EncodedBatch.versionWithAccounts)
+            }
         }
         return bytes
     }
@@ -47,6 +50,7 @@ extension LeaseBatch {
 package struct EncodedBatch {
     static let versionWithValues: UInt8 = 5
     static let versionWithAccounts: UInt8 = 6
+    static let versionWithRules: UInt8 = 7
 
     /// Whether holders can have a value. In entries of earlier versions, such holders are invalid.
     let allowsValues: Bool

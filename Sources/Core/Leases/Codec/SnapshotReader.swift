@@ -46,6 +46,7 @@ private struct SnapshotReader {
         try self.readResults(&state)
         if self.version >= 4 { try self.readHistory(&state) }
         if self.version >= LeaseState.snapshotVersionWithAccounts { try self.readAccounts(&state) }
+        try self.bytes.require((state.rules != nil) == (self.version >= LeaseState.snapshotVersionWithRules), "rules")
         try self.bytes.finish("snapshot")
         return state
     }
@@ -120,18 +121,32 @@ private struct SnapshotReader {
             try self.bytes.require(state.table.slot(of: key) != nil, "lease")
             let candidates = try self.bytes.count("candidates", each: 4, atMost: LeaseLimits.candidatesPerLease)
             try self.bytes.require(candidates > 0, "candidates")
+            var holders: Set<Holder> = []
             for _ in 0..<candidates {
-                let candidate = Candidate(
+                var candidate = Candidate(
                     holder: Holder(text: try self.holder().text(in: self.bytes.bytes)),
                     end: try self.bytes.varint("end"),
                     priority: try self.priority()
                 )
-                let old = state.table.candidates.count
-                _ = state.table.candidates.add(candidate, for: key)
-                try self.bytes.require(state.table.candidates.count == old + 1, "candidates")
+                if candidate.end == 0 { try self.readSession(of: &candidate, model: key.model, state) }
+                try self.bytes.require(
+                    holders.insert(candidate.holder).inserted && state.table.candidates.append(candidate, for: key),
+                    "candidates"
+                )
             }
             previous = key
         }
+    }
+
+    private mutating func readSession(of candidate: inout Candidate, model: String, _ state: LeaseState)
+        throws(LeaseCodecError)
+    {
+        if let slot = candidate.holder.text.withBytes({ state.table.session(of: $0, model: model) }) {
+            candidate.session = (slot, state.table.leases[slot].token)
+        }
+        guard self.version >= LeaseState.snapshotVersionWithRules else { return }
+        let token = try self.bytes.varint("session", atMost: state.lastToken.rawValue)
+        if token > 0 { (candidate.session.token, candidate.followsSessionName) = (token, false) }
     }
 
     private mutating func priority() throws(LeaseCodecError) -> UInt8 {
@@ -235,7 +250,7 @@ private struct SnapshotReader {
         state.accounts.version = try self.bytes.varint("accounts", atMost: FencingToken.largest)
         try self.bytes.require(state.accounts.version > 0, "accounts")
         var previous = ""
-        for _ in 0..<(try self.bytes.count("accounts", each: 4, atMost: LeaseLimits.accounts)) {
+        for _ in 0..<(try self.bytes.count("accounts", each: 4, atMost: LeaseLimits.accounts + 1)) {
             let name = try self.name("account").text(in: self.bytes.bytes)
             let record = try self.name("account").text(in: self.bytes.bytes)
             try self.bytes.require(AccountTable.isValid(name + record) && previous < name, "account")

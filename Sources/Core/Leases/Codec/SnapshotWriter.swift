@@ -38,6 +38,7 @@ enum SnapshotFlags {
 extension LeaseState {
     static let snapshotMagic: StaticString = "HFLS"
     static let snapshotVersionWithAccounts: UInt8 = 5
+    static let snapshotVersionWithRules: UInt8 = 6
 
     /// Encodes the whole state as a snapshot, with a checksum at the end.
     ///
@@ -50,17 +51,21 @@ extension LeaseState {
     package func encodedSnapshot() -> [UInt8] {
         var bytes: [UInt8] = []
         // Reserve more than is usually needed. Unused pages take no memory, but a growing array briefly needs two copies.
-        bytes.reserveCapacity(1_024 + 128 * self.table.count + 32 * self.results.count)
+        bytes.reserveCapacity(
+            1_024 + self.bytes + 2_048 * self.history.entries.count + 512 * self.accounts.records.count + 32
+                * self.results.count
+        )
         let magic = UnsafeBufferPointer(
             start: Self.snapshotMagic.utf8Start,
             count: Self.snapshotMagic.utf8CodeUnitCount
         )
         bytes.append(contentsOf: magic)
         let hasAccounts = self.accounts.version > 0
-        bytes.append(hasAccounts ? Self.snapshotVersionWithAccounts : FormatVersion.leaseSnapshot.written)
+        let oldVersion = hasAccounts ? Self.snapshotVersionWithAccounts : FormatVersion.leaseSnapshot.written
+        bytes.append(self.rules == nil ? oldVersion : Self.snapshotVersionWithRules)
         bytes.append(varint: self.globalTime.milliseconds)
         bytes.append(varint: self.lastToken.rawValue)
-        self.table.encode(into: &bytes)
+        self.table.encode(into: &bytes, withSessionTokens: self.rules != nil)
         self.results.encode(into: &bytes)
         self.history.encode(into: &bytes)
         if hasAccounts { self.accounts.encode(into: &bytes) }
@@ -76,7 +81,7 @@ extension LeaseState {
 }
 
 extension LeaseTable {
-    fileprivate func encode(into bytes: inout [UInt8]) {
+    fileprivate func encode(into bytes: inout [UInt8], withSessionTokens: Bool) {
         // Write each pair of namespace and model once, in sorted order. Leases and pins then contain only the position
         // of their pair in this list.
         let groups = self.groups.sortedNumbers
@@ -131,6 +136,10 @@ extension LeaseTable {
                 bytes.append(text: candidate.holder.text)
                 bytes.append(varint: candidate.end)
                 bytes.append(candidate.priority)
+                // The token 0 means that the candidacy follows the session's name.
+                if withSessionTokens, candidate.end == 0 {
+                    bytes.append(varint: candidate.followsSessionName ? 0 : candidate.session.token)
+                }
             }
         }
     }

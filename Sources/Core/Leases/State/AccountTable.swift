@@ -18,10 +18,16 @@ package struct AccountTable: Sendable, Hashable, Codable {
         )
     }
 
+    /// Whether a record can be set. The one for `ClusterRules` does not count against the limit.
+    package func hasSpace(for name: String) -> Bool {
+        let count = self.records.count - (self.records[ClusterRules.recordName] == nil ? 0 : 1)
+        return count < LeaseLimits.accounts || self.records[name] != nil || name == ClusterRules.recordName
+    }
+
     /// Applies a `LeaseCommand.account`. `version` is the token of its operation.
     mutating func set(_ name: String, to record: String?, version: UInt64) -> Bool {
         guard version == self.version + 1, Self.isValid(name), record.map(Self.isValid) ?? true,
-            record == nil || self.records[name] != nil || self.records.count < LeaseLimits.accounts
+            record == nil || self.hasSpace(for: name)
         else { return false }
         self.version = version
         self.records[name] = record

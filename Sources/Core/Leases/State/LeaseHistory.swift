@@ -39,8 +39,12 @@ package struct LeaseHistory: Sendable {
     /// How many entries remain when the history is full.
     private static let keptEntries = LeaseLimits.historyEntries * 3 / 4
 
-    /// Whether entries may have been removed.
-    package var hasBeenFull: Bool { self.entries.count > Self.keptEntries }
+    /// Whether entries of a model may have been removed. A model that uses less than an equal share has lost none.
+    package func mayLackEntries(of model: String) -> Bool {
+        guard self.entries.count > Self.keptEntries else { return false }
+        let counts = Dictionary(self.entries.lazy.map { ($0.event.key.model, 1) }, uniquingKeysWith: +)
+        return counts[model] ?? 0 >= (Self.keptEntries - 1) / counts.count
+    }
 
     mutating func append(_ event: LeaseEvent, date: UInt64) {
         if self.entries.count == LeaseLimits.historyEntries { self.makeSpace() }

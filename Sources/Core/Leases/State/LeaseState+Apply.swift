@@ -22,7 +22,7 @@ extension LeaseState {
         omittingHolders: Bool = false
     ) -> (results: [OperationResult], events: [LeaseEvent]) {
         let (all, bytes, keyedHash) = (batch.operations.items, batch.operations.bytes, KeyedHash.process)
-        let groups = batch.operations.groups.map { OperationGroup($0, batch) }
+        let groups = batch.operations.groups.map { OperationGroup($0, batch, self.rules) }
         var results: [OperationResult] = []
         if answering { results.reserveCapacity(all.count) }
         self.newlyRevoking = []
@@ -42,9 +42,11 @@ extension LeaseState {
             // Fetch the group only when it changes, because each fetch retains it.
             var group = groups[lookups[0].group]
             for offset in lookups.indices {
-                let (item, lookup) = (all[start + offset], lookups[offset])
+                var item = all[start + offset]
+                let lookup = lookups[offset]
                 if offset > 0, item.group != lookups[offset - 1].group { group = groups[item.group] }
                 let slot = self.slot(lookup, group).flatMap { self.endIfSessionHasEnded($0, &events) }
+                item.id = self.storedID(item.id, mask: group.idMask)
                 var operation = CurrentOperation(item, lookup, slot, group, bytes)
                 let decision = self.apply(&operation, group, &events)
                 if answering { results.append(self.result(of: operation, decision, omitsHolder: omittingHolders)) }
@@ -75,13 +77,7 @@ extension LeaseState {
     private mutating func advance(to clock: GlobalTime, limit: Int) -> [LeaseEvent] {
         let previous = self.globalTime
         self.globalTime = max(self.globalTime, clock)
-        if previous.milliseconds / 1_000 < clock.milliseconds / 1_000 { self.stopCountingEndedCandidacies() }
-        // A search takes long when there are many candidates, so make at most one in ten seconds.
-        if self.table.candidates.count >= LeaseLimits.candidates,
-            previous.milliseconds / 10_000 != self.globalTime.milliseconds / 10_000
-        {
-            for key in self.table.candidates.byLease.keys { self.removeInvalidCandidates(for: key) }
-        }
+        self.removeEndedCandidacies(since: previous)
         self.results.removeExpired(now: self.globalTime.milliseconds)
         self.table.advance(to: self.globalTime.milliseconds)
         var events: [LeaseEvent] = []
@@ -103,6 +99,8 @@ final class OperationGroup {
     /// The namespace and model, as a key with an empty name.
     let key: LeaseKey
     let hashPrefix: KeyedHash.Prefix
+    /// See `ClusterRules.idMask`.
+    let idMask: UInt64
     let isSingularController: Bool
     let isSession: Bool
     /// See `EncodedBatch.isOld`.
@@ -116,8 +114,9 @@ final class OperationGroup {
     /// The result of `fingerprint(of: .extend)`. It is computed in advance, because most operations are extensions.
     private let extendFingerprint: StableHash
 
-    init(_ key: LeaseKey, _ batch: EncodedBatch) {
+    init(_ key: LeaseKey, _ batch: EncodedBatch, _ rules: ClusterRules?) {
         self.key = key
+        self.idMask = rules?.idMask(of: key.model) ?? 0
         self.hashPrefix = KeyedHash.process.prefix(key)
         self.isOld = batch.isOld
         self.allowsValues = batch.allowsValues

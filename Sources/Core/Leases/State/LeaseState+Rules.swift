@@ -71,7 +71,9 @@ extension LeaseState {
         }
         guard notAfter >= self.globalTime else { return .unstored(self.expire(operation, group)) }
         guard notAfter <= self.horizon else { return .unstored(Self.tooFarAhead) }
-        if let resolvedID = operation.resolvedID { return .unstored(self.resolve(resolvedID, operation)) }
+        if let resolvedID = operation.resolvedID {
+            return .unstored(self.resolve(self.storedID(resolvedID, mask: group.idMask), operation))
+        }
         if let violation = self.violation(of: operation, group) { return .unstored(.invalid(violation)) }
         if let rejection = self.rejection(of: operation, group) { return .unstored(rejection) }
 
@@ -209,7 +211,7 @@ extension LeaseState {
     )
 
     /// The latest `notAfter` that is allowed at the current global time. Operations with a later one are invalid.
-    private var horizon: GlobalTime {
+    var horizon: GlobalTime {
         self.globalTime.advanced(byMilliseconds: LeaseLimits.notAfterHorizonMilliseconds)
     }
 
@@ -316,11 +318,15 @@ extension LeaseState {
     ) -> StoredOutcome {
         guard let slot = operation.slot else { return held }
         let (milliseconds, priority) = (operation.item.milliseconds, operation.item.priority)
-        if milliseconds == 0, self.table.session(of: operation.holderOrEntity, model: group.key.model) == nil {
-            return StoredOutcome(.noSession)
-        }
         let end = milliseconds == 0 ? 0 : self.globalTime.advanced(byMilliseconds: milliseconds).milliseconds
-        let candidate = Candidate(holder: operation.holder, end: end, priority: priority)
+        var candidate = Candidate(holder: operation.holder, end: end, priority: priority)
+        if milliseconds == 0 {
+            guard let session = self.table.session(of: operation.holderOrEntity, model: group.key.model) else {
+                return StoredOutcome(.noSession)
+            }
+            candidate.session = (session, self.table.leases[session].token)
+            candidate.followsSessionName = self.rules == nil
+        }
         guard self.add(candidate, for: operation.key(in: group)) else { return StoredOutcome(.tooManyCandidates) }
         let lease = self.table.leases[slot]
         if operation.item.requestsHandover, priority > lease.priority, !lease.isRevoking, !lease.isPinned {
@@ -339,10 +345,12 @@ extension LeaseState {
         if operation.item.holderOrEntity != nil {
             guard self.table.isHeld(slot, by: operation.holderOrEntity) else {
                 // A candidate withdraws.
-                let isCandidate =
-                    self.table.candidates.count > 0
-                    && self.table.candidates.removeAll(for: operation.key(in: group)) { $0.holder == operation.holder }
-                return StoredOutcome(isCandidate ? .revoked : .notHeld)
+                let key = operation.key(in: group)
+                guard let (index, _) = self.table.candidates.find(operation.holder, for: key) else {
+                    return StoredOutcome(.notHeld)
+                }
+                self.table.candidates.remove(at: [index], for: key)
+                return StoredOutcome(.revoked)
             }
         } else if !operation.item.isForced, self.table.endTime(of: slot) >= self.globalTime.milliseconds {
             self.markRevoking(slot)

@@ -94,42 +94,4 @@ extension LeaseState {
         self.lastToken.rawValue += 1
         self.table.setVersion(self.lastToken.rawValue, ofSession: slot)
     }
-
-    // MARK: Candidates
-
-    private mutating func grantToCandidate(_ key: LeaseKey, _ events: inout [LeaseEvent]) -> Int? {
-        self.removeInvalidCandidates(for: key)
-        guard let all = self.table.candidates.byLease[key], let highest = all.map(\.priority).max(),
-            let best = all.first(where: { $0.priority == highest }), let end = self.tenureEnd(of: best, for: key)
-        else { return nil }
-        _ = self.table.candidates.removeAll(for: key) { $0.holder == best.holder }
-        return self.grant(
-            key,
-            hash: KeyedHash.process(key),
-            to: best.holder,
-            until: end,
-            priority: best.priority,
-            &events
-        )
-    }
-
-    /// Makes a client a candidate for a held lease. Returns false if there are too many candidates.
-    mutating func add(_ candidate: Candidate, for key: LeaseKey) -> Bool {
-        if self.table.candidates.add(candidate, for: key) { return true }
-        self.removeInvalidCandidates(for: key)
-        return self.table.candidates.add(candidate, for: key)
-    }
-
-    /// Removes candidates whose time has passed or whose session has ended.
-    mutating func removeInvalidCandidates(for key: LeaseKey) {
-        let all = self.table.candidates.byLease[key] ?? []
-        let invalid = Set(all.filter { self.tenureEnd(of: $0, for: key) == nil }.map(\.holder))
-        if !invalid.isEmpty { _ = self.table.candidates.removeAll(for: key) { invalid.contains($0.holder) } }
-    }
-
-    /// How long the tenure of a candidate would last if it began now. Nil if the candidate is no longer valid.
-    func tenureEnd(of candidate: Candidate, for key: LeaseKey) -> TenureEnd? {
-        if candidate.end > 0 { return candidate.end > self.globalTime.milliseconds ? .time(candidate.end) : nil }
-        return candidate.holder.text.withBytes { self.table.session(of: $0, model: key.model) }.map { .session($0) }
-    }
 }

@@ -32,7 +32,9 @@ package struct LeaseState: Sendable {
     var table = LeaseTable()
     var results = DeduplicationTable()
     package internal(set) var history = LeaseHistory()
-    package internal(set) var accounts = AccountTable()
+    package internal(set) var accounts = AccountTable() { didSet { self.rules = ClusterRules(in: self.accounts) } }
+    /// Nil while an upgraded cluster follows the rules of release 0.5.
+    package private(set) var rules: ClusterRules?
     /// Statistics about extensions: how much time was left when a lease was extended, in seconds. Each controller
     /// collects its own values, and snapshots do not contain them.
     package internal(set) var extensionSlack = Distribution(bounds: Distribution.leaseSeconds)
@@ -76,7 +78,7 @@ extension LeaseState {
     }
 
     /// Whether the lease in `slot` has ended with its session, but is still in the table.
-    private func hasEnded(_ slot: Int) -> Bool {
+    func hasEnded(_ slot: Int) -> Bool {
         self.table.endedSession(of: slot) != nil && !self.table.leases[slot].isPinned
     }
 
@@ -102,7 +104,7 @@ extension LeaseState {
     /// If a `resolve` has returned that the operation will never be applied, the result is `expired`. If the result is
     /// a grant that has ended, the name of its holder is empty.
     package func storedResult(of id: OperationID, key: LeaseKey) -> OperationResult? {
-        self.results[id].map { self.result($0.outcome, self.table.slot(of: key)) }
+        self.storedOutcome(of: id, model: key.model).map { self.result($0, self.table.slot(of: key)) }
     }
 
     /// A hash of the whole state. It is the same on all replicas that have applied the same log entries. Computing it
@@ -119,10 +121,10 @@ extension LeaseState {
     /// Returns up to `limit` held leases, sorted by key. The other arguments select leases by their namespace, their
     /// model and the beginning of their name (`prefix`). With `after`, only leases with a larger key are returned.
     ///
-    /// The time is proportional to the size of the result, plus two searches for each namespace and model that it passes. For a long list, call
+    /// The time is proportional to the size of the result, plus one search for each namespace of the model. For a long list, call
     /// this on a `frozen` copy in another thread, so that this state can apply log entries in the meantime.
     ///
-    /// With `search`, this can read all leases. It then calls `shouldStop` regularly, and returns an incomplete list if that is true.
+    /// With `search`, this can read all leases of the model. It then calls `shouldStop` regularly, and returns an incomplete list if that is true.
     package func list(
         namespace: String? = nil,
         model: String? = nil,
@@ -134,33 +136,22 @@ extension LeaseState {
     ) -> [(LeaseKey, Lease)] {
         var leases: [(LeaseKey, Lease)] = []
         let search = TextSearch(search)
-        var skipped = 0
-        var start: LeaseKey? = LeaseKey(
-            namespace: namespace ?? "",
-            model: namespace == nil ? "" : model ?? "",
-            name: ""
-        )
-        if let after { start = start.map { max($0, after) } }
-        // Each search continues until a key does not match. The next one begins at the smallest key that can match.
-        while let from = start.take(), leases.count < limit {
-            self.table.forEach(from: from) { slot in
+        var (skipped, isStopped) = (0, false)
+        for var first in self.table.groups.pairs(namespace: namespace, model: model)
+        where leases.count < limit && !isStopped {
+            guard let group = self.table.groups.number(of: first) else { continue }
+            first.name = prefix
+            self.table.forEach(from: max(first, after ?? first)) { slot in
+                let lease = self.table.leases[slot]
+                guard lease.group == group,
+                    self.table.names.withTexts(at: lease.names, { name, _ in prefix.withBytes(name.hasPrefix) })
+                else { return false }
                 if let search, !self.table.matches(search, slot) {
                     skipped += 1
-                    return !skipped.isMultiple(of: 1_024) || !shouldStop()
+                    isStopped = skipped.isMultiple(of: 1_024) && shouldStop()
+                    return !isStopped
                 }
                 let key = self.table.key(slot)
-                guard key.isIn(namespace: namespace, model: nil) else { return false }
-                let isInModel = key.isIn(namespace: nil, model: model)
-                guard isInModel, key.name.utf8.starts(with: prefix.utf8) else {
-                    let isBeforePrefix = isInModel && key.name.compareBytes(with: prefix) < 0
-                    // No model lies between a text and the same text with a zero byte at its end.
-                    start = LeaseKey(
-                        namespace: key.namespace,
-                        model: key.model + (isBeforePrefix ? "" : "\0"),
-                        name: isBeforePrefix ? prefix : ""
-                    )
-                    return false
-                }
                 if key != after, !self.hasEnded(slot) { leases.append((key, self.lease(slot))) }
                 return leases.count < limit
             }
@@ -229,9 +220,10 @@ package struct FrozenState: Sendable {
     /// Returns the entities that pin a lease; see `LeaseState.pins`.
     package func pins(_ key: LeaseKey) -> [String] { self.state.pins(key) }
 
-    /// Returns the keys that have pins, whether their leases are held or free, in any order. This method reads all pins.
+    /// Returns the keys that have pins, whether their leases are held or free, in any order. This method reads all pins of the model.
     package func pinnedKeys(namespace: String?, model: String?, prefix: String, after: LeaseKey?) -> [LeaseKey] {
-        self.state.table.pins.keys.filter { key in
+        let keys = model.map { self.state.table.pinnedKeysByModel[$0] ?? [] } ?? Set(self.state.table.pins.keys)
+        return keys.filter { key in
             key.isIn(namespace: namespace, model: model) && key.name.utf8.starts(with: prefix.utf8)
                 && after.map { $0 < key } ?? true
         }

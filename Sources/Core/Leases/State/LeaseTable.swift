@@ -81,11 +81,12 @@ struct LeaseTable: Sendable {
     /// The number of held leases. `leases` can have more elements, because it also contains free slots.
     private(set) var count = 0
     private(set) var countByNamespace = NamespaceCounts()
-    private(set) var leasesByOwner = OwnerCounts()
-    private(set) var pinsByOwner = OwnerCounts()
+    /// The usage by leases and pins.
+    private(set) var usage = UsageTable()
     /// The entities that pin each lease, sorted by their UTF-8 bytes. A lease can also be pinned while it is free. The
     /// pins then apply as soon as it has a holder.
     private(set) var pins: [LeaseKey: [String]] = [:]
+    private(set) var pinnedKeysByModel: [String: Set<LeaseKey>] = [:]
     /// The number of pins of all leases together.
     private(set) var pinCount = 0
     /// The sessions to which leases belong. The key is the slot of the session's own lease.
@@ -274,7 +275,7 @@ struct LeaseTable: Sendable {
         self.sorted.insert(slot, at: self.position(of: name, in: group, number: lease.group))
         self.count += 1
         self.countByNamespace.add(group)
-        self.leasesByOwner.add(1, for: holder)
+        self.changeUsage(by: 1, for: lease, in: group)
         if case .session(let session) = new.end {
             if self.sessions[session] == nil { self.setVersion(self.leases[session].token, ofSession: session) }
             self.sessions[session]?.add(slot, token: new.token, inSession: session, self.leases)
@@ -308,7 +309,7 @@ struct LeaseTable: Sendable {
                 hash
             )
         }
-        self.names.withTexts(at: lease.names) { self.leasesByOwner.add(-1, for: $1) }
+        self.changeUsage(by: -1, for: lease, in: group)
         self.sorted.remove(at: position)
         self.names.remove(at: lease.names)
         self.groups.release(Int(lease.group))
@@ -325,7 +326,19 @@ struct LeaseTable: Sendable {
         self.firstFree = Self.noSlot
     }
 
+    private mutating func changeUsage(by change: Int, for lease: LeaseRecord, in group: LeaseKey) {
+        self.names.withTexts(at: lease.names) { name, holder in
+            let bytes = Usage.recordBytes + group.namespace.utf8.count + name.count + holder.count
+            self.usage.add(Usage(leases: change, bytes: change * bytes), for: holder, model: group.model)
+        }
+    }
+
     // MARK: Sessions
+
+    /// Whether leases can be added to the session in `slot`.
+    func isOpenSession(_ slot: Int) -> Bool {
+        !self.leases[slot].isRevoking && (self.endingSessions.isEmpty || self.sessions[slot]?.isEnding != true)
+    }
 
     /// Returns the slot of the session to which a holder's instance belongs. Nil if the session has ended, if an operator
     /// has revoked it, or if the holder has no instance.
@@ -335,9 +348,7 @@ struct LeaseTable: Sendable {
         let instance = UnsafeRawBufferPointer(rebasing: holder[(separator + 1)...])
         let group = LeaseKey(namespace: LeaseNamespace.session, model: model, name: "")
         let hash = KeyedHash.process.hash(instance, in: KeyedHash.process.prefix(group))
-        return self.slot(of: instance, in: group, hash: hash).flatMap { slot in
-            self.leases[slot].isRevoking || self.sessions[slot]?.isEnding == true ? nil : slot
-        }
+        return self.slot(of: instance, in: group, hash: hash).flatMap { self.isOpenSession($0) ? $0 : nil }
     }
 
     /// Returns the session of a lease if this session has ended, and nil otherwise.
@@ -437,13 +448,26 @@ struct LeaseTable: Sendable {
         let old = self.pins.removeValue(forKey: key) ?? []
         if !entities.isEmpty { self.pins[key] = entities }
         self.pinCount += entities.count - old.count
-        for entity in old { entity.withBytes { self.pinsByOwner.add(-1, for: $0) } }
-        for entity in entities { entity.withBytes { self.pinsByOwner.add(1, for: $0) } }
+        // Usually only one entity was added or removed, so skip the equal beginning and end of both lists.
+        var (removed, added) = (old[...], entities[...])
+        while let first = removed.first, added.first?.hasSameBytes(as: first) == true {
+            _ = (removed.popFirst(), added.popFirst())
+        }
+        while let last = removed.last, added.last?.hasSameBytes(as: last) == true {
+            _ = (removed.popLast(), added.popLast())
+        }
+        for (entity, change) in removed.map({ ($0, -1) }) + added.map({ ($0, 1) }) {
+            let usage = Usage(pins: change, bytes: change * Usage.bytes(of: key, entity))
+            entity.withBytes { self.usage.add(usage, for: $0, model: key.model) }
+        }
         if old.isEmpty != entities.isEmpty {
             if entities.isEmpty {
                 self.groups.release(self.groups.insert(key).number)
+                self.pinnedKeysByModel[key.model]?.remove(key)
+                if self.pinnedKeysByModel[key.model] == [] { self.pinnedKeysByModel[key.model] = nil }
             } else {
                 _ = self.groups.use(key)
+                self.pinnedKeysByModel[key.model, default: []].insert(key)
             }
         }
         guard let slot = self.slot(of: key) else { return }
@@ -458,7 +482,7 @@ struct LeaseTable: Sendable {
     /// original would first have to duplicate them.
     mutating func dropIndexes() {
         self.slotsByKey = HashIndex()
-        self.leasesByOwner = OwnerCounts()
+        self.usage.dropOwners()
         self.expiries = ExpiryQueue()
         self.names.dropFreeCells()
     }

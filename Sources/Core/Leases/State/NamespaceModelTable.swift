@@ -10,6 +10,8 @@ struct NamespaceModelTable: Sendable {
     ///
     /// Code that encodes or decodes operations never removes pairs. It calls only `insert`, so the counts stay 0 there.
     private var uses: [Int] = []
+    /// The numbers of the pairs in use.
+    private var numbersByModel: [String: Set<Int>] = [:]
     private var free: [Int] = []
     /// `nil` until the table gets a second pair. Each log entry has its own table, and most of them have only one pair.
     private var index: HashIndex?
@@ -53,6 +55,7 @@ struct NamespaceModelTable: Sendable {
     mutating func use(_ key: LeaseKey) -> Int {
         let number = self.insert(key).number
         self.uses[number] += 1
+        if self.uses[number] == 1 { self.numbersByModel[key.model, default: []].insert(number) }
         return number
     }
 
@@ -61,10 +64,20 @@ struct NamespaceModelTable: Sendable {
     mutating func release(_ number: Int) {
         self.uses[number] -= 1
         guard self.uses[number] == 0 else { return }
+        let model = self.keys[number].model
+        self.numbersByModel[model]?.remove(number)
+        if self.numbersByModel[model] == [] { self.numbersByModel[model] = nil }
         self.index?.remove(number, hash: KeyedHash.process.group(self.keys[number]))
         self.keys[number] = LeaseKey(namespace: "", model: "", name: "")
         self.free.append(number)
         self.last = .max
+    }
+
+    /// Returns the sorted pairs that can have leases with this namespace and model. `nil` matches all.
+    func pairs(namespace: String?, model: String?) -> [LeaseKey] {
+        if let namespace, let model { return [LeaseKey(namespace: namespace, model: model, name: "")] }
+        let numbers = model.map { Array(self.numbersByModel[$0] ?? []) } ?? self.sortedNumbers
+        return numbers.map { self.keys[$0] }.filter { $0.isIn(namespace: namespace, model: model) }.sorted()
     }
 
     /// The numbers of all pairs in use, sorted by namespace and model.

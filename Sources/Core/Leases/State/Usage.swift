@@ -1,57 +1,82 @@
-/// How much of the replicated state one account uses.
-package struct Usage: Sendable, Hashable {
-    /// Held leases and candidacies.
-    package var leases = 0
-    package var pins = 0
+/// An amount of replicated state.
+package struct Usage: Sendable, Hashable, AdditiveArithmetic {
+    package static let zero = Usage()
 
-    package init() {}
+    /// Held leases and candidacies.
+    package var leases: Int
+    package var pins: Int
+    package var bytes: Int
+
+    package init(leases: Int = 0, pins: Int = 0, bytes: Int = 0) {
+        (self.leases, self.pins, self.bytes) = (leases, pins, bytes)
+    }
+
+    package static func + (left: Usage, right: Usage) -> Usage {
+        Usage(leases: left.leases + right.leases, pins: left.pins + right.pins, bytes: left.bytes + right.bytes)
+    }
+
+    package static func - (left: Usage, right: Usage) -> Usage {
+        Usage(leases: left.leases - right.leases, pins: left.pins - right.pins, bytes: left.bytes - right.bytes)
+    }
+
+    /// The size of a lease, a candidacy or a pin without its texts.
+    static let recordBytes = 64
+
+    static func bytes(of key: LeaseKey, _ holderOrEntity: String) -> Int {
+        Self.recordBytes + key.namespace.utf8.count + key.name.utf8.count + holderOrEntity.utf8.count
+    }
 }
 
-/// Counts leases or pins for each owner; see `Holder.owner(of:)`. Snapshots do not contain the counts, because the reader derives them.
-struct OwnerCounts: Sendable {
-    private var counts: [Int: Int32] = [:]
+/// The usage of each owner in each model; see `Holder.owner(of:)`. Snapshots do not contain it, because the reader derives it.
+struct UsageTable: Sendable {
+    private(set) var bytes = 0
+    /// The keys are hashes, which need less memory than names.
+    private var byOwner: [UInt64: Usage] = [:]
 
-    /// Returns a hash of the owner, which needs less memory than its name.
-    static func key(_ name: UnsafeRawBufferPointer) -> Int {
-        var hasher = Hasher()
-        hasher.combine(bytes: UnsafeRawBufferPointer(rebasing: Holder.ownerBytes(of: name)))
-        return hasher.finalize()
+    private static func key(_ name: UnsafeRawBufferPointer, _ model: String) -> UInt64 {
+        let prefix = KeyedHash.process.prefix(LeaseKey(namespace: "", model: model, name: ""))
+        return KeyedHash.process.hash(UnsafeRawBufferPointer(rebasing: Holder.ownerBytes(of: name)), in: prefix)
     }
 
-    subscript(key: Int) -> Int { Int(self.counts[key] ?? 0) }
+    subscript(name: String, model: String) -> Usage { name.withBytes { self.byOwner[Self.key($0, model)] } ?? .zero }
 
-    mutating func add(_ change: Int, for name: UnsafeRawBufferPointer) { self.add(change, to: Self.key(name)) }
-
-    mutating func add(_ change: Int, to key: Int) {
-        let count = self[key] + change
-        assert(count >= 0)
-        self.counts[key] = count == 0 ? nil : Int32(count)
+    mutating func add(_ change: Usage, for name: UnsafeRawBufferPointer, model: String) {
+        let key = Self.key(name, model)
+        let usage = (self.byOwner[key] ?? .zero) + change
+        assert(usage.bytes >= 0)
+        self.byOwner[key] = usage == .zero ? nil : usage
+        self.bytes += change.bytes
     }
+
+    mutating func dropOwners() { self.byOwner = [:] }
 }
 
 extension LeaseState {
-    /// Returns what the owner of this name holds. A candidacy that has ended counts for up to one more second.
-    package func usage(of name: String) -> Usage {
-        let owner = name.withBytes(OwnerCounts.key)
-        var usage = Usage()
-        usage.leases = self.table.leasesByOwner[owner] + self.table.candidates.byOwner[owner]
-        usage.pins = self.table.pinsByOwner[owner]
-        return usage
+    /// The size of all leases, candidacies and pins.
+    package var bytes: Int { self.table.usage.bytes + self.table.candidates.usage.bytes }
+
+    /// Returns what the owner of this name holds in these models. A candidacy that has ended usually counts for one more second.
+    package func usage(of name: String, in models: [String]) -> Usage {
+        models.reduce(.zero) { $0 + self.table.usage[name, $1] + self.table.candidates.usage[name, $1] }
     }
 
-    /// Returns the candidates for a lease. The caller can search the result without holding the replica's lock.
-    package func candidates(for key: LeaseKey) -> some Sequence<Holder> {
-        (self.table.candidates.byLease[key] ?? []).lazy
-            .filter { [now = self.globalTime.milliseconds] in $0.end == 0 || $0.end >= now }.map(\.holder)
-    }
-
-    /// Removes ended candidacies from `usage`. Call this once in each second of global time.
-    mutating func stopCountingEndedCandidacies() {
-        for group in self.table.candidates.groups.keys {
-            let hasEnded =
-                group.session.map { self.table.slot(of: $0) == nil }
-                ?? (group.second < self.globalTime.milliseconds / 1_000)
-            if hasEnded { self.table.candidates.stopCounting(group) }
+    /// Returns how much a command can add to the state.
+    package func growth(by command: LeaseCommand) -> Usage {
+        switch command {
+        case .claim(let key, let holder, _), .candidate(let key, let holder, _, _, _):
+            let new = Usage(leases: 1, bytes: Usage.bytes(of: key, holder.text))
+            guard let slot = self.table.slot(of: key), !self.hasEnded(slot) else { return new }
+            guard case .candidate = command, !holder.text.withBytes({ self.table.isHeld(slot, by: $0) }) else {
+                // A revoke can be applied first. The claim then replaces the current holder's text.
+                let current = self.table.names.withTexts(at: self.table.leases[slot].names) { $1.count }
+                return Usage(bytes: max(holder.text.utf8.count - current, 0))
+            }
+            guard let old = self.table.candidates.find(holder, for: key)?.candidate, old.isCounted else { return new }
+            return Usage(bytes: max(holder.text.utf8.count - old.holder.text.utf8.count, 0))
+        case .pin(let key, let entity):
+            return self.pins(key).contains(where: entity.hasSameBytes)
+                ? .zero : Usage(pins: 1, bytes: Usage.bytes(of: key, entity))
+        case .extend, .revoke, .unpin, .resolve, .account: return .zero
         }
     }
 }

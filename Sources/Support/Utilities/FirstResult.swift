@@ -1,5 +1,3 @@
-import Utilities
-
 /// Passes one result to a waiting task. Any thread can provide the result, before or after the task starts to wait. If
 /// several results are provided, only the first one is used.
 package final class FirstResult<Value: Sendable>: Sendable {
