@@ -13,6 +13,9 @@ final class LeaseReplica: Sendable {
     private let milliseconds = Atomic<UInt64>(0)
     /// The current `AccountTable.version`, which can be read without the lock.
     let accountsVersion = Atomic<UInt64>(0)
+    /// See `ClusterRules.cursorBase`. Only a snapshot can change it.
+    private let base = Atomic<UInt64>(0)
+    var cursorBase: UInt64 { self.base.load(ordering: .acquiring) }
     /// The longest time that it took to apply one log entry since `beginMeasuring` was called, in nanoseconds. -1 if
     /// the time is not being measured.
     private let longestApply = Atomic<Int64>(-1)
@@ -56,6 +59,7 @@ final class LeaseReplica: Sendable {
             defer { old = state }
             self.milliseconds.store(state.globalTime.milliseconds, ordering: .releasing)
             self.accountsVersion.store(state.accounts.version, ordering: .releasing)
+            self.base.store(state.rules?.cursorBase ?? 0, ordering: .releasing)
             return old
         }
     }

@@ -27,9 +27,11 @@ package enum RaftLogFile {
     }
 
     /// Opens the log and reads it. Creates an empty one at the first start after 'holdfast cluster join'. Blocks the calling thread.
-    package static func open(in directory: DataDirectory, _ identity: ControllerIdentity) throws -> (
-        SQLiteLogStore, DurableState
-    ) {
+    package static func open(in directory: DataDirectory, _ identity: ControllerIdentity, keeping bytes: Int = .max)
+        throws -> (
+            SQLiteLogStore, DurableState
+        )
+    {
         let (path, id, marker) = (directory.raftLog, ServerID(identity.id), directory.file("joining"))
         if access(marker, F_OK) == 0 {
             if access(path, F_OK) != 0 {
@@ -41,7 +43,7 @@ package enum RaftLogFile {
         }
         let store = try SQLiteLogStore.open(path: path, clusterID: identity.clusterID, serverID: id)
         do {
-            let durable = try store.load()
+            let durable = try store.load(keeping: bytes)
             try store.beginUse(model: identity.model)
             return (store, durable)
         } catch {

@@ -21,8 +21,9 @@ final class RaftMeter: Sendable {
 
     private let state: Locked<State>
 
-    init(_ status: RaftStatus, now: Uptime) {
+    init(_ status: RaftStatus, stateLimitBytes: Int = 0, now: Uptime) {
         var statistics = RaftStatistics(status: status)
+        statistics.stateLimitBytes = stateLimitBytes
         statistics.workaroundCounts = WorkaroundCounts().byName
         self.state = Locked(State(statistics: statistics, lastClockChange: now))
     }
@@ -109,14 +110,15 @@ final class RaftMeter: Sendable {
     }
 
     func statistics(_ status: RaftStatus, _ replica: LeaseReplica, now: Uptime) -> RaftStatistics {
-        let (held, pins, candidates, slack, storedResults) = replica.read {
-            ($0.heldByNamespace, $0.pinCount, $0.candidateCount, $0.extensionSlack, $0.storedResultCount)
+        let (held, pins, candidates, slack, storedResults, bytes) = replica.read {
+            ($0.heldByNamespace, $0.pinCount, $0.candidateCount, $0.extensionSlack, $0.storedResultCount, $0.bytes)
         }
         return self.state.withLock { state in
             var statistics = state.statistics
             statistics.status = status
             statistics.heldLeases = held
             statistics.pins = pins
+            statistics.stateBytes = bytes
             statistics.candidates = candidates
             statistics.extensionSlack = slack
             statistics.storedResults = storedResults

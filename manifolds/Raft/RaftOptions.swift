@@ -1,3 +1,5 @@
+import Leases
+
 /// The settings of the Raft worker. Use the same values on all controllers.
 package struct RaftOptions: Sendable, Hashable {
     /// A follower starts an election if it receives no message from the leader for one to two times this duration. The
@@ -30,6 +32,8 @@ package struct RaftOptions: Sendable, Hashable {
     /// When a leader has to stop, it first transfers the leadership to another controller. This is the longest time
     /// that it waits for the transfer.
     package var handoverTimeout: Duration
+    /// The limit for `LeaseState.bytes`, which Raft only reports.
+    package var stateLimitBytes = LeaseLimits.defaultStateBytes
 
     package init(
         electionTimeout: Duration = .milliseconds(400),

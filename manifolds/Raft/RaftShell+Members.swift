@@ -82,6 +82,7 @@ struct RaftAdministrator: RaftAdministration {
     let mailbox: RaftMailbox
     let identity: ControllerIdentity
     let snapshots: NIOThreadPool
+    let store: any LogStore
 
     func add(address: String, peerAddress: String?) async throws(AdministrationError) {
         try await self.change(.add(address: address, peerAddress: peerAddress ?? ""))
@@ -144,7 +145,14 @@ struct RaftAdministrator: RaftAdministration {
             if !entries.isEmpty {
                 var latest = try LeaseState(decoding: snapshot)
                 // Skip entries that cannot be decoded, so that the others can still be recovered.
-                for entry in entries where entry.kind == .command {
+                for (position, var entry) in zip((index + 1 - LogIndex(entries.count))..., entries)
+                where entry.kind == .command {
+                    if entry.payload.isEmpty {
+                        guard let stored = try self.store.loadEntries(position..<position + 1).first,
+                            stored.term == entry.term
+                        else { throw RaftError(description: "the log has changed") }
+                        entry = stored
+                    }
                     _ = try? latest.apply(entry: entry.payload, answering: false)
                 }
                 snapshot = latest.encodedSnapshot()

@@ -91,7 +91,12 @@ extension RaftShell {
     func applied(_ index: LogIndex, _ tag: UInt64?, _ output: LeaseMachine.Output) {
         if let state = output.stateToCompare { self.computeDigest(of: state, at: index) }
         self.parts.events.publish(
-            LeaseEvents(index: index, events: output.events, revoking: output.revoking, gap: false)
+            LeaseEvents(
+                index: self.node.machine.replica.cursorBase + index,
+                events: output.events,
+                revoking: output.revoking,
+                gap: false
+            )
         )
         self.waiters.applied(index)
         let now = Uptime.sinceBoot()
@@ -196,6 +201,7 @@ extension RaftShell {
             status.role = .standby
         }
         status.health = self.health
+        status.cursorBase = self.node.machine.replica.cursorBase
         status.accountsVersion = self.node.machine.replica.accountsVersion.load(ordering: .acquiring)
         self.parts.status.publish(status)
     }

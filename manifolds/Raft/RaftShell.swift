@@ -91,7 +91,9 @@ final class RaftShell {
         self.visibleStatus = node.status
         // Store the index of the last log entry in the loaded snapshot. Streams of events begin after this entry,
         // because the events of the entries in the snapshot are not available.
-        parts.events.publish(LeaseEvents(index: node.status.appliedIndex, events: [], gap: false))
+        parts.events.publish(
+            LeaseEvents(index: node.machine.replica.cursorBase + node.status.appliedIndex, events: [], gap: false)
+        )
         self.node = node
         self.parts = parts
     }
@@ -268,7 +270,11 @@ final class RaftShell {
         case .statusChanged(let status): self.statusChanged(status)
         case .restored(let index):
             self.parts.logger.info("installed the leader's snapshot", metadata: ["index": "\(index)"])
-            self.parts.events.publish(LeaseEvents(index: index, events: [], gap: true))
+            fallthrough
+        case .replayed(let index):
+            self.parts.events.publish(
+                LeaseEvents(index: self.node.machine.replica.cursorBase + index, events: [], gap: true)
+            )
             self.waiters.applied(index)
         case .takeSnapshot: break
         case .transferEnded: self.endHandovers()

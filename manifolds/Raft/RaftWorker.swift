@@ -44,7 +44,7 @@ package struct RaftWorker: ReportingWorker {
         let threads = RaftThreads(eventLoop: peerLinks.eventLoop)
         do {
             let (store, durable) = try await threads.disk.runIfActive {
-                try RaftLogFile.open(in: directory, identity)
+                try RaftLogFile.open(in: directory, identity, keeping: options.trailingBytes / 4)
             }
             return RaftWorker(
                 identity: identity,
@@ -91,14 +91,19 @@ package struct RaftWorker: ReportingWorker {
             isServing: false
         )
         self.status = StatusFeed(status)
-        self.meter = RaftMeter(status, now: .sinceBoot())
+        self.meter = RaftMeter(status, stateLimitBytes: options.stateLimitBytes, now: .sinceBoot())
         self.service = RaftAccess(
             mailbox: self.mailbox,
             replica: self.replica,
             meter: self.meter,
             status: self.status,
             events: self.events,
-            administration: RaftAdministrator(mailbox: self.mailbox, identity: identity, snapshots: threads.snapshots)
+            administration: RaftAdministrator(
+                mailbox: self.mailbox,
+                identity: identity,
+                snapshots: threads.snapshots,
+                store: store
+            )
         )
     }
 
@@ -197,13 +202,14 @@ package struct RaftWorker: ReportingWorker {
         try await loop.submit {
             let now = Milliseconds(clamping: Uptime.sinceBoot().wholeMilliseconds)
             let local = Server(id: ServerID(self.identity.id), address: self.identity.address)
-            let node = try Node(
+            var node = try Node(
                 server: local,
                 start: self.durable.withLock { exchange(&$0, with: .empty) },
                 machine: LeaseMachine(replica: self.replica),
                 options: self.options.node(local.id),
                 now: now
             )
+            node.readEntry = { [store = self.store] in try store.loadEntries($0..<$0 + 1).first }
             let shell = RaftShell(
                 node: node,
                 parts: RaftShell.Parts(

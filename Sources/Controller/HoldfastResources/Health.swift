@@ -27,4 +27,7 @@ package protocol ClusterOverview: Sendable {
 
     /// What each controller has last reported, as a JSON list for `Cluster.Status`.
     var statuses: [UInt8] { get }
+
+    /// Whether a controller is connected, and has a version that can follow `ClusterRules`.
+    func supportsRules(_ id: UInt64) -> Bool
 }

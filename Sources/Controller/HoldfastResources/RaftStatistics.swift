@@ -56,6 +56,9 @@ package struct RaftStatistics: Sendable, Hashable {
     package var pins = 0
     package var candidates = 0
     package var storedResults = 0
+    /// `LeaseState.bytes` and its limit.
+    package var stateBytes = 0
+    package var stateLimitBytes = 0
     /// The time since each other controller last sent a Raft message to this one, in seconds. The keys are controller
     /// ids. Controllers that have never sent a message are missing.
     package var peerSilence: [UInt64: Double] = [:]

@@ -97,7 +97,7 @@ struct LogDatabase {
 
     /// Reads the term, the vote, the snapshot and all entries. Throws if the file is damaged, for example if a checksum
     /// is wrong or an entry is missing.
-    func load() throws -> DurableState {
+    func load(keeping bytes: Int) throws -> DurableState {
         let vote = try self.database.fetch("SELECT term, candidate, checksum FROM vote") {
             try ($0.number(at: 0), $0.optionalNumber(at: 1), $0.number(at: 2))
         }
@@ -109,30 +109,33 @@ struct LogDatabase {
         }
         let snapshot = try self.loadSnapshot()
         let following = (snapshot?.index ?? 0) + 1
-        let (first, entries) = try self.loadEntries()
+        let (first, entries, releasedSizes) = try self.loadEntries(keeping: bytes)
         guard (1...following).contains(first ?? following) else { throw self.corrupt("entry \(following) is missing") }
-        return DurableState(
+        var state = DurableState(
             term: term,
             votedFor: candidate.map { ServerID($0) },
             snapshot: snapshot,
             firstIndex: first ?? following,
             entries: entries
         )
+        state.releasedSizes = releasedSizes
+        return state
     }
 
     func loadSnapshot() throws -> Snapshot? {
-        let sql = "SELECT position, term, configuration_position, configuration, data, checksum FROM snapshot"
+        let sql = "SELECT position, term, configuration_position, configuration, typeof(data), checksum FROM snapshot"
         return try self.database.fetch(sql, self.snapshot)
     }
 
     private func snapshot(in row: SQLiteConnection.Row) throws -> Snapshot {
         let configuration = try row.bytes(at: 3)
+        guard try row.text(at: 4) == "blob" else { throw self.corrupt("its snapshot has no data") }
         var snapshot = Snapshot(
             index: try row.number(at: 0),
             term: try row.number(at: 1),
             configuration: ClusterConfiguration(servers: []),
             configurationIndex: try row.number(at: 2),
-            data: try row.bytes(at: 4)
+            data: try self.database.readBlob(table: "snapshot", column: "data", row: 1)
         )
         guard try row.number(at: 5) == Self.checksum(of: snapshot, configuration) else {
             throw self.corrupt("the checksum of its snapshot does not match")
@@ -141,8 +144,11 @@ struct LogDatabase {
         return snapshot
     }
 
-    /// Reads the entries with these indexes, or all entries.
-    func loadEntries(_ indexes: Range<LogIndex>? = nil) throws -> (first: LogIndex?, entries: [Entry]) {
+    /// Reads the entries with these indexes, or all entries. Keeps only the payloads of the last `bytes`; see `DurableState.releasedSizes`.
+    func loadEntries(_ indexes: Range<LogIndex>? = nil, keeping bytes: Int = .max) throws -> (
+        first: LogIndex?, entries: [Entry], releasedSizes: [Int]
+    ) {
+        var (releasedSizes, keptBytes) = ([Int](), 0)
         var first: LogIndex?
         var entries: [Entry] = []
         let sql =
@@ -161,8 +167,15 @@ struct LogDatabase {
                 throw self.corrupt("the checksum of entry \(index) does not match")
             }
             entries.append(entry)
+            keptBytes += entry.payload.count
+            while keptBytes > bytes {
+                let oldest = releasedSizes.count
+                releasedSizes.append(entries[oldest].payload.count)
+                keptBytes -= entries[oldest].payload.count
+                if entries[oldest].kind == .command { entries[oldest].payload = [] }
+            }
         }
-        return (first, entries)
+        return (first, entries, releasedSizes)
     }
 
     // MARK: Writing

@@ -106,6 +106,16 @@ final class SQLiteConnection {
 
     func fetchNumber(_ sql: String) throws -> UInt64? { try self.fetch(sql) { try $0.optionalNumber(at: 0) } }
 
+    /// Reads a blob without the second copy that a query would make.
+    func readBlob(table: String, column: String, row: Int64) throws -> [UInt8] {
+        var blob: OpaquePointer?
+        try self.check(sqlite3_blob_open(self.handle, "main", table, column, row, 0, &blob))
+        defer { sqlite3_blob_close(blob) }
+        var bytes = [UInt8](repeating: 0, count: Int(sqlite3_blob_bytes(blob)))
+        try self.check(sqlite3_blob_read(blob, &bytes, sqlite3_blob_bytes(blob), 0))
+        return bytes
+    }
+
     /// Overwrites a blob that already has the size of `bytes`. Call this in a transaction.
     func overwriteBlob(table: String, column: String, row: Int64, with bytes: [UInt8]) throws {
         var blob: OpaquePointer?

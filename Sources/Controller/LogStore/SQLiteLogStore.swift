@@ -133,8 +133,11 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     }
 
     /// Reads the stored state. Throws if it is damaged, for example if a checksum is wrong or an entry is missing.
-    package func load() throws(LogStoreError) -> DurableState {
-        try self.perform { database throws in try database.load() }
+    package func load() throws(LogStoreError) -> DurableState { try self.load(keeping: .max) }
+
+    /// Does the same as `load()`, but leaves older commands on the disk if the entries have more than `bytes`.
+    package func load(keeping bytes: Int) throws(LogStoreError) -> DurableState {
+        try self.perform { database throws in try database.load(keeping: bytes) }
     }
 
     package func loadSnapshot() throws(LogStoreError) -> Snapshot? {

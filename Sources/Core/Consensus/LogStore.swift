@@ -97,6 +97,8 @@ package struct DurableState: Hashable, Sendable {
     /// The index of the first entry. If there are no entries, this is `snapshot.index + 1`.
     package var firstIndex: LogIndex
     package var entries: [Entry]
+    /// The sizes of the first entries, whose payloads were left on the disk if they are commands. See `Node.readEntry`.
+    package var releasedSizes: [Int] = []
 
     package init(term: Term, votedFor: ServerID?, snapshot: Snapshot?, firstIndex: LogIndex, entries: [Entry]) {
         self.term = term
@@ -143,7 +145,7 @@ package struct DurableState: Hashable, Sendable {
         guard let snapshot, self.firstIndex + LogIndex(self.entries.count) <= snapshot.index else { return self }
         var state = self
         state.firstIndex = snapshot.index + 1
-        state.entries = []
+        (state.entries, state.releasedSizes) = ([], [])
         return state
     }
 }

@@ -10,6 +10,8 @@ struct LeadershipTransfer {
 }
 
 extension Node {
+    package var isTransferringLeadership: Bool { self.leadershipTransfer != nil || self.core.transferee != nil }
+
     /// Updates `leadership` if this node has become the leader or has lost its leadership. After a loss, it reports the
     /// outcome of all pending proposals as unknown.
     ///

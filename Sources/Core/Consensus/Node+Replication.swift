@@ -175,6 +175,9 @@ extension Node {
                 return
             }
             switch entry.kind {
+            case .command where entry.payload.count < self.log.size(at: index):
+                self.replay(index, term: entry.term)
+                if self.isHalted { return }
             case .command:
                 let isProposed = self.proposals.first?.index == index
                 do {
@@ -194,9 +197,21 @@ extension Node {
                 }
             }
             self.appliedIndex = index
-            self.bytesSinceSnapshot += entry.payload.count
+            self.bytesSinceSnapshot += self.log.size(at: index)
             self.period.bytes += entry.payload.count
         }
+    }
+
+    /// Applies a command whose payload was left on the disk at the start.
+    private mutating func replay(_ index: LogIndex, term: Term) {
+        do {
+            guard let entry = try self.readEntry(index), entry.term == term else {
+                return self.halt("Entry \(index) is not stored")
+            }
+            _ = try self.machine.apply(entry.payload, needsResults: false)
+        } catch { return self.halt("Entry \(index) cannot be read: \(error)", isRetryable: !(error is UnknownFormat)) }
+        if case .replayed = self.actions.last { self.actions.removeLast() }
+        self.actions.append(.replayed(index))
     }
 
     // MARK: Announcing commits

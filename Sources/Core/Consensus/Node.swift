@@ -21,6 +21,10 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     package internal(set) var rejectedEvents: UInt64 = 0
     package internal(set) var health = NodeHealth.healthy
 
+    /// Reads a stored entry. The driver must set this if it starts the node with `DurableState.releasedSizes`. The node then
+    /// reads those entries one at a time when it applies them, and returns `replayed` instead of their outputs.
+    package var readEntry: @Sendable (LogIndex) throws -> Entry? = { _ in nil }
+
     var healthState = HealthState()
     var core: RaftCore
     var election: ElectionState

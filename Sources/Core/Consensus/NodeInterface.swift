@@ -76,6 +76,8 @@ package enum NodeAction<Output: Sendable>: Sendable {
     /// The snapshot can contain the effect of commands that this node has not applied itself. The node never returns
     /// `applied` for them.
     case restored(LogIndex)
+    /// The node has applied the stored commands up to this index, and has dropped their outputs; see `Node.readEntry`.
+    case replayed(LogIndex)
     /// Take a snapshot of the state. First copy `Node.machine`, before you pass another event to the node. Then encode
     /// the copy on any thread, and pass the event `snapshotEncoded`.
     case takeSnapshot(LogIndex)

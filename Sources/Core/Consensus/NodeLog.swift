@@ -1,7 +1,7 @@
 internal import DequeModule
 
 /// A copy of the log in the memory of a `Node`. It already contains the changes that are still being written to the
-/// disk. The node reads entries only from this copy, so that it never waits for the disk.
+/// disk. The node reads entries from this copy, so that it does not wait for the disk. `Node.readEntry` is the only exception.
 /// After `releaseMemory`, the driver reads old commands from the disk when it sends them.
 package struct NodeLog: Sendable {
     /// The newest snapshot. Its data is empty after `releaseMemory`.
@@ -27,6 +27,7 @@ package struct NodeLog: Sendable {
         self.snapshotBytes = state.snapshot?.data.count ?? 0
         self.firstIndex = state.firstIndex
         self.entries = Deque(state.entries)
+        self.releasedSizes = Deque(state.releasedSizes)
         self.payloadBytes = Self.bytes(of: state.entries)
     }
 
@@ -57,6 +58,7 @@ package struct NodeLog: Sendable {
         let removed = Int(self.lastIndex + 1 - index)
         self.payloadBytes += Self.bytes(of: new) - Self.bytes(of: self.entries.suffix(removed))
         self.entries.removeLast(removed)
+        self.releasedSizes.removeLast(max(self.releasedSizes.count - self.entries.count, 0))
         self.entries.append(contentsOf: new)
     }
 

@@ -294,6 +294,29 @@ import Testing
     private func expect(_ began: Bool, _ expected: Bool, sourceLocation: SourceLocation = #_sourceLocation) {
         #expect(began == expected, sourceLocation: sourceLocation)
     }
+
+    @Test("a node reads the commands that its start has left on the disk, unless the leader has replaced them")
+    func replay() throws {
+        let cluster = try NodeTestCluster(3)
+        let old = cluster.elect()
+        cluster.handle(old, .propose([1], tag: 1))
+        cluster.advance(200)
+        cluster.isCut = { $0 == old || $1 == old }
+        for tag in 2...4 as ClosedRange<UInt64> { cluster.handle(old, .propose([2, 2, 2], tag: tag)) }
+        cluster.advance(5_000)
+        let stored = cluster.controllers[Int(old) - 1].disk.durable
+        var start = stored
+        start.releasedSizes = stored.entries.map(\.payload.count)
+        for index in start.entries.indices where start.entries[index].kind == .command {
+            start.entries[index].payload = []
+        }
+        try cluster.start(Int(old), from: start)
+        cluster.controllers[Int(old) - 1].node.readEntry = { stored.entries[Int($0 - stored.firstIndex)] }
+        cluster.isCut = { _, _ in false }
+        cluster.handle(cluster.elect(), .propose([3], tag: 5))
+        cluster.advance(2_000)
+        for controller in cluster.controllers { #expect(controller.node.machine.commands == [[1], [3]]) }
+    }
 }
 
 extension Message {
