@@ -1,3 +1,4 @@
+import Leases
 package import NIOCore
 package import RPCServer
 
@@ -11,6 +12,8 @@ package struct APILimits: Sendable, Hashable {
     package var loginBurst = 0
     /// The time after which one more log-in is accepted.
     package var loginIntervalMilliseconds = 250
+    /// The limit for all leases, candidacies and pins of the cluster.
+    package var stateBytes = LeaseLimits.defaultStateBytes
 
     // These limits apply to each account, on each controller. Administrators have only those for memory and waits.
 

@@ -2,6 +2,7 @@ import ClusterIdentity
 import DependencyEngine
 import HoldfastResources
 import Leases
+import NIOCore
 import RPC
 import Utilities
 
@@ -70,7 +71,7 @@ final class APIServices: Sendable {
     /// The position after the last change that this controller has applied. `nil` while Raft is not running.
     ///
     /// Get it before reading leases. A watch that begins at this position then misses no change after the read.
-    var cursor: WatchCursor? { self.raft.current.map { WatchCursor(index: $0.status.appliedIndex + 1, offset: 0) } }
+    var cursor: WatchCursor? { self.raft.current?.status.cursor }
 }
 
 // MARK: Using the lease manager
@@ -142,6 +143,17 @@ extension APIServices {
         _ = try await self.read(timeout: .seconds(5)) { try await $0.check([], timeout: $1) }
         guard let raft = self.raft.current else { throw .tryAgain(Rejection(.tryAgain)) }
         return raft.read { $0.frozen }
+    }
+
+    /// Brings `accounts` up to date, and then calls `completion` on the event loop, with an error if that has failed.
+    func updateAccounts(on eventLoop: any EventLoop, _ completion: @escaping @Sendable (RPCFailure?) -> Void) {
+        Task(executorPreference: ReadExecutor.short) {
+            do throws(RPCFailure) {
+                _ = try await self.read(timeout: .seconds(3)) { try await $0.check([], timeout: $1) }
+                if let table = self.raft.current?.read({ $0.accounts }) { self.accounts.update(table) }
+                eventLoop.execute { completion(nil) }
+            } catch { eventLoop.execute { completion(error) } }
+        }
     }
 
     /// Passes the lease manager to `body`, which reads leases. If the lease manager is not running, waits for it.

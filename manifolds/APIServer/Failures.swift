@@ -40,6 +40,13 @@ extension RPCFailure {
         )
     }
 
+    static func stateIsFull(_ problem: String) -> RPCFailure {
+        RPCFailure(
+            code: Self.quotaCode,
+            message: "\(problem) for the size of the state: release leases or pins, or raise \"limits.state-bytes\""
+        )
+    }
+
     static func tooManyLogins(retryAfter: Int) -> RPCFailure { .tryAgain("too many log-ins", retryAfter: retryAfter) }
 
     /// - Parameter retryAfter: how long the client should wait, in milliseconds.

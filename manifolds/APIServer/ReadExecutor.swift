@@ -1,4 +1,5 @@
 import DequeModule
+import Glibc
 import NIOCore
 import NIOPosix
 import RPCServer
@@ -13,9 +14,9 @@ final class ReadExecutor: TaskExecutor {
     static let shortThreads = NIOThreadPool.started(threads: 1)
     /// The executor for short work that belongs to no account.
     static let short = ReadExecutor(charging: nil, on: shortThreads)
-    /// The cost of starting a scan or a watch, in the bytes of `ClientBudget`.
+    /// The cost of starting a scan, in the bytes of `ClientBudget`.
     static let startBytes = 32 << 10
-    /// The cost of one second of a thread's time.
+    /// The cost of one second of processor time.
     private static let bytesPerSecond = 64_000_000.0
     /// The longest pause between two jobs while the budget is used up. Cancelled calls also need a job to end.
     private static let longestPause = Duration.milliseconds(250)
@@ -42,6 +43,13 @@ final class ReadExecutor: TaskExecutor {
         if isIdle { self.runNext() }
     }
 
+    /// The processor time that the current thread has used.
+    private static var processorSeconds: Double {
+        var time = timespec()
+        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
+        return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
+    }
+
     private func runNext() {
         let job = self.queue.withLock { queue in
             if queue?.isEmpty == true { queue = nil }
@@ -50,9 +58,9 @@ final class ReadExecutor: TaskExecutor {
         guard let job else { return }
         self.threads.submit { _ in
             lowerThreadPriority(niceness: 5)
-            let start = Uptime.sinceBoot()
+            let start = self.budget == nil ? 0 : Self.processorSeconds
             job.runSynchronously(on: self.asUnownedTaskExecutor())
-            let delay = self.budget?.charge(Int((Uptime.sinceBoot() - start).inSeconds * Self.bytesPerSecond)) ?? .zero
+            let delay = self.budget?.charge(Int((Self.processorSeconds - start) * Self.bytesPerSecond)) ?? .zero
             guard delay > .zero else { return self.runNext() }
             MultiThreadedEventLoopGroup.singleton.any().scheduleTask(in: TimeAmount(min(delay, Self.longestPause))) {
                 self.runNext()

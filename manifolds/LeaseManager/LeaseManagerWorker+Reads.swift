@@ -51,7 +51,7 @@ extension LeaseManagerWorker {
 
     /// Waits until the local replica is up to date. Throws if the task was cancelled or the time-out has passed by then, so that
     /// the caller does not compute an answer that the client no longer needs.
-    private func currentReplica(timeout: Duration) async throws -> any RaftService {
+    func currentReplica(timeout: Duration) async throws -> any RaftService {
         try Task.checkCancellation()
         let deadline = self.now + min(max(timeout, .zero), Outbox.longestTimeout)
         let raft = try await withCheckedThrowingContinuation { continuation in
@@ -112,7 +112,9 @@ extension LeaseManagerWorker {
             // `isApplied` is false if the earliest deadline has passed or Raft has stopped. Other reads may have later
             // deadlines, so keep all of them. `retryIndexedReads` tries again later.
             guard isApplied else { return self.reads.keep(remaining) }
-            for read in remaining.reads { read.completion(.success(raft)) }
+            let complete = { @Sendable in for read in remaining.reads { read.completion(.success(raft)) } }
+            // This closure can run on Raft's event loop, which thousands of reads would delay.
+            if remaining.reads.count > 256 { Task { complete() } } else { complete() }
         }
     }
 

@@ -39,13 +39,13 @@ extension LeaseManagerWorker {
 
     /// Asks the leader who holds a lease, and wakes the clients that waited for this; see `WaitQueue`.
     ///
-    /// - Parameter number: the number of the last client that may be woken. For clients that began to wait later, the
-    ///   answer may be too old. `nil` means the last client that waits at the time of this call.
+    /// - Parameter number: the only client to wake. `nil` means all that wait at the time of this call. For later ones, the
+    ///   answer may be too old.
     func askLeaderWhetherFree(_ key: LeaseKey, for number: UInt64? = nil) {
-        let number = number ?? self.waiters.lastNumber
+        let numbers = number.map { $0...$0 } ?? 0...self.waiters.lastNumber
         self.whenCurrent(deadline: self.now + Outbox.longestTimeout) { result in
             guard case .success(let raft) = result else { return self.waiters.addUnconfirmed(key) }
-            self.waiters.update([(key, raft.read { $0.lease(key) })], upTo: number)
+            self.waiters.update([(key, raft.read { $0.lease(key) })], numbers: numbers)
         }
     }
 
@@ -96,35 +96,56 @@ extension LeaseManagerWorker {
     // MARK: Watching changes of holders
 
     func watch(_ query: WatchQuery, timeout: Duration) async throws -> WatchAnswer {
-        try Task.checkCancellation()
-        self.eventRequests.add(1, ordering: .sequentiallyConsistent)
         let deadline = self.now + min(max(timeout, .zero), Outbox.longestTimeout)
-        let watch = Locked<(id: UInt64, timer: Timers.ID)?>(nil)
-        defer { if let watch = watch.withLock({ $0 }) { self.timers.cancel(watch.timer) } }
-        do {
-            let answer: WatchAnswer = try await withTaskCancellationHandler {
-                try await withCheckedThrowingContinuation { continuation in
-                    guard let id = self.watchers.add(query, { continuation.resume(with: $0) }) else { return }
-                    let timer = self.timers.schedule(at: deadline) {
-                        self.watchers.end(id, model: query.model, isTimeout: true)
-                    }
-                    watch.withLock { $0 = (id, timer) }
-                    // If the task was cancelled before `watch` was set, `onCancel` found no id and did nothing. So end
-                    // the watch here.
-                    if Task.isCancelled { self.watchers.end(id, model: query.model, isTimeout: false) }
-                }
-            } onCancel: {
-                guard let id = watch.withLock({ $0?.id }) else { return }
-                self.watchers.end(id, model: query.model, isTimeout: false)
-            }
-            // A controller without a leader receives no changes. The error makes the client use another controller.
-            if answer.changes.isEmpty, !answer.gap, self.outbox.route == nil {
-                throw LeaseServiceError(Rejection(.tryAgain))
-            }
-            return answer
-        } catch {
+        var query = query
+        if let after = query.after, try await self.isFromAnotherCluster(after, timeout: max(timeout, .seconds(1))) {
+            // The answer for this position reports a gap.
+            query.after = WatchCursor(index: 0, offset: 0)
+        }
+        while true {
+            let answer = try await self.nextAnswer(query, deadline: deadline)
             try Task.checkCancellation()
-            throw error
+            if answer.gap || !answer.changes.isEmpty { return answer }
+            guard self.now < deadline else {
+                // A controller without a leader receives no changes. The error makes the client use another controller.
+                if self.outbox.route == nil { throw LeaseServiceError(Rejection(.tryAgain)) }
+                return answer
+            }
+            query.after = answer.cursor
+        }
+    }
+
+    /// Whether a cursor lies beyond the end of this cluster's log. Asks the leader if the local replica has not reached it.
+    private func isFromAnotherCluster(_ cursor: WatchCursor, timeout: Duration) async throws -> Bool {
+        if let reached = self.raft.current?.status.cursor, cursor <= reached { return false }
+        let raft = try await self.currentReplica(timeout: timeout)
+        let base = raft.read { $0.rules?.cursorBase ?? 0 }
+        guard cursor.index > base else { return false }
+        // Ask Raft itself, because it publishes its status only after it has completed the read. If it has stopped, the status is final.
+        return await withCheckedContinuation { continuation in
+            raft.whenApplied(cursor.index - base - 1, deadline: self.now) {
+                continuation.resume(returning: !$0 && cursor > raft.status.cursor)
+            }
+        }
+    }
+
+    /// Reads the next part of the history, or waits for a change. An answer without changes has the cursor for the next call.
+    private func nextAnswer(_ query: WatchQuery, deadline: Uptime) async throws -> WatchAnswer {
+        self.eventRequests.add(1, ordering: .sequentiallyConsistent)
+        let answer = FirstResult<WatchAnswer>()
+        guard let id = self.watchers.add(query, { answer.complete($0.mapError { $0 }) }) else {
+            let found = try await answer.value()
+            // Let other accounts use the thread during a long search.
+            if found.changes.isEmpty { await Task.yield() }
+            return found
+        }
+        let timer = self.timers.schedule(at: deadline) { self.watchers.end(id) }
+        defer { self.timers.cancel(timer) }
+        return try await withTaskCancellationHandler {
+            try await answer.value()
+        } onCancel: {
+            answer.complete(.failure(CancellationError()))
+            self.watchers.end(id)
         }
     }
 }

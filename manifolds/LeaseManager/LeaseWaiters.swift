@@ -77,14 +77,10 @@ final class LeaseWaiters: Sendable {
 
     /// Wakes clients after a lookup of their leases. Nil means that a lease is free.
     ///
-    /// - Parameter number: the number of the last client that may be woken because a lease is free. For clients that began
-    ///   to wait later, the lookup may be too old. `nil` allows all clients.
-    func update(_ leases: [(key: LeaseKey, lease: Lease?)], upTo number: UInt64? = nil) {
+    /// - Parameter numbers: the clients that may be woken. For clients that began to wait later, the lookup may be too old.
+    func update(_ leases: [(key: LeaseKey, lease: Lease?)], numbers: ClosedRange<UInt64> = 0...UInt64.max) {
         self.change { state in
-            leases.flatMap { key, lease in
-                lease.map { state.queue.leaseIsHeld(key, by: $0) }
-                    ?? state.queue.leaseIsFree(key, confirmedUpTo: number ?? state.queue.lastNumber)
-            }
+            leases.flatMap { state.queue.wake($0, heldAs: $1, numbers: numbers) }
         }
     }
 

@@ -31,13 +31,18 @@ struct WaitQueue: Sendable {
         var waiters: Deque<Waiter> = []
         var count = 0
 
-        func index(of number: UInt64) -> Int? {
+        func firstIndex(from number: UInt64) -> Int {
             var (low, high) = (0, self.waiters.count)
             while low < high {
                 let middle = (low + high) / 2
                 if self.waiters[middle].number < number { low = middle + 1 } else { high = middle }
             }
-            return low < self.waiters.count && self.waiters[low].number == number ? low : nil
+            return low
+        }
+
+        func index(of number: UInt64) -> Int? {
+            let index = self.firstIndex(from: number)
+            return index < self.waiters.count && self.waiters[index].number == number ? index : nil
         }
 
         /// Removes and returns the completion of the waiter at `index`, if it has no result yet.
@@ -119,24 +124,17 @@ struct WaitQueue: Sendable {
 
     // MARK: Waking
 
-    /// Records that a lease is free. Wakes the clients that wait for it.
-    ///
-    /// - Parameter number: the number of the last client that may be woken. Later ones began to wait after the lease was found
-    ///   to be free. Another client may have claimed it since then.
-    mutating func leaseIsFree(_ key: LeaseKey, confirmedUpTo number: UInt64) -> [Delivery] {
-        self.wake(key, .free) { $0.number <= number }
-    }
-
-    /// Records that a lease is held. Wakes the clients whose condition is met.
-    mutating func leaseIsHeld(_ key: LeaseKey, by lease: Lease) -> [Delivery] {
-        self.wake(key, .conditionMet) { $0.condition.isMet(by: lease, of: key) }
-    }
-
-    private mutating func wake(_ key: LeaseKey, _ outcome: WaitOutcome, where shouldWake: (Waiter) -> Bool)
+    /// Wakes the clients with these numbers if the lease is free or meets their condition. `lease` is nil if it is free.
+    mutating func wake(_ key: LeaseKey, heldAs lease: Lease?, numbers: ClosedRange<UInt64> = 0...UInt64.max)
         -> [Delivery]
     {
+        let outcome: WaitOutcome = lease == nil ? .free : .conditionMet
+        let woken: [Waiter]? = self.queues[key].map { queue in
+            queue.waiters[queue.firstIndex(from: numbers.lowerBound)...].prefix { $0.number <= numbers.upperBound }
+                .filter { waiter in lease.map { waiter.condition.isMet(by: $0, of: key) } ?? true }
+        }
         var deliveries: [Delivery] = []
-        for waiter in self.queues[key]?.waiters ?? [] where shouldWake(waiter) {
+        for waiter in woken ?? [] {
             guard let index = self.queues[key]?.index(of: waiter.number), let completion = self.remove(key, at: index)
             else { continue }
             let isCancelled = waiter.cancellation?.isCancelled == true

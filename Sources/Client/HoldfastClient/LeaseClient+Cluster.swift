@@ -37,6 +37,8 @@ public struct ControllerStatus: Sendable, Hashable {
     var reports: [ControllerStatus] = []
     /// Whether the status has come through a shared address, such as that of a load balancer.
     package var isBehindBalancer = false
+    /// Whether all controllers were upgraded, but the cluster still follows the rules of the previous release.
+    package var canFinishUpgrade = false
 
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
@@ -70,6 +72,7 @@ public struct ControllerStatus: Sendable, Hashable {
         self.leaderAddress = response["leader"]?["address"]?.string
         self.clusterID = response["cluster-id"]?.string
         self.hasChangedMembers = response["last-id"] != nil
+        self.canFinishUpgrade = response["can-finish-upgrade"] == true
         self.problem = response["problem"]?.string
         self.reports = (response["reports"]?.array ?? []).map {
             ControllerStatus(address: $0["address"]?.string ?? "", $0)

@@ -119,10 +119,14 @@ extension LeaseClient {
     ///   `CancellationError`.
     public func watch(_ query: WatchQuery = .init(), _ body: (LeaseChanges) async throws -> Void) async throws {
         var query = query
+        self.watchCount.withLock { $0 += 1 }
+        defer { self.watchCount.withLock { $0 -= 1 } }
         while true {
+            // With many watches, some call reveals a failed controller soon even if each waits longer.
+            let longest = Double(min(1 + self.watchCount.withLock { $0 } / 10, 11))
             // Without a cursor, wait for changes for only 1 ms. The response contains a cursor, from which the next
             // call continues. So no changes between two calls are lost.
-            let wait = query.after == nil ? .milliseconds(1) : Self.pollInterval
+            let wait = query.after == nil ? .milliseconds(1) : Self.pollInterval * Double.random(in: 1...longest)
             let answer = try await self.untilAvailable {
                 try await self.changes(query, wait: wait, timeout: .seconds(30))
             }

@@ -27,6 +27,8 @@ public final class LeaseClient: Sendable {
     let context: HoldingContext
     var monitor: ClientMonitor { self.context.monitor }
     let retries = RetryBudget()
+    /// The number of calls of `watch` in progress.
+    let watchCount = Locked(0)
     /// Leases for which the latest call of `hold` had to wait.
     let contended = Locked<Set<Lease>>([])
 

@@ -81,7 +81,7 @@ extension LeaseClientError {
     package var isTransient: Bool {
         switch self.code {
         case .unreachable, .timedOut: true
-        case .refused: self.protocolCode == "try again" || self.protocolCode == "not leader"
+        case .refused: ["try again", "not leader", "stopped"].contains(self.protocolCode)
         default: false
         }
     }

@@ -94,7 +94,7 @@ import Utilities
 
     @Test("a login to an unknown model returns the error model not found")
     func unknownModel() async throws {
-        let server = try await RunningServer(TestServices())
+        let server = try await RunningServer(TestServices(leases: FakeLeases()))
         let client = try await server.client("/model/0000/api")
         let error = await #expect(throws: RPCFailure.self) { _ = try await client.logIn(server.agent.token) }
         #expect(error?.code == "model not found")

@@ -1,5 +1,7 @@
 import ClusterIdentity
+import HoldfastResources
 import JSON
+import Leases
 import NIOCore
 import RPC
 import Testing
@@ -47,12 +49,15 @@ import Testing
 
     @Test("a login to an unknown model reports the model as unknown only if the token is correct")
     func unknownModel() async throws {
-        let agent = try TestServices()
+        let agent = try TestServices(leases: FakeLeases())
         let session = agent.session(.model("0000"))
         #expect(await failure { try await session.logIn("user-admin", "wrong") } == .wrongCredentials)
         let rejection = await failure { try await session.logIn("user-admin", agent.token) }
         #expect(rejection?.code == "model not found")
         #expect(rejection?.message == #"unknown model: "0000""#)
+        // A controller that cannot reach the leader may lack a new model.
+        agent.setLeases(FakeLeases { $0.failure = LeaseServiceError(Rejection(.tryAgain)) })
+        #expect(await failure { try await session.logIn("user-admin", agent.token) }?.code == "try again")
     }
 
     @Test(

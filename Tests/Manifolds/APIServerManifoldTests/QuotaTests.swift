@@ -74,8 +74,7 @@ import Testing
         #expect(await failure { try await second.lease("Wait", self.items(1)) }?.code == "try again")
         try await first.close()
         _ = await waiting
-        _ = try await second.lease("Watch", ["limit": 1_000])
-        #expect(await failure { try await second.lease("Watch", ["limit": 1_050]) }?.code == "try again")
+        _ = try await second.lease("Watch", ["limit": 10_000])
     }
 
     @Test("busy accounts leave waits and connections for another one")
@@ -137,15 +136,16 @@ import Testing
         #expect(agent.audited.all.contains { $0.contains("a pin for a/backup") })
     }
 
-    @Test("an account that reads too much has to wait for scans, but not for extensions or small checks")
+    @Test("an account that reads too much has to wait for scans, but not for extensions, watches or small checks")
     func scans() async throws {
         let leases = FakeLeases()
         let agent = try self.services(leases) { _ in }
         let session = try await agent.loggedIn(as: "user-a", .user)
         _ = agent.services.accounts.quotas["user-a"]?.scans?.charge(1 << 40)
-        for (method, parameters) in [("List", [:]), ("Watch", [:]), ("Check", self.items(17))] {
+        for (method, parameters) in [("List", [:]), ("Check", self.items(17))] {
             #expect(await failure { try await session.lease(method, parameters) }?.code == "try again")
         }
+        _ = try await session.lease("Watch", [:])
         _ = try await session.lease("Check", self.items(16))
         _ = try await session.lease("Extend", self.items(1, ["holder": "a", "duration-ms": 5_000]))
         agent.services.logThrottledAccounts()
@@ -196,5 +196,48 @@ import Testing
         var limits = APILimits()
         limits.reserveFiles(of: openFiles)
         #expect(limits.server.connections == connections)
+    }
+
+    @Test(
+        "a large answer to a watch ends early, and sooner if the account reads too much",
+        arguments: [(0, 256 << 10), (1 << 40, 2 << 10)]
+    )
+    func largeWatch(used: Int, bytes: Int) async throws {
+        let key = LeaseKey(namespace: "lease", model: "m", name: "db")
+        let changes = (1...4_000 as ClosedRange<UInt32>).map {
+            LeaseChange(
+                kind: .claimed,
+                key: key,
+                holder: "a",
+                token: FencingToken(1),
+                cursor: WatchCursor(index: 1, offset: $0)
+            )
+        }
+        let agent = try self.services(
+            FakeLeases {
+                $0.watch = { _ in WatchAnswer(changes: changes, cursor: WatchCursor(index: 9, offset: 0), gap: false) }
+            }
+        ) { _ in }
+        let session = try await agent.loggedIn(as: "user-a", .user)
+        _ = agent.services.accounts.quotas["user-a"]?.scans?.charge(used)
+        let answer = try await session.lease("Watch", [:])
+        #expect(
+            (bytes..<bytes + 300).contains(answer.serialized.count)
+                && answer["cursor"] == answer["changes"]?.array?.last?["cursor"]
+        )
+    }
+
+    @Test(
+        "an account gets three quarters of the state that others leave free, and an administrator all",
+        arguments: [(Role.user, 599), (.admin, 800)]
+    )
+    func stateShare(role: Role, most: Int) throws {
+        var limits = APILimits()
+        limits.stateBytes = 1_000
+        let quota = AccountQuota(1, role: role, limits, sharing: SharedQuota(limits))
+        try quota.reserve(Usage(bytes: most), held: .zero, stateBytes: 200, appliedIndex: 1)
+        #expect(throws: RPCFailure.self) {
+            try quota.reserve(Usage(bytes: 1), held: .zero, stateBytes: 200, appliedIndex: 1)
+        }
     }
 }

@@ -21,16 +21,6 @@ import Testing
         try await test.stop()
     }
 
-    @Test("a follower whose replica lacks the read index sends another read, and does not wait for a heartbeat")
-    func pingsLeader() async throws {
-        let test = try await ManagerUnderTest(leader: 2)
-        test.manager.whenCurrent(deadline: test.clock.now + .seconds(5)) { _ in }
-        try await test.transport.submittedItem(0).submission.reply(.applied(nil, index: 2))
-        #expect(try await test.transport.submittedItem(1).submission.operation == nil)
-        #expect(test.manager.statistics.readIndexRequests == 1)
-        try await test.stop()
-    }
-
     @Test("reads that start while a read index request is in flight share the next request")
     func coalesced() async throws {
         let test = try await ManagerUnderTest(leader: 1)

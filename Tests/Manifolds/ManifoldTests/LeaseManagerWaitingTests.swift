@@ -278,11 +278,11 @@ import Utilities
                     let isWoken = (try? result.get()) == .free
                     results.withLock { $0[isWoken ? lease : -1, default: []].append(number) }
                 }
-            case 3: queue.leaseIsFree(name, confirmedUpTo: queue.lastNumber).deliver()
+            case 3: queue.wake(name, heldAs: nil).deliver()
             case 4:
-                queue.leaseIsHeld(
+                queue.wake(
                     name,
-                    by: Lease(
+                    heldAs: Lease(
                         holder: "a",
                         token: FencingToken(1),
                         end: .zero,
@@ -328,7 +328,7 @@ import Utilities
         for name in ["expires", "free"] {
             _ = queue.add(key(name), condition: .free, deadline: .seconds(1), cancellation: token) { _ in }
         }
-        #expect(queue.leaseIsFree(key("free"), confirmedUpTo: .max).count == 1)
+        #expect(queue.wake(key("free"), heldAs: nil).count == 1)
         #expect(queue.expire(now: .seconds(1)).count == 1)
         token.cancel()
         #expect(queue.removeAbandoned(limit: 1).isEmpty && !queue.isSearching)

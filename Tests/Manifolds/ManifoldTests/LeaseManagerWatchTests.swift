@@ -30,7 +30,7 @@ import Utilities
     @Test("the history stores fewer changes if their names are long")
     func longNames() {
         let name = String(repeating: "x", count: 511)
-        #expect(self.history(limit: 16, self.entry(1, name, name, name)).changes.count == 2)
+        #expect(self.history(limit: 16, self.entry(1, name, name, name)).count == 1)
     }
 
     @Test("guarantee 6: long polls return each change once and in order, and continue from their cursor")
@@ -151,17 +151,17 @@ import Utilities
         watching.cancel()
         await #expect(throws: CancellationError.self) { try await watching.value }
         #expect(test.manager.watchers.count == 0)
-        let watchers = LeaseWatchers(historyLimit: 10)
+        let watchers = LeaseWatchers(limit: 10)
         let refused = Counter()
-        for _ in 0..<LeaseWatchers.limit { _ = watchers.add(self.query) { _ in } }
-        #expect(watchers.count == LeaseWatchers.limit)
+        for _ in 0..<10 { _ = watchers.add(self.query) { _ in } }
+        #expect(watchers.count == 10)
         #expect(
             watchers.add(self.query) { if case .failure = $0 { refused.add() } } == nil && refused.value == 1
         )
         try await test.stop()
         var history = ChangeHistory(limit: 10_000)
         for index in 1...6_000 as ClosedRange<UInt64> { _ = history.append(self.entry(index, "a")) }
-        #expect(history.changes.count == 6_000)
+        #expect(history.count == 6_000)
     }
 
     @Test("events are handled on Raft's thread only while no client waits")
@@ -178,5 +178,43 @@ import Utilities
         try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
         #expect(test.raft.offerDirectly(self.entry(3, "b")))
         try await test.stop()
+    }
+
+    @Test("guarantee 6: a busy model causes no gap in a quiet one")
+    func busyModel() {
+        var history = self.history(limit: 10, self.entry(1, "quiet"))
+        let other = LeaseEvent.claimed(
+            LeaseKey(namespace: "lease", model: "busy", name: "a"),
+            holder: "a",
+            token: FencingToken(2)
+        )
+        _ = history.append(LeaseEvents(index: 2, events: Array(repeating: other, count: 100), gap: false))
+        var query = self.after(WatchCursor(index: 1, offset: 0))
+        #expect(history.answer(query)?.gap == false && history.answer(query)?.changes.count == 1)
+        query.model = "busy"
+        #expect(history.answer(query)?.gap == true && history.count == 10)
+    }
+
+    @Test("a change wakes exactly the watches that it concerns")
+    func waking() {
+        var random = SeededGenerator(seed: 1)
+        func text() -> String { (0..<random.next() % 6).map { _ in random.next() % 2 == 0 ? "a" : "b" }.joined() }
+        let (watchers, waiting) = (LeaseWatchers(), Locked<[UInt64: WatchQuery]>([:]))
+        watchers.receive(self.entry(0))
+        for step in 1...2_000 as ClosedRange<UInt64> {
+            let query = WatchQuery(
+                namespace: [nil, "lease", "other"][Int(step % 3)],
+                model: "model",
+                prefix: text(),
+                limit: 1
+            )
+            waiting.withLock { $0[step] = query }
+            _ = watchers.add(query) { _ in waiting.withLock { $0[step] = nil } }
+            watchers.end(step - random.next() % min(step, 30))
+            let name = text()
+            let expected = waiting.withLock { $0 }.filter { $1.namespace == "other" || !name.hasPrefix($1.prefix) }
+            watchers.receive(self.entry(step, name))
+            #expect(waiting.withLock { $0 } == expected)
+        }
     }
 }

@@ -393,16 +393,70 @@ extension TestCluster {
     )
     func upgrade() async throws {
         let previous = try #require(Self.previous)
-        let cluster = try TestCluster(start: false)
+        let cluster = try TestCluster(start: false, bootstrappedBy: previous)
         for id in 1...3 as ClosedRange<UInt64> { try cluster.start(id, executable: previous) }
         try await cluster.whileHolding {
-            for executable in [program("holdfastd"), previous] {
+            for executable in [program("holdfastd"), previous, program("holdfastd")] {
                 for id in 1...3 as ClosedRange<UInt64> {
-                    #expect(cluster.terminate(id) == 0)
+                    // Unlike a stop, a crash leaves the log's WAL for the other release to read.
+                    if id == 2 { cluster.kill9(id) } else { #expect(cluster.terminate(id) == 0) }
                     try cluster.start(id, executable: executable)
                     try await cluster.waitForVoters([1, 2, 3])
+                    if id == 2, executable != previous {
+                        #expect(try cluster.holdfast("cluster", "finish-upgrade").status != 0)
+                    }
                 }
             }
+            try await eventually("status suggests the switch") {
+                try cluster.holdfast("status").errors.contains("finish-upgrade")
+            }
+            try await eventually("the switch succeeds") {
+                try cluster.holdfast("cluster", "finish-upgrade").status == 0
+            }
         }
+        _ = cluster.terminate(1)
+        try cluster.start(1, executable: previous)
+        #expect(cluster.waitForEnd(1) != 0 && cluster.log(1).contains("cannot be read"))
+    }
+
+    @Test(
+        "a cluster at its limit of bytes keeps its leases through restarts, a new member and a restore, and old cursors give a gap"
+    )
+    func fullState() async throws {
+        let cluster = try TestCluster(start: false)
+        for id in 1...3 as ClosedRange<UInt64> {
+            try cluster.configure(id, ["limits": ["state-bytes": 1 << 20]])
+            try cluster.start(id)
+        }
+        try await cluster.leader()
+        var client = try LeaseClient(.load(path: cluster.clientFile))
+        // Each of these leases counts 512 bytes.
+        let claims = (1_000..<3_048).map {
+            ClaimRequest(Lease("\($0)" + String(repeating: "x", count: 438)), holder: "a", for: .seconds(3_600))
+        }
+        for start in stride(from: 0, to: claims.count, by: 128) {
+            _ = try await client.claim(Array(claims[start..<start + 128]), timeout: .seconds(60))
+        }
+        for id in 1...3 as ClosedRange<UInt64> {
+            #expect(cluster.terminate(id) == 0)
+            try cluster.start(id)
+            try await cluster.waitForVoters([1, 2, 3])
+        }
+        #expect(try cluster.holdfast("lease", "claim", "more").errors.contains("limits.state-bytes"))
+        try cluster.succeed("lease", "extend", claims[0].lease.name, "--holder", "a")
+        try cluster.add(4)
+        try await cluster.waitForVoters([1, 2, 3, 4])
+        let cursor = try await client.check("any", timeout: .seconds(60)).cursor
+        try cluster.succeed("backup", "\(cluster.directory)/backup")
+        await client.close()
+        for id in 1...4 as ClosedRange<UInt64> { cluster.kill9(id) }
+        try await cluster.restore("\(cluster.directory)/backup")
+        client = try LeaseClient(.load(path: cluster.clientFile))
+        for (prefix, count) in [("1", 1_000), ("2", 1_000), ("3", 48)] {
+            #expect(try await client.list(ListQuery(prefix: prefix), timeout: .seconds(60)).leases.count == count)
+        }
+        for after in [cursor, "\(UInt64.max).0"] { #expect(try await client.changes(WatchQuery(after: after)).hasGap) }
+        #expect(try cluster.succeed("cluster", "finish-upgrade").contains("unchanged"))
+        await client.close()
     }
 }

@@ -78,7 +78,7 @@ import Utilities
             let error = await #expect(throws: ControllerServiceError.self) {
                 try await services.leases.withLease("db", holder: "a", for: .seconds(2), waiting: nil) { _ in
                     // An operator revokes the lease.
-                    _ = try await cluster.revoke(RevokeRequest("db", force: true), timeout: .seconds(60))
+                    cluster.send(.revoke(RevokeRequest("db", force: true)), timeout: .seconds(60)) { _ in }
                     // This returns when the task is cancelled.
                     await StopSignal.standalone().signal.wait()
                 }

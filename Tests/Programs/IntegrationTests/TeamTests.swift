@@ -3,6 +3,7 @@ import Foundation
 import HoldfastClient
 import JSON
 import Testing
+import Utilities
 
 @testable import APIServerManifold
 
@@ -115,6 +116,7 @@ import Testing
                 holdfast model revoke controller backup
                 holdfast model remove red
                 holdfast model add red --uuid $uuid
+                holdfast lease history db --model red --format json | fails grep holder
                 HOLDFAST_CONFIG=backup.json fails holdfast lease list
                 holdfast model grant red backup
                 HOLDFAST_CONFIG=backup.json holdfast lease list
@@ -173,6 +175,115 @@ import Testing
                 fails holdfast lease claim other --slots 65
                 """
             )
+        }
+    }
+
+    @Test("a team gets the same responses alone and next to a team with the same names and ids")
+    func independence() async throws {
+        let seed = UInt64.random(in: 0..<1_000_000)
+        var transcripts: [[String]] = []
+        for hasNeighbour in [false, true] {
+            let cluster = try TestCluster(size: 1, start: false)
+            try cluster.configure(1, ["limits": ["account-leases": 9]])
+            try cluster.start(1)
+            try await cluster.leader()
+            for model in ["red", "blue"] { _ = try cluster.holdfast("model", "add", model) }
+            let file = "\(cluster.directory)/red.json"
+            _ = try cluster.holdfast("account", "add", "app", "--role", "operator", "--model", "red", "--save", file)
+            // The neighbour is an administrator, so that it can use the same names of holders.
+            var other = try ClientConfiguration.load(path: cluster.clientFile)
+            other.model = "blue"
+            let (red, blue) = try (LeaseClient(.load(path: file)), LeaseClient(other))
+            var (own, foreign, transcript) = (SeededGenerator(seed: seed), SeededGenerator(seed: seed + 1), [String]())
+            let cursor = try #require(await red.list(timeout: .seconds(60)).cursor)
+            for step in 0..<300 {
+                if hasNeighbour { _ = try await self.randomCall(blue, step: step, after: cursor, &foreign) }
+                transcript.append(try await self.randomCall(red, step: step, after: cursor, &own))
+            }
+            transcripts.append(transcript)
+            withExtendedLifetime(cluster) {}
+        }
+        for (alone, together) in zip(transcripts[0], transcripts[1]) { try #require(alone == together, "seed \(seed)") }
+        #expect(transcripts[0].count { $0.contains("\"applied\"") } > 20)
+    }
+
+    /// Makes a random call, and returns its response without tokens, cursors and times.
+    private func randomCall(_ client: LeaseClient, step: Int, after cursor: String, _ random: inout SeededGenerator)
+        async throws -> String
+    {
+        func pick<Element>(_ all: Element...) -> Element { all[Int(random.next() % UInt64(all.count))] }
+        func call(_ method: String, _ params: JSONValue) async throws -> JSONValue {
+            try await client.call(facade: "Lease", version: 1, method: method, params: params, timeout: .seconds(60))
+        }
+        let method =
+            step == 0
+            ? "Claim"
+            : pick(
+                "Claim",
+                "Claim",
+                "Claim",
+                "Extend",
+                "Revoke",
+                "Revoke",
+                "Pin",
+                "Unpin",
+                "Resolve",
+                "Check",
+                "List",
+                "History",
+                "Watch"
+            )
+        var item: JSONObject = ["lease": pick("a", "ab", "b"), "namespace": pick("lease", "other")]
+        if ["Claim", "Extend", "Revoke"].contains(method) { item["holder"] = pick("app/1", "app/2") }
+        if ["Claim", "Extend"].contains(method) { item["duration-ms"] = 3_600_000 }
+        if method == "Claim" { item["priority"] = pick(nil, 0, 1) }
+        if !["Check", "History"].contains(method) {
+            item["operation-id"] = .string(String(format: "%032d", step + pick(0, 1, 2)))
+            item["not-after-ms"] = .int((try await call("Check", ["leases": []])["global-time-ms"]?.int ?? 0) + 100_000)
+        }
+        var params: JSONValue = method == "History" ? .object(item) : ["leases": [.object(item)]]
+        if method == "List" { params = ["search": pick("", "b", "app/1")] }
+        // The first change is certain to exist, whereas the latest one may still be on its way to the watches.
+        if method == "Watch" { params = ["after": .string(cursor), "limit": 1] }
+        do {
+            return try await call(method, params).description.replacing(
+                /"(token|cursor|model|[a-z\-]+-ms)":[^,}]+/,
+                with: ""
+            )
+        } catch let error as LeaseClientError where error.isOverQuota { return error.message }
+    }
+
+    @Test("a changed grant ends only the waits that are no longer permitted")
+    func grantsAndWaits() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                "holdfast model add red; holdfast account add a --role user --save a.json; holdfast lease claim db --for 1h --holder x"
+            )
+            let client = try LeaseClient(.load(path: shell.path("a.json")))
+            let connection = try await client.connection(timeout: .seconds(60))
+            async let kept = connection.call(
+                facade: "Lease",
+                version: 1,
+                method: "Wait",
+                params: ["leases": [["lease": "db"]], "timeout-ms": 300_000],
+                timeout: .seconds(300)
+            )
+            try await shell.expect("holdfast model grant red a")
+            let lost = Task {
+                try await connection.call(
+                    facade: "Lease",
+                    version: 1,
+                    method: "Watch",
+                    params: ["model": "red", "timeout-ms": 60_000],
+                    timeout: .seconds(60)
+                )
+            }
+            _ = try await client.check(Lease("db", model: "red"), timeout: .seconds(60))
+            try await shell.expect("holdfast model revoke red a; holdfast lease revoke db --holder x")
+            let error = await #expect(throws: LeaseClientError.self) { try await lost.value }
+            #expect(error?.protocolCode == "model not found")
+            let answer = try await kept
+            #expect(answer.description.contains("free"))
         }
     }
 }

@@ -21,7 +21,7 @@ final class TestCluster {
     private let tls: NIOSSLContext
 
     /// Creates the files of the cluster. Also starts all controllers, unless `start` is `false`.
-    init(size: Int = 3, start: Bool = true) throws {
+    init(size: Int = 3, start: Bool = true, bootstrappedBy executable: URL? = nil) throws {
         let directory = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString)"
         let addresses = try freePorts(2 * size).map { "127.0.0.1:\($0)" }
         self.controllers = (0..<size).map {
@@ -34,7 +34,12 @@ final class TestCluster {
         self.directory = directory
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         let bootstrap = Bootstrap(directory: directory, controllers: self.controllers, faultInjection: true)
-        try bootstrap.write()
+        if let executable {
+            let members = (0..<size).map { "--controller=\($0 + 1)=\(addresses[$0]),\(addresses[size + $0])" }
+            try Process.run(executable, arguments: ["bootstrap", "--directory", directory] + members).waitUntilExit()
+        } else {
+            try bootstrap.write()
+        }
         let client = try JSONValue.parse([UInt8](Data(contentsOf: URL(fileURLWithPath: bootstrap.clientFile))))
         self.token = try #require(client["token"]?.string)
         self.model = try #require(client["model"]?.string)

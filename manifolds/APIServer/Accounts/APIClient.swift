@@ -9,7 +9,11 @@ import Utilities
 final class APIClient: Sendable {
     let tag: EntityTag
     /// `nil` for a controller, which logs in with its certificate.
-    let account: APIAccount?
+    var account: APIAccount? { self.currentAccount.withLock { $0 } }
+    private let currentAccount: Locked<APIAccount?>
+    let role: Role
+    /// The waits and watches that name other models than that of the connection.
+    private let waits = Locked<(lastID: Int, all: [Int: (models: Set<String>, reply: RPCReply)])>((0, [:]))
     let models: ModelAccess
     let quota: AccountQuota
     /// The client's IP address.
@@ -33,7 +37,8 @@ final class APIClient: Sendable {
         wantsBriefResults: Bool = false
     ) {
         self.tag = tag
-        self.account = account
+        self.currentAccount = Locked(account)
+        self.role = account?.role ?? .admin
         self.isJoining = account?.joiningID != nil
         self.models = models
         self.quota = quota
@@ -41,7 +46,25 @@ final class APIClient: Sendable {
         self.wantsBriefResults = wantsBriefResults
     }
 
-    var role: Role { self.account?.role ?? .admin }
+    /// Records that the account's grants have changed.
+    func update(_ account: APIAccount) { self.currentAccount.withLock { $0 = account } }
+
+    /// Returns a reply for a wait in these models. It fails as soon as the client loses its access to one of them.
+    func requiringAccess(to models: Set<String>, _ reply: RPCReply) -> RPCReply {
+        let id = self.waits.withLock { waits in
+            waits.lastID += 1
+            waits.all[waits.lastID] = (models, reply)
+            return waits.lastID
+        }
+        return RPCReply { result in self.waits.withLock { $0.all.removeValue(forKey: id) }?.reply.complete(result) }
+    }
+
+    func endForbiddenWaits() {
+        for (id, wait) in self.waits.withLock({ $0.all }) {
+            guard let lost = wait.models.first(where: { self.models.find($0) == nil }) else { continue }
+            self.waits.withLock { $0.all.removeValue(forKey: id) }?.reply.fail(.unknownModel(lost))
+        }
+    }
 
     /// Whether the client looks after the whole cluster, and not only after the models of a team.
     var operatesCluster: Bool { self.role.includes(.operator) && self.account?.models.contains(0) != false }
@@ -59,30 +82,28 @@ final class APIClient: Sendable {
     ///
     /// - Returns: the leases and pins that are now reserved. The caller must pass them to `AccountQuota.endReservation`.
     func authorize(_ operations: [LeaseOperation], raft: (any RaftService)?) throws(RPCFailure) -> Usage {
-        var new = Usage()
-        guard self.role != .admin else { return new }
-        for operation in operations { try self.authorize(operation) }
+        if self.role != .admin { for operation in operations { try self.authorize(operation) } }
         try self.checkRate(of: operations, raft: raft)
-        guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return new }
-        // Without the replica, the checks below are impossible.
-        guard let raft else { throw .tryAgain(Rejection(.tryAgain)) }
-        if self.role == .user { try self.checkSessions(of: operations, raft) }
-
-        for operation in operations {
-            switch operation.command {
-            case .claim(let key, _, _): if raft.read({ $0.lease(key) == nil }) { new.leases += 1 }
-            case .candidate(let key, let holder, _, _, let requestsHandover):
-                let (current, candidates) = raft.read { ($0.lease(key)?.holder, $0.candidates(for: key)) }
-                if requestsHandover, self.role == .user, let current, !self.owns(current.text) {
-                    throw .permissionDenied("only operators can request a lease from another account")
-                }
-                if current != holder, !candidates.contains(holder) { new.leases += 1 }
-            case .pin(let key, let entity): if !raft.read({ $0.pins(key) }).contains(entity) { new.pins += 1 }
-            default: break
-            }
+        guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return .zero }
+        guard let raft else {
+            // Without the replica, the checks below are impossible. The leader also checks the only limit of an administrator.
+            if self.role == .admin { return .zero }
+            throw .tryAgain(Rejection(.tryAgain))
         }
-        let appliedIndex = raft.status.appliedIndex
-        try self.quota.reserve(new, held: raft.read { $0.usage(of: self.tag.name) }, appliedIndex: appliedIndex)
+        if self.role == .user { try self.checkSessions(of: operations, raft) }
+        var new = Usage()
+        for operation in operations {
+            if case .candidate(let key, _, _, _, requestsHandover: true) = operation.command, self.role == .user,
+                let current = raft.read({ $0.lease(key)?.holder }), !self.owns(current.text)
+            {
+                throw .permissionDenied("only operators can request a lease from another account")
+            }
+            new += raft.read { $0.growth(by: operation.command) }
+        }
+        guard new != .zero else { return new }
+        let (appliedIndex, models) = (raft.status.appliedIndex, self.role == .admin ? [] : self.models.all())
+        let (held, stateBytes) = raft.read { ($0.usage(of: self.tag.name, in: models), $0.bytes) }
+        try self.quota.reserve(new, held: held, stateBytes: stateBytes, appliedIndex: appliedIndex)
         return new
     }
 

@@ -16,6 +16,8 @@ final class AccountDirectory: Sendable {
         var quotas: [String: AccountQuota] = [:]
         var agentLogins: TokenBucket
         var failedLogins: TokenBucket
+
+        func latest(_ account: APIAccount?) -> APIAccount? { account.map { self.accounts.byName[$0.name] ?? $0 } }
     }
 
     private let limits: APILimits
@@ -88,7 +90,9 @@ final class AccountDirectory: Sendable {
             // Copy the UUID, so that the threads of different connections do not contend for the reference count of one string.
             let models = ModelAccess(defaultUUID: String(decoding: Array(model.uuid.utf8), as: UTF8.self)) {
                 [account] name in
-                self.state.withLock { $0.accounts.model(name, of: account) }
+                self.state.withLock { $0.accounts.model(name, of: $0.latest(account)) }
+            } all: { [account] in
+                self.state.withLock { $0.accounts.models(of: $0.latest(account)).map(\.uuid) }
             }
             try quota.addConnection()
             let client = APIClient(
@@ -123,27 +127,36 @@ final class AccountDirectory: Sendable {
 
     // MARK: Changes
 
-    /// Uses `table` if it is newer than the current one, and disconnects the clients whose account has changed or lost a model.
+    /// Uses `table` if it is newer than the current one, and disconnects the clients that could no longer log in.
+    /// Other clients lose only their waits in models that they can no longer use.
     ///
     /// - Parameter initial: the accounts in `cluster.json`, or `nil` if they have not changed.
     func update(_ table: AccountTable, initial: [Account]? = nil) {
+        var changed: [APIClient] = []
         let revoked = self.state.withLock { state -> [@Sendable (String) -> Void] in
             let old = state.accounts
             guard table.version > old.table.version || initial != nil else { return [] }
             var accounts = initial.map { Accounts(initial: $0, firstModel: old.firstModel) } ?? old
             accounts.update(table.version > old.table.version ? table : old.table)
             state.accounts = accounts
-            let removed = Set(old.modelsByName.values.lazy.filter { accounts.modelsByName[$0.uuid] != $0 })
+            let removed = Set(old.modelsByName.values.lazy.filter { accounts.modelsByName[$0.uuid] != $0 }.map(\.uuid))
             state.quotas = state.quotas.filter { accounts.byName[$0.key]?.role == $0.value.role }
             // A joining host needs the response of the call that removes its account. That call checks the account itself.
             return state.clients.values.filter { client, _ in
                 guard !client.isJoining, let account = client.account else { return false }
-                return accounts.byName[account.name] != account
-                    || removed.contains { account.models.contains($0.number) || $0.uuid == client.models.defaultUUID }
+                guard let new = accounts.byName[account.name], new.tokenHash == account.tokenHash,
+                    new.role == account.role
+                else { return true }
+                guard new != account || !removed.isEmpty else { return false }
+                client.update(new)
+                changed.append(client)
+                return removed.contains(client.models.defaultUUID)
+                    || accounts.model(client.models.defaultUUID, of: new) == nil
             }
             .map(\.end)
         }
         for end in revoked { end("the token was revoked, or the account's models have changed") }
+        for client in changed { client.endForbiddenWaits() }
     }
 
     /// Reads the table that `follow` has saved. Raft applies the end of its log only when there is a leader. Without this file, a

@@ -25,11 +25,6 @@ final class AccountQuota: Sendable {
         var total = Usage()
         /// The reservations of finished calls. Each ends when the replica has applied the log entry at `index`.
         var finished = Deque<(index: UInt64, usage: Usage)>()
-
-        mutating func remove(_ usage: Usage) {
-            self.total.leases -= usage.leases
-            self.total.pins -= usage.pins
-        }
     }
 
     let id: AccountID
@@ -108,19 +103,27 @@ final class AccountQuota: Sendable {
     /// Reserves new leases and pins before they are requested. Throws if the account would have too many.
     ///
     /// - Parameter held: what the account holds according to a replica that has applied the log entry at `appliedIndex`.
-    func reserve(_ new: Usage, held: Usage, appliedIndex: UInt64) throws(RPCFailure) {
+    func reserve(_ new: Usage, held: Usage, stateBytes: Int = 0, appliedIndex: UInt64) throws(RPCFailure) {
         try self.reservations.withLock { reserved throws(RPCFailure) in
             while let first = reserved.finished.first, first.index <= appliedIndex {
-                reserved.remove(reserved.finished.removeFirst().usage)
+                reserved.total -= reserved.finished.removeFirst().usage
             }
-            if new.leases > 0, held.leases + reserved.total.leases + new.leases > self.limits.accountLeases {
-                throw .quotaExceeded(self.limits.accountLeases, "leases", setting: "account-leases")
+            let (total, free) = (
+                held + reserved.total + new, self.limits.stateBytes - stateBytes - reserved.total.bytes - new.bytes
+            )
+            guard free >= 0 else { throw .stateIsFull("the cluster has reached its limit") }
+            if self.role != .admin {
+                if new.leases > 0, total.leases > self.limits.accountLeases {
+                    throw .quotaExceeded(self.limits.accountLeases, "leases", setting: "account-leases")
+                }
+                if new.pins > 0, total.pins > self.limits.accountPins {
+                    throw .quotaExceeded(self.limits.accountPins, "pins", setting: "account-pins")
+                }
+                guard isWithinFairShare(total.bytes, free: free) else {
+                    throw .stateIsFull("the account uses its whole share of the limit")
+                }
             }
-            if new.pins > 0, held.pins + reserved.total.pins + new.pins > self.limits.accountPins {
-                throw .quotaExceeded(self.limits.accountPins, "pins", setting: "account-pins")
-            }
-            reserved.total.leases += new.leases
-            reserved.total.pins += new.pins
+            reserved.total += new
         }
     }
 
@@ -128,6 +131,6 @@ final class AccountQuota: Sendable {
     func endReservation(_ usage: Usage, after outcomes: [OperationOutcome]) {
         guard usage != Usage() else { return }
         let index = outcomes.lazy.compactMap { if case .applied(_, let index) = $0 { index } else { nil } }.max()
-        self.reservations.withLock { if let index { $0.finished.append((index, usage)) } else { $0.remove(usage) } }
+        self.reservations.withLock { if let index { $0.finished.append((index, usage)) } else { $0.total -= usage } }
     }
 }

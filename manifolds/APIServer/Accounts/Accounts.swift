@@ -97,8 +97,13 @@ struct Accounts: Sendable {
             self.modelsByNumber[old.number] = nil
             if self.modelsByName[old.uuid] == old { self.modelsByName[old.uuid] = nil }
         }
-        guard parts.count == 2, let number = UInt64(parts[0]) else { return }
-        let model = Model(name: name, uuid: parts[1], number: number)
+        guard parts.count >= 2, let number = UInt64(parts[0]) else { return }
+        let model = Model(
+            name: name,
+            uuid: parts[1],
+            number: number,
+            tokensAbove: parts.count > 2 ? UInt64(parts[2]) ?? 0 : 0
+        )
         self.modelsByNumber[number] = model
         for key in [name, model.uuid] { self.modelsByName[key] = model }
     }

@@ -12,11 +12,13 @@ struct Model: Sendable, Hashable {
     var uuid: String
     /// Identifies the model in grants. The first model has 0. A number is never used again, so old grants do not apply to a new model.
     var number: UInt64
+    /// Tenures up to this token belong to a removed model with the same UUID.
+    var tokensAbove: UInt64 = 0
 
     /// The model with which the cluster was created. Juju's clients expect this name.
     static func first(uuid: String) -> Model { Model(name: "controller", uuid: uuid, number: 0) }
 
-    var record: String { "\(self.number) \(self.uuid)" }
+    var record: String { "\(self.number) \(self.uuid)" + (self.tokensAbove > 0 ? " \(self.tokensAbove)" : "") }
 }
 
 /// The models that one client can use.
@@ -25,6 +27,8 @@ struct ModelAccess: Sendable {
     var defaultUUID: String
     /// Finds a model by its name or UUID, if the client has access to it.
     var find: @Sendable (String) -> Model? = { _ in nil }
+    /// Returns the UUIDs of all models that the client can use.
+    var all: @Sendable () -> [String] = { [] }
 
     /// Returns the UUID for the field `model`. The error is the same for a missing model and for that of another account.
     func uuid(in fields: Fields) throws(RPCFailure) -> String {

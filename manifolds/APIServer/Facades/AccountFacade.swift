@@ -136,10 +136,7 @@ extension FacadeCall {
             change.response["changed"] = .bool(change.operation != nil)
             let result = RPCResult.value(.object(change.response))
             guard let operation = change.operation else { return result }
-            guard
-                accounts.table.records.count < LeaseLimits.accounts
-                    || accounts.table.records[operation.command.key.name] != nil
-            else {
+            guard accounts.table.hasSpace(for: operation.command.key.name) else {
                 throw RPCFailure(
                     code: RPCFailure.quotaCode,
                     message: "there are \(LeaseLimits.accounts) accounts and models: remove some"

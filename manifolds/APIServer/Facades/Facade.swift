@@ -54,13 +54,9 @@ struct Facade: Sendable {
             }
         }
 
-        /// How much a wait counts against the account's limit: once for each lease, or once for 50 changes of a watch's limit.
+        /// How much a wait counts against the account's limit: once for each lease, and once for a watch.
         func waitCount(_ parameters: JSONValue) -> Int {
-            guard case .task = self else {
-                return max((parameters["leases"] ?? parameters["entities"])?.array?.count ?? 1, 1)
-            }
-            let limit = parameters["limit"]?.double ?? Double(LeaseCallLimits.defaultListItems)
-            return Int(min(max(limit, 50), Double(LeaseCallLimits.listItems.upperBound))) / 50
+            max((parameters["leases"] ?? parameters["entities"])?.array?.count ?? 1, 1)
         }
 
         /// A method that returns its answer immediately. It must not block.

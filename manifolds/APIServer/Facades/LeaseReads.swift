@@ -139,11 +139,13 @@ enum LeaseReads {
     /// Returns the latest tenures of one lease, oldest first. The dates are in milliseconds since 1970.
     static func history(_ call: FacadeCall) async throws(RPCFailure) -> RPCResult {
         let item = try LeaseItem(call.parameters, knowing: ["timeout-ms"], models: call.client.models)
+        let tokensAbove = call.tokensAbove(in: item.key.model)
         let tenures = try await call.services.read(timeout: try item.fields.timeout()) { leases, timeout in
-            try await leases.history(item.key, timeout: timeout)
+            try await leases.history(item.key, timeout: timeout).filter { $0.token > tokensAbove }
         }
         let isIncomplete =
-            call.services.raft.current?.read { $0.history.hasBeenFull } == true || tenures.contains { $0.start == nil }
+            call.services.raft.current?.read { $0.history }.mayLackEntries(of: item.key.model) == true
+            || tenures.contains { $0.start == nil }
         return .writing { text in
             text.writeStaticString("{\"tenures\":[")
             for (index, tenure) in tenures.enumerated() {
@@ -175,21 +177,28 @@ enum LeaseReads {
             after = WatchCursor(text: text)
             if after == nil { throw .notValid("\"after\" must be a cursor from an earlier response") }
         }
-        let query = WatchQuery(
+        var query = WatchQuery(
             namespace: parameters.namespace,
             model: parameters.model,
             prefix: parameters.prefix,
             after: after,
             limit: parameters.limit
         )
+        query.tokensAbove = call.tokensAbove(in: query.model)
         let answer = try await call.services.read(timeout: parameters.timeout) { leases, timeout in
             try await leases.watch(query, timeout: timeout)
         }
         let globalTime = call.services.globalTime
         return .writing { text in
             text.writeStaticString("{\"changes\":[")
-            for (index, change) in answer.changes.enumerated() {
-                text.writeMember(index > 0 ? ",{\"kind\":" : "{\"kind\":", change.kind.rawValue)
+            let (budget, start) = (call.client.quota.scans, text.writerIndex)
+            lazy var isOverBudget = budget.map { $0.charge(0) > .zero } ?? false
+            var count = 0
+            for change in answer.changes {
+                let bytes = text.writerIndex - start
+                if bytes > LeaseCallLimits.freeWatchBytes, isOverBudget || bytes > LeaseCallLimits.watchBytes { break }
+                defer { count += 1 }
+                text.writeMember(count > 0 ? ",{\"kind\":" : "{\"kind\":", change.kind.rawValue)
                 text.writeMember(",\"lease\":", change.key.name)
                 text.writeMember(",\"namespace\":", change.key.namespace)
                 text.writeHolder(change.holder)
@@ -197,7 +206,10 @@ enum LeaseReads {
                 text.writeMember(",\"cursor\":", change.cursor.text)
                 text.writeStaticString("}")
             }
-            text.writeMember("],\"cursor\":", answer.cursor.text)
+            let charged = text.writerIndex - start - LeaseCallLimits.freeWatchBytes
+            if charged > 0, !isOverBudget { _ = budget?.charge(charged) }
+            let cursor = count < answer.changes.count ? answer.changes[count - 1].cursor : answer.cursor
+            text.writeMember("],\"cursor\":", cursor.text)
             text.writeMember(",\"gap\":", answer.gap)
             text.writeEnd(globalTime)
         }
@@ -239,6 +251,10 @@ enum LeaseReads {
 }
 
 extension FacadeCall {
+    fileprivate func tokensAbove(in model: String) -> FencingToken {
+        FencingToken(self.services.accounts.current.modelsByName[model]?.tokensAbove ?? 0)
+    }
+
     /// Waits until each of the leases has been free at least once, or has met its condition, or until the time-out.
     ///
     /// - Parameter completion: called exactly once, from any thread.

@@ -55,9 +55,17 @@ extension FacadeCall {
         if let uuid, UUID(uuidString: uuid) == nil { throw .notValid("\"uuid\" must be a UUID") }
         return try await self.changeRecord { accounts throws(RPCFailure) in
             let old = accounts.modelsByName[name] ?? uuid.flatMap { accounts.modelsByName[$0] }
+            guard let raft = self.services.raft.current else { throw .tryAgain(Rejection(.tryAgain)) }
+            // Release 0.5 cannot read a model with `tokensAbove`.
+            let lastToken = raft.read { $0.rules == nil ? 0 : $0.lastToken.rawValue }
             let model =
                 old
-                ?? Model(name: name, uuid: uuid ?? UUID().uuidString.lowercased(), number: accounts.table.version + 1)
+                ?? Model(
+                    name: name,
+                    uuid: uuid ?? UUID().uuidString.lowercased(),
+                    number: accounts.table.version + 1,
+                    tokensAbove: lastToken
+                )
             guard model.name == name, model.uuid == uuid ?? model.uuid else {
                 throw RPCFailure(
                     code: "already exists",

@@ -46,11 +46,13 @@ extension Facade {
             "Next": .task(.wait) { call async throws(RPCFailure) in
                 let cursor = try Fields(call.parameters, knowing: ["after"])
                     .whole("after", in: 0...LeaseCallLimits.largestInteger, unit: "milliseconds")
+                try await call.waitForScanBudget(call.client.quota.scans)
                 let showsErrors = call.client.operatesCluster
                 guard let json = await call.services.overview?.current?.next(after: cursor, showsErrors: showsErrors)
                 else {
                     throw .tryAgain("the worker overview does not run", retryAfter: 1_000)
                 }
+                _ = call.client.quota.scans?.charge(json.count)
                 return .text(ByteBuffer(bytes: json))
             }
         ]
@@ -58,6 +60,11 @@ extension Facade {
 }
 
 extension APIServices {
+    /// A member that is not known to support `ClusterRules`.
+    var controllerWithoutRules: UInt64? {
+        self.identity.controllers.first { self.overview?.current?.supportsRules($0.id) != true }?.id
+    }
+
     fileprivate var clusterStatus: JSONValue {
         let status = self.raft.current?.status
         let identity = self.identity
@@ -73,6 +80,11 @@ extension APIServices {
         ]
         answer["problem"] = status?.health.problem.map(JSONValue.string)
         answer["reports"] = self.overview?.current.flatMap { try? JSONValue.parse($0.statuses) }
+        if status?.leader != nil, ClusterRules(in: self.accounts.current.table) == nil,
+            self.controllerWithoutRules == nil
+        {
+            answer["can-finish-upgrade"] = true
+        }
         answer["last-id"] = identity.members.current.lastID.map { .int(Int64(clamping: $0)) }
         if let leader = status?.leader { answer["leader"] = Self.controller(leader.id, leader.address) }
         return .object(answer)

@@ -18,6 +18,10 @@ enum LeaseCallLimits {
     static let listItems: ClosedRange<Int64> = 1...10_000
     /// A page of a list ends when it has this many bytes.
     static let listBytes = 1 << 20
+    /// An answer to a watch ends when it has this many bytes.
+    static let watchBytes = 256 << 10
+    /// This much of such an answer does not count against the account's scan rate. While that rate is exceeded, the answer ends there.
+    static let freeWatchBytes = 2 << 10
     static let defaultListItems: Int64 = 1_000
     /// The largest allowed fencing token, and the largest allowed global time in milliseconds. Some JSON readers do not
     /// represent larger whole numbers exactly.

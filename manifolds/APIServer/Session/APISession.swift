@@ -60,6 +60,18 @@ final class APISession: RPCHandler {
             reply.fail(.notLoggedIn)
             return self.connection.close("the first request must be a log-in")
         }
+        let models = request.modelNames.filter { $0 != client.models.defaultUUID }
+        guard models.contains(where: { client.models.find($0) == nil }) else {
+            return self.start(request, naming: models, client, reply)
+        }
+        // This controller may not have applied a new grant yet.
+        self.services.updateAccounts(on: self.connection.eventLoop) { failure in
+            if let failure = self.client == nil ? .cancelled : failure { return reply.fail(failure) }
+            self.start(request, naming: models.filter { client.models.find($0) != nil }, client, reply)
+        }
+    }
+
+    private func start(_ request: RPCRequest, naming models: Set<String>, _ client: APIClient, _ reply: RPCReply) {
         do throws(RPCFailure) {
             let call = FacadeCall(
                 parameters: request.params,
@@ -81,6 +93,7 @@ final class APISession: RPCHandler {
                     quota.removeWaits(count)
                     reply.complete(result)
                 }
+                if !models.isEmpty { reply = client.requiringAccess(to: models, reply) }
             }
             switch method {
             case .callback(isWait: false, let start): try start(call, reply)
@@ -208,7 +221,16 @@ final class APISession: RPCHandler {
             }
             guard case .success(let client?) = result else {
                 guard !isSecondCheck else { throw accounts.loginFailed() }
-                // This controller may not have applied a new account or model yet.
+                // This controller may not have applied a new account or model yet. Only a valid token can make it ask the leader.
+                if case .failure = result {
+                    return self.services.updateAccounts(on: self.connection.eventLoop) { failure in
+                        if let failure {
+                            completion(.failure(failure))
+                        } else {
+                            self.logIn(login, isSecondCheck: true, completion)
+                        }
+                    }
+                }
                 self.connection.eventLoop.scheduleTask(in: delay) { self.logIn(login, isSecondCheck: true, completion) }
                 return
             }
@@ -270,12 +292,12 @@ final class APISession: RPCHandler {
             return reply.fail(.stopping)
         }
         let (state, gate) = (self.state, self.services.gate)
-        let budget = kind == .ordinary ? nil : call.client.quota.scans
+        let budget = kind == .scan ? call.client.quota.scans : nil
         let task = Task(
-            executorPreference: kind == .ordinary ? call.client.quota.shortExecutor : call.client.quota.scanExecutor
+            executorPreference: kind == .scan ? call.client.quota.scanExecutor : call.client.quota.shortExecutor
         ) {
             do throws(RPCFailure) {
-                try await call.waitForScanBudget(budget, isWatch: kind == .wait)
+                try await call.waitForScanBudget(budget)
                 // Encode the result here, and not on the connection's event loop.
                 let text = try await answer(call).text
                 _ = budget?.charge(text.readableBytes)
@@ -334,12 +356,24 @@ final class APISession: RPCHandler {
     }
 }
 
+extension RPCRequest {
+    /// The models that a call of the facade `Lease` names.
+    fileprivate var modelNames: Set<String> {
+        guard self.facade == "Lease" else { return [] }
+        return Set(
+            (self.params["leases"]?.array ?? [self.params]).prefix(LeaseCallLimits.itemsPerCall).compactMap {
+                $0["model"]?.string
+            }
+        )
+    }
+}
+
 extension FacadeCall {
     /// Waits until the account may start another scan. Throws if that takes longer than the time-out, or if the task is cancelled.
-    fileprivate func waitForScanBudget(_ budget: ClientBudget?, isWatch: Bool) async throws(RPCFailure) {
+    func waitForScanBudget(_ budget: ClientBudget?) async throws(RPCFailure) {
         let delay = budget?.charge(0) ?? .zero
-        let usual = isWatch ? LeaseCallLimits.defaultWatchMilliseconds : LeaseCallLimits.defaultTimeoutMilliseconds
-        let isInTime = delay.wholeMilliseconds <= self.parameters["timeout-ms"]?.int ?? usual
+        let isInTime =
+            delay.wholeMilliseconds <= self.parameters["timeout-ms"]?.int ?? LeaseCallLimits.defaultTimeoutMilliseconds
         if delay == .zero || isInTime { _ = budget?.charge(ReadExecutor.startBytes) }
         if delay > .zero, isInTime { try? await Task.sleep(for: delay) }
         guard Task.isCancelled || delay > .zero && !isInTime else { return }
