@@ -89,13 +89,15 @@ simulate: setup
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60 --programs
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 30 --members
 
-# Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests faulty disks and slow links.
+# Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests faulty disks and slow links,
+# and checks the history of a loaded cluster's clients.
 faults: build
 	Scripts/lease-run-faults --rounds $(ROUNDS)
 	@Scripts/install-python-client
 	$(WITH_PYTHON) Scripts/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
 	Scripts/plugin-faults --rounds $$(($(ROUNDS) / 2))
 	Scripts/disk-faults
+	Scripts/history-faults
 
 test: setup
 	@Scripts/steps lint build-tests test-logic test-modules test-cluster

@@ -1,6 +1,7 @@
 import FoundationEssentials
 import HoldfastClient
 import LoadReport
+import Utilities
 
 /// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes. Holdfast's clients have the role `user`.
 ///
@@ -18,6 +19,8 @@ struct PeerBenchmark {
         case command
         /// One client releases a lease for which another waits at a follower, in an otherwise quiet cluster.
         case handOver
+        /// 10,000 tasks watch 2,000 leases, which change 100 times a second.
+        case watchers
     }
 
     private struct Work {
@@ -35,6 +38,7 @@ struct PeerBenchmark {
         Work(name: "locks-shared", etcd: "lockshared:8", holdfast: .library(tasks: 8, leases: 1)),
         Work(name: "locks-command", etcd: "lockcommand:1", holdfast: .command),
         Work(name: "hand-over", etcd: "handover:1", holdfast: .handOver, isLatency: true),
+        Work(name: "watchers", etcd: "watch:1", holdfast: .watchers, isLatency: true),
         Work(name: "claims", etcd: "claim:256", holdfast: .generator("--mix claim=1 --in-flight 256")),
         Work(name: "extensions", etcd: "extend:256", holdfast: .generator("--mix extend=1 --in-flight 256")),
         Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
@@ -74,7 +78,7 @@ struct PeerBenchmark {
         let status = await self.children.status(of: try await self.children.spawn(command, log: log))
         guard status == 0, let line = try Data(contentsOf: URL(filePath: log)).split(separator: 10).last,
             let result = try? JSONDecoder().decode([String: Double].self, from: line), result["errors"] == 0,
-            let value = result[work.isLatency ? "p50_ms" : "ops_per_s"]
+            let value = result[work.isLatency ? "latency_ms" : "ops_per_s"]
         else { throw BenchmarkError("etcdbench failed: see \(log), and use 'make bench-peers'") }
         await self.children.removeDirectory(directory)
         return value
@@ -86,6 +90,7 @@ struct PeerBenchmark {
             switch work.holdfast {
             case .library(let tasks, let leases): try await self.lockCycles(tasks: tasks, leases: leases, on: cluster)
             case .handOver: try await self.handOverTime(on: cluster)
+            case .watchers: try await self.watchDelay(on: cluster)
             case .command: try await self.commandRuns(on: cluster)
             case .generator(let flags): try await self.generateLoad(flags, isLatency: work.isLatency, on: cluster)
             }
@@ -131,6 +136,43 @@ struct PeerBenchmark {
         }
         for client in clients { await client.close() }
         return times.sorted()[times.count / 2]
+    }
+
+    /// Returns the 99th percentile of the time from sending a claim until a watcher has the change, in milliseconds.
+    private func watchDelay(on cluster: LocalCluster) async throws -> Double {
+        let clients = try (0...16).map { _ in try LeaseClient(.load(path: cluster.clientFile)) }
+        let (start, cursor, delays) = (ContinuousClock.now, try await clients[16].list().cursor, Locked<[Double]>([]))
+        let now = { @Sendable in (.now - start) / .milliseconds(1) }
+        await withThrowingTaskGroup(of: Void.self) { group in
+            for task in 0..<10_000 {
+                group.addTask {
+                    try await clients[task / 625].watch(WatchQuery(prefix: "app-\(task % 2_000)/", after: cursor)) {
+                        answer in
+                        for change in answer.changes {
+                            delays.withLock { $0.append(now() - (Double(change.value ?? "") ?? 0)) }
+                        }
+                    }
+                }
+            }
+            for change in 0..<1_000 {
+                try? await Task.sleep(until: start + .seconds(6) + .milliseconds(10 * change))
+                group.addTask {
+                    var claim = ClaimRequest(
+                        Lease("app-\(2 * change)/"),
+                        holder: clients[16].configuration.account,
+                        for: .seconds(60)
+                    )
+                    claim.value = "\(now())"
+                    _ = try await clients[16].claim([claim])
+                }
+            }
+            try? await Task.sleep(for: .seconds(1))
+            group.cancelAll()
+        }
+        for client in clients { await client.close() }
+        let all = delays.withLock { $0.sorted() }
+        guard all.count == 5_000 else { throw BenchmarkError("\(all.count) of 5,000 notifications arrived") }
+        return percentile(99, of: all)
     }
 
     /// Returns how often the command runs in a second.

@@ -9,6 +9,7 @@
 //	lockshared the same with one mutex for all workers
 //	lockcommand runs "etcdctl lock"
 //	handover   releases a mutex at the leader while another client waits for it at a follower
+//	watch      writes 100 keys a second while 10,000 watchers follow 2,000 keys
 package main
 
 import (
@@ -113,9 +114,9 @@ func leaderOf(eps []string) string {
 }
 
 type result struct {
-	OpsSec float64 `json:"ops_per_s"`
-	P50    float64 `json:"p50_ms"`
-	Errors int64   `json:"errors"`
+	OpsSec  float64 `json:"ops_per_s"`
+	Latency float64 `json:"latency_ms"`
+	Errors  int64   `json:"errors"`
 }
 
 type bench struct {
@@ -273,7 +274,40 @@ func handOver(eps []string) result {
 		must(next.Unlock(ctx))
 	}
 	sort.Float64s(times)
-	return result{P50: times[len(times)/2]}
+	return result{Latency: times[len(times)/2]}
+}
+
+// watchDelay measures the 99th percentile of the time from sending a write until a watcher has it.
+func watchDelay(eps []string) result {
+	var clients []*clientv3.Client
+	for len(clients) < 17 {
+		c, err := clientv3.New(clientv3.Config{Endpoints: eps})
+		must(err)
+		clients = append(clients, c)
+	}
+	ctx, begun, delays := context.Background(), time.Now(), make(chan float64, 5000)
+	for i := 0; i < 10000; i++ {
+		changes := clients[i/625].Watch(ctx, fmt.Sprintf("app-%d/", i%2000))
+		go func() {
+			sent, _ := time.ParseDuration(string((<-changes).Events[0].Kv.Value))
+			delays <- (time.Since(begun) - sent).Seconds() * 1000
+		}()
+	}
+	time.Sleep(time.Second)
+	ticks := time.Tick(10 * time.Millisecond)
+	for i := 0; i < 1000; i++ {
+		<-ticks
+		go func(key string) {
+			_, err := clients[16].Put(ctx, key, time.Since(begun).String())
+			must(err)
+		}(fmt.Sprintf("app-%d/", 2*i))
+	}
+	var all []float64
+	for len(all) < 5000 {
+		all = append(all, <-delays)
+	}
+	sort.Float64s(all)
+	return result{Latency: all[4949]}
 }
 
 func main() {
@@ -285,8 +319,8 @@ func main() {
 	eps := start(*dir)
 	defer os.RemoveAll(*dir)
 	defer stopAll()
-	if strings.HasPrefix(*cells, "handover") {
-		must(json.NewEncoder(os.Stdout).Encode(handOver(eps)))
+	if measure := map[string]func([]string) result{"handover:1": handOver, "watch:1": watchDelay}[*cells]; measure != nil {
+		must(json.NewEncoder(os.Stdout).Encode(measure(eps)))
 		return
 	}
 	if leader := leaderOf(eps); !strings.HasPrefix(*cells, "lock") {
