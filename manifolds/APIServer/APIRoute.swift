@@ -60,6 +60,7 @@ struct APIRouter: Sendable {
     func routeMonitoring(_ request: HTTPRequest) -> RouteDecision {
         switch request.path {
         case "/health": .respond(self.health)
+        case "/ready": .respond(self.readiness)
         case "/metrics": self.session(.http, RouteDecision.http)
         default: .respond(HTTPResponse(.notFound, "not found"))
         }
@@ -127,6 +128,19 @@ struct APIRouter: Sendable {
         }
         guard status.leader != nil else { return HTTPResponse(.serviceUnavailable, "no leader") }
         return HTTPResponse(.ok, "running")
+    }
+
+    /// The response to a readiness probe. The controller must be healthy, have caught up, and have links to all running members.
+    private var readiness: HTTPResponse {
+        let health = self.health
+        guard health.status == .ok else { return health }
+        guard let status = self.services.raft.current?.status, status.isCaughtUp else {
+            return HTTPResponse(.serviceUnavailable, "catching up")
+        }
+        guard let overview = self.services.overview?.current else {
+            return HTTPResponse(.serviceUnavailable, "the worker overview does not run")
+        }
+        return overview.linkProblem.map { HTTPResponse(.serviceUnavailable, $0) } ?? HTTPResponse(.ok, "ready")
     }
 }
 

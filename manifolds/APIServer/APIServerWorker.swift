@@ -248,6 +248,7 @@ struct ListeningAPIServer: APIServer {
     var statistics: APIStatistics {
         var statistics = self.services.meter.statistics
         statistics.auditEvents = self.services.audit.totals
+        statistics.links = self.services.overview?.current?.linkStatuses ?? []
         return statistics
     }
 

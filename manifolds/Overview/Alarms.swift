@@ -90,15 +90,21 @@ extension ClusterView {
         return alarms
     }
 
+    /// Returns " at HOST:PORT" with the address under which this controller knows another one.
+    func linkAddress(of id: UInt64) -> String {
+        self.report(of: self.id)?.link(to: id).map { " at \($0.address)" } ?? ""
+    }
+
     private func silenceAlarms(of controller: Controller) -> [Alarm] {
         guard self.now - controller.lastHeard >= Self.silence else { return [] }
+        guard !self.brokenLinks(of: self.id).contains(where: { $0.id == controller.id }) else { return [] }
         let isConnected = controller.linkFailure == nil
         return [
             Alarm(
                 alert: "HoldfastControllerDown",
                 text: isConnected
                     ? "Controller \(controller.id) is connected, but sends no reports."
-                    : "Controller \(controller.id) cannot be reached.",
+                    : "Controller \(controller.id) cannot be reached\(self.linkAddress(of: controller.id)).",
                 detail: controller.linkFailure,
                 remedy: isConnected
                     ? "Check that it has the same version as this controller, and that its worker overview runs."
@@ -110,6 +116,17 @@ extension ClusterView {
 
     private func alarms(of id: UInt64, _ report: ControllerReport, clockError: Double) -> [Alarm] {
         var alarms: [Alarm] = []
+        let unlinked = self.brokenLinks(of: id).map { "controller \($0.id) at \($0.address)" }
+        if !unlinked.isEmpty {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastLinkBroken",
+                    text: "Controller \(id) has no link to \(unlinked.joined(separator: " or to ")).",
+                    remedy:
+                        "Check the firewall and DNS on both hosts. Run 'holdfast cluster can-stop' before you stop a controller."
+                )
+            )
+        }
         if let bytes = report.availableBytes, bytes < Health.lowDiskBytes {
             let isFull = bytes < 1 << 20
             alarms.append(

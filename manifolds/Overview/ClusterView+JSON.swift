@@ -1,4 +1,5 @@
 import Consensus
+import HoldfastResources
 import JSON
 import RPC
 import Utilities
@@ -35,12 +36,14 @@ extension ClusterView {
                 let report = self.report(of: controller)
                 let problem =
                     report == nil
-                    ? "controller \(self.id) gets no reports from it" : report?.health.flatMap(NodeHealth.init)?.problem
+                    ? "controller \(self.id) gets no reports from it\(self.linkAddress(of: controller.id))"
+                    : report?.health.flatMap(NodeHealth.init)?.problem
                 return [
                     "id": .number(controller.id), "address": .string(controller.address),
                     "reachable": .bool(report != nil),
                     "role": .text(report?.role), "term": .number(report?.term), "version": .text(report?.version),
-                    "problem": .text(problem),
+                    "problem": .text(problem), "caught-up": report?.isCaughtUp.map(JSONValue.bool) ?? .null,
+                    "links": report?.links.map { .array($0.map(\.json)) } ?? .null,
                 ]
             }
         )

@@ -53,6 +53,8 @@ struct ClusterView: Sendable {
         var clockOffset = 0.0
         /// Why there is no connection to the controller, or `nil` if there is one.
         var linkFailure: String?
+        /// When this controller last had a connection to it.
+        var lastConnected: Uptime?
     }
 
     /// The age at which the last report of a controller counts as outdated.
@@ -81,11 +83,36 @@ struct ClusterView: Sendable {
         self.now - controller.lastHeard < Self.silence ? controller.report : nil
     }
 
+    func report(of id: UInt64) -> ControllerReport? {
+        self.controllers.first { $0.id == id }.flatMap { self.report(of: $0) }
+    }
+
     /// The controller that reports to be the leader. If several do, the one with the highest term.
     var leader: Controller? {
         self.controllers.filter { self.report(of: $0)?.role == "leader" }.max {
             $0.report?.term ?? 0 < $1.report?.term ?? 0
         }
+    }
+
+    /// Returns the links that a controller lacks although the controllers at their other ends run.
+    func brokenLinks(of id: UInt64) -> [LinkStatus] {
+        (self.report(of: id)?.links ?? []).filter { link in
+            guard !link.connected else { return false }
+            guard id == self.id else { return self.report(of: link.id)?.link(to: id)?.connected == false }
+            // When a controller stops, the others need a moment to notice and report that.
+            let earliest = self.controllers.first { $0.id == link.id }?.lastConnected.map { $0 + Self.silence } ?? .zero
+            return self.controllers.contains {
+                $0.lastHeard > earliest && self.report(of: $0)?.link(to: link.id)?.connected == true
+            }
+        }
+    }
+
+    /// See `ClusterOverview.linkProblem`.
+    var linkProblem: String? {
+        let hasReports = self.controllers.contains { $0.id != self.id && $0.report != nil }
+        // The only voter of a cluster leads it without reports from others.
+        guard hasReports || self.leader != nil else { return "no other controller has reported its links yet" }
+        return self.brokenLinks(of: self.id).first.map { "no link to controller \($0.id) at \($0.address)" }
     }
 
     mutating func setMembers(_ members: [ClusterController], now: Uptime, linkFailure: (UInt64) -> String?) {
@@ -94,6 +121,7 @@ struct ClusterView: Sendable {
                 self.controllers.first { $0.id == member.id }
                 ?? Controller(id: member.id, address: member.address, lastHeard: now)
             controller.linkFailure = member.id == self.id ? nil : linkFailure(member.id)
+            if controller.linkFailure == nil { controller.lastConnected = now }
             return controller
         }
     }

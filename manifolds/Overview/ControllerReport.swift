@@ -28,6 +28,9 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var clockLag: Double?
     /// The raw value of a `NodeHealth`. Later versions may send other values.
     var health: String?
+    /// Release 0.5 sends neither this nor `links`.
+    var isCaughtUp: Bool?
+    var links: [LinkStatus]?
     var digest: StateDigest?
     var availableBytes: UInt64?
     /// In seconds since 1970.
@@ -38,11 +41,14 @@ struct ControllerReport: Sendable, Codable, Equatable {
     /// What the controller's clients have done since its start.
     var totals = Activity()
 
+    func link(to id: UInt64) -> LinkStatus? { self.links?.first { $0.id == id } }
+
     mutating func add(_ raft: RaftStatistics) {
         (self.role, self.term, self.leader) = (raft.status.role.rawValue, raft.status.term, raft.status.leader?.id)
         self.leases = NamespaceKind.allCases.reduce(0) { $0 + Int(raft.heldLeases[$1]) }
         self.statePercent = raft.stateBytes * 100 / max(raft.stateLimitBytes, 1)
         (self.lags, self.clockLag) = (raft.peerLag, raft.clockLagSeconds)
+        self.isCaughtUp = raft.status.isCaughtUp
         (self.health, self.digest) = (raft.status.health.rawValue, raft.digest)
     }
 

@@ -72,6 +72,22 @@ struct OverviewWorker: Worker, ClusterOverview {
 
     var statuses: [UInt8] { (self.view.watched.current?.statuses ?? []).serialized }
 
+    var linkStatuses: [LinkStatus] {
+        self.identity.controllers.filter { $0.id != self.identity.id }.map {
+            LinkStatus(
+                id: $0.id,
+                address: $0.peerAddress ?? $0.address,
+                connected: self.links.current?.isConnected(to: $0.id) == true
+            )
+        }
+    }
+
+    var linkProblem: String? {
+        guard !self.linkStatuses.allSatisfy(\.connected) else { return nil }
+        guard let view = self.view.watched.current else { return "starting" }
+        return view.linkProblem
+    }
+
     func supportsRules(_ id: UInt64) -> Bool {
         id == self.identity.id || self.links.current.map { $0.isConnected(to: id) && $0.version(with: id) >= 3 } == true
     }
@@ -122,6 +138,7 @@ struct OverviewWorker: Worker, ClusterOverview {
         let (now, links) = (Uptime.sinceBoot(), self.links.current)
         var own = Message(report: self.measure(), now: now, needsHistory: !view.hasReceivedHistory)
         own.report.add(workers)
+        own.report.links = self.linkStatuses
         view.workersVersion =
             workers.manifolds.map { "\($0.name) \($0.state) \($0.generation)" }.hashValue & 0xFFFF_FFFF
         view.setMembers(self.identity.controllers, now: now) { id in

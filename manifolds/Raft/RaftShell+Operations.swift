@@ -188,6 +188,7 @@ extension RaftShell {
             self.parts.meter.coreReported(rejectedEvents: self.rejectedEvents, workaroundCounts: self.workaroundCounts)
         }
         if self.node.health != self.health { self.healthChanged() }
+        if exchange(&self.isCaughtUp, with: self.node.isCaughtUp) != self.node.isCaughtUp { self.isPublished = false }
         let (commitIndex, appliedIndex) = (self.node.status.commitIndex, self.node.status.appliedIndex)
         guard
             !self.isPublished || commitIndex != self.visibleStatus.commitIndex
@@ -200,7 +201,8 @@ extension RaftShell {
         if status.role == .follower, self.node.configuration[self.visibleStatus.id]?.isVoter != true {
             status.role = .standby
         }
-        status.health = self.health
+        (status.health, status.isCaughtUp) = (self.health, self.isCaughtUp)
+        status.standbys = self.node.configuration.servers.filter { !$0.isVoter }.map(\.id.rawValue)
         status.cursorBase = self.node.machine.replica.cursorBase
         status.accountsVersion = self.node.machine.replica.accountsVersion.load(ordering: .acquiring)
         self.parts.status.publish(status)

@@ -65,6 +65,8 @@ final class RaftShell {
     var isClosed: Bool { self.closeFuture != nil }
     /// Whether the latest change of `visibleStatus` was sent to other workers.
     var isPublished = false
+    /// The last published value of `Node.isCaughtUp`.
+    var isCaughtUp = false
     // The values that were last passed to `RaftMeter`. They are compared with the values in `node` to notice changes.
     var rejectedEvents: UInt64 = 0
     var workaroundCounts = WorkaroundCounts()

@@ -214,10 +214,22 @@ actor ControllerConnector {
         try await ControllerConnection.connect(to: address, self)
     }
 
+    /// Opens a separate connection. If the address can be that of a load balancer, a hung controller behind it is skipped.
+    nonisolated func connect(through address: String) async throws -> ControllerConnection {
+        let configured = self.configuration.controllers
+        let mayBeShared = self.hasSharedAddress.withLock { $0 } ?? (configured.count < 3)
+        guard mayBeShared, configured.contains(address) else { return try await self.connect(to: address) }
+        return try await self.findController([address], known: [:], assumingShared: true)
+    }
+
     /// Tries to connect to the controllers in the given order, and returns the first connection that succeeds. The next
     /// attempt starts when one has failed, and also 500 ms after the start of the previous one. So several attempts can
     /// be in progress at the same time. If an address may be shared, a slow attempt is followed by further ones at the same address.
-    private nonisolated func findController(_ addresses: [String], known: [String: ControllerConnection]) async throws
+    private nonisolated func findController(
+        _ addresses: [String],
+        known: [String: ControllerConnection],
+        assumingShared: Bool = false
+    ) async throws
         -> ControllerConnection
     {
         typealias Attempt = Result<ControllerConnection, any Error>
@@ -225,7 +237,7 @@ actor ControllerConnector {
             // When there is a connection, cancel the other attempts. If one of them still succeeds, its connection is
             // released, which closes it.
             defer { attempts.cancelAll() }
-            let isShared = self.hasSharedAddress.withLock { $0 }
+            let isShared = assumingShared ? true : self.hasSharedAddress.withLock { $0 }
             let (repeats, repeatDelay): (Int, Duration) =
                 isShared == true
                 ? (5, .milliseconds(250)) : (isShared == nil && addresses.count == 1 ? 1 : 0, .seconds(2))

@@ -39,6 +39,12 @@ public struct ControllerStatus: Sendable, Hashable {
     package var isBehindBalancer = false
     /// Whether all controllers were upgraded, but the cluster still follows the rules of the previous release.
     package var canFinishUpgrade = false
+    /// Whether the controller has applied the leader's log and can serve. Release 0.5 does not report this.
+    var isCaughtUp: Bool?
+    /// The addresses of the members to which the controller has no link, by id. `nil` if it does not report its links.
+    var missingLinks: [UInt64: String]?
+    /// The members that do not vote.
+    var standbys: [UInt64] = []
 
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
@@ -74,6 +80,13 @@ public struct ControllerStatus: Sendable, Hashable {
         self.hasChangedMembers = response["last-id"] != nil
         self.canFinishUpgrade = response["can-finish-upgrade"] == true
         self.problem = response["problem"]?.string
+        self.isCaughtUp = response["caught-up"]?.bool
+        self.standbys = response["standbys"]?.array?.compactMap(number) ?? []
+        self.missingLinks = response["links"]?.array?.filter { $0["connected"] == false }.reduce(
+            into: [UInt64: String]()
+        ) {
+            $0[number($1["id"]) ?? 0] = $1["address"]?.string
+        }
         self.reports = (response["reports"]?.array ?? []).map {
             ControllerStatus(address: $0["address"]?.string ?? "", $0)
         }
@@ -90,6 +103,19 @@ extension LeaseClient {
     /// After a change of the cluster's members, the result contains the current members in the order of their ids instead.
     /// For controllers that the configuration does not list, it contains what they have last told the others, up to three seconds ago.
     public func controllerStatuses() async -> [ControllerStatus] {
+        var statuses = await self.memberStatuses()
+        let running = statuses.filter(\.isReachable).compactMap(\.id)
+        for (index, status) in statuses.enumerated() {
+            let broken = running.compactMap { id in status.missingLinks?[id].map { "controller \(id) at \($0)" } }
+            guard !broken.isEmpty else { continue }
+            statuses[index].problem =
+                (status.problem.map { "\($0), and " } ?? "")
+                + "it has no link to \(broken.joined(separator: " or to "))"
+        }
+        return statuses
+    }
+
+    private func memberStatuses() async -> [ControllerStatus] {
         var statuses = await self.statuses(of: self.configuration.controllers)
         if let first = statuses.first(where: { $0.isBehindBalancer && !$0.reports.isEmpty }) {
             return first.wholeCluster
@@ -124,7 +150,7 @@ extension LeaseClient {
 
     private func status(of address: String) async -> ControllerStatus {
         do {
-            let connection = try await self.connector.connect(to: address)
+            let connection = try await self.connector.connect(through: address)
             let response = try await connection.call(
                 facade: "Cluster",
                 version: 1,
@@ -167,7 +193,7 @@ extension LeaseClient {
         var others: [ControllerConnection] = []
         while others.count < 20, !configured.contains(address),
             self.connector.hasSharedAddress.withLock({ $0 }) == true,
-            let connection = try? await self.connector.connect(to: configured[others.count % configured.count])
+            let connection = try? await self.connector.connect(through: configured[others.count % configured.count])
         {
             let status = try await connection.call(
                 facade: "Cluster",

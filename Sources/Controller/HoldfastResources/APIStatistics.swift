@@ -61,6 +61,8 @@ package struct APIStatistics: Sendable, Hashable {
     package var callsInFlight = 0
     /// The number of audit events, by name.
     package var auditEvents: [String: UInt64] = [:]
+    /// The links to the other controllers at present.
+    package var links: [LinkStatus] = []
 
     package init() {}
 }

@@ -1,4 +1,5 @@
 package import FoundationEssentials
+package import JSON
 
 /// What the worker `health-monitor` has last measured. Values that it could not measure are `nil`.
 package struct Health: Sendable {
@@ -17,6 +18,22 @@ package struct Health: Sendable {
     package init() {}
 }
 
+/// The state of the connection to another controller.
+package struct LinkStatus: Sendable, Hashable, Codable {
+    package var id: UInt64
+    /// The other controller's address for this connection, as `host:port`.
+    package var address: String
+    package var connected: Bool
+
+    package init(id: UInt64, address: String, connected: Bool) {
+        (self.id, self.address, self.connected) = (id, address, connected)
+    }
+
+    package var json: JSONValue {
+        .members(["id": .number(self.id), "address": .string(self.address), "connected": .bool(self.connected)])
+    }
+}
+
 /// The state of all controllers, their alarms and their history. Thread-safe.
 package protocol ClusterOverview: Sendable {
     /// Waits for a newer state than the one with this cursor, which takes at most about a second, and returns it as JSON. Returns `nil`
@@ -27,6 +44,10 @@ package protocol ClusterOverview: Sendable {
 
     /// What each controller has last reported, as a JSON list for `Cluster.Status`.
     var statuses: [UInt8] { get }
+    /// This controller's links to all other members, at this moment.
+    var linkStatuses: [LinkStatus] { get }
+    /// `nil` if this controller has links to all members that are known to run. Otherwise a text for operators.
+    var linkProblem: String? { get }
 
     /// Whether a controller is connected, and has a version that can follow `ClusterRules`.
     func supportsRules(_ id: UInt64) -> Bool

@@ -27,6 +27,10 @@ package struct RaftStatus: Sendable, Hashable {
     package var cursor: WatchCursor { WatchCursor(index: self.cursorBase + self.appliedIndex + 1, offset: 0) }
     /// Whether this controller can serve clients, and why not.
     package var health = NodeHealth.healthy
+    /// See `Node.isCaughtUp`.
+    package var isCaughtUp = false
+    /// The members that do not vote.
+    package var standbys: [UInt64] = []
 
     package init(
         id: UInt64,

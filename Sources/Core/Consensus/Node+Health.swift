@@ -43,11 +43,18 @@ struct HealthState {
     var leaderlessSince: Milliseconds?
     /// An entry that the leader has reported as committed and that is not applied here, and the time of that report.
     var missing: (index: LogIndex, since: Milliseconds)?
+    /// See `Node.isCaughtUp`.
+    var hasAppliedLeaderCommit = false
     /// The earliest time for the next attempt to give up the leadership.
     var nextResignation: Milliseconds = 0
 }
 
 extension Node {
+    /// Whether the node can serve, and has applied all entries that were committed when it found its leader.
+    package var isCaughtUp: Bool {
+        self.health.canServe && (self.core.role == .leader || self.healthState.hasAppliedLeaderCommit)
+    }
+
     /// Updates `health`, and makes a leader with a stalled disk resign. Call this after each event.
     mutating func checkHealth(now: Milliseconds) {
         var state = self.healthState
@@ -58,8 +65,11 @@ extension Node {
         let isStalled = othersAreFaster || now - start >= HealthState.longestWrite || start == state.stalledStart
         if isStalled { (state.stalledStart, state.stalledUntil) = (start, now + HealthState.recovery) }
         if now - start >= HealthState.slowWrite { state.slowUntil = now + HealthState.recovery }
-        if self.appliedIndex >= state.missing?.index ?? 0 { state.missing = nil }
+        if let missing = state.missing, self.appliedIndex >= missing.index {
+            (state.missing, state.hasAppliedLeaderCommit) = (nil, true)
+        }
         state.leaderlessSince = self.status.leader == nil ? state.leaderlessSince ?? now : nil
+        if state.leaderlessSince != nil { state.hasAppliedLeaderCommit = false }
         let longestLag = HealthState.longestLag + 2 * self.electionTimeout
         self.healthState = state
         self.health =

@@ -36,7 +36,7 @@ struct Holdfast: AsyncParsableCommand {
 enum ExitStatus {
     static let success: Int32 = 0
     static let failure: Int32 = 1
-    /// Another holder has the lease, or `lease check` did not find the expected holder or token.
+    /// Another holder has the lease, or `lease check` did not find the expected holder or token, or a wait has timed out.
     static let held: Int32 = 3
     /// The operation was rejected, because the cluster is overloaded or has reached a limit.
     static let refused: Int32 = 4

@@ -11,10 +11,10 @@ struct ClusterGroup: AsyncParsableCommand {
         commandName: "cluster",
         abstract: "Manage the controllers and their certificates.",
         discussion:
-            "All commands except join require the role admin. operations.md describes each procedure step by step.",
+            "All commands except join and can-stop require the role admin. operations.md describes each procedure step by step.",
         subcommands: [
             AddController.self, JoinCommand.self, RemoveController.self, ReplaceController.self, TransferCommand.self,
-            FinishUpgrade.self, RecoverCommand.self, CertificatesCommand.self,
+            CanStop.self, FinishUpgrade.self, RecoverCommand.self, CertificatesCommand.self,
         ]
     )
 }
@@ -208,6 +208,64 @@ struct TransferCommand: ClusterCommand {
         }
         try self.output.print(.members(["leader": .number(leader)]), text: "controller \(leader ?? 0) is the leader")
         return self.id == nil || self.id == leader ? ExitStatus.success : ExitStatus.failure
+    }
+}
+
+struct CanStop: ClusterCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "can-stop",
+        abstract: "Wait until a controller can stop without an outage.",
+        discussion: """
+            This is so when the other controllers include a majority that has caught up and is fully connected. The command reserves \
+            nothing, so stop only one controller at a time.
+
+            Exit status: 0 if it can stop, 3 if it cannot after --timeout, and 1 if waiting would not help.
+            """
+    )
+
+    /// What controllers report about others can be this old.
+    private static let reportDelay = Duration.milliseconds(4_500)
+
+    @Argument(help: "The id of the controller.")
+    var id: UInt64
+
+    @Option(help: "The longest time to wait.")
+    var timeout = DurationArgument(milliseconds: 60_000)
+
+    @OptionGroup var output: OutputOptions
+
+    func execute() async throws -> Int32 {
+        let (status, reason) = try await withClient(self.wait)
+        try self.output.print(
+            .members(["id": .number(self.id), "can-stop": .bool(reason == nil), "reason": .text(reason)]),
+            text: "controller \(self.id) " + (reason.map { "cannot stop: \($0)" } ?? "can stop")
+        )
+        return status
+    }
+
+    private func wait(_ client: LeaseClient) async throws -> (status: Int32, reason: String?) {
+        let deadline = ContinuousClock.now + self.timeout.duration
+        var (lastUnsafe, printed) = (ContinuousClock.now, "")
+        while true {
+            let start = ContinuousClock.now
+            let statuses = await client.controllerStatuses()
+            if !statuses.contains(where: \.isReachable) {
+                // Fail at once if the token or the certificate is wrong.
+                do { _ = try await client.connection() } catch let error as LeaseClientError where error.isTransient {}
+            }
+            switch StopCheck(stopping: self.id, in: statuses) {
+            case .impossible(let reason): return (ExitStatus.failure, reason)
+            case .notYet(let reason):
+                guard .now < deadline else { return (ExitStatus.held, reason) }
+                if exchange(&printed, with: reason) != reason { Terminal.printError("waiting: \(reason)") }
+                lastUnsafe = .now
+            case .safe:
+                // Only a controller that has answered itself has an applied index.
+                let isCurrent = statuses.allSatisfy { !$0.isReachable || $0.appliedIndex != nil }
+                if isCurrent || start - lastUnsafe >= Self.reportDelay { return (ExitStatus.success, nil) }
+            }
+            try await Task.sleep(for: .milliseconds(250))
+        }
     }
 }
 

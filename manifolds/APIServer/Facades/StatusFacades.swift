@@ -79,6 +79,9 @@ extension APIServices {
             "cluster-id": .string(identity.clusterID), "version": .string(self.version),
         ]
         answer["problem"] = status?.health.problem.map(JSONValue.string)
+        answer["caught-up"] = .bool(status?.isCaughtUp == true)
+        answer["standbys"] = status.map { .array($0.standbys.compactMap(JSONValue.number)) }
+        answer["links"] = self.overview?.current.map { .array($0.linkStatuses.map(\.json)) }
         answer["reports"] = self.overview?.current.flatMap { try? JSONValue.parse($0.statuses) }
         if status?.leader != nil, ClusterRules(in: self.accounts.current.table) == nil,
             self.controllerWithoutRules == nil

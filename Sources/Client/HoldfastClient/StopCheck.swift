@@ -1,0 +1,73 @@
+/// Whether the cluster keeps working if one controller stops.
+package enum StopCheck: Equatable {
+    case safe
+    case notYet(String)
+    /// Waiting does not help.
+    case impossible(String)
+
+    /// A controller can stop if there is a leader, and a majority of the voters remains that has caught up and is fully connected.
+    package init(stopping id: UInt64, in statuses: [ControllerStatus]) {
+        let answered = statuses.filter { !$0.memberIDs.isEmpty }
+        guard let newest = answered.leader ?? answered.max(by: { $0.appliedIndex ?? 0 < $1.appliedIndex ?? 0 }) else {
+            self = .notYet(statuses.first?.problem ?? "no controller answers")
+            return
+        }
+        let members = Set(newest.memberIDs.values)
+        let voters = members.subtracting(newest.standbys)
+        let majority = voters.count / 2 + 1
+        let others = voters.subtracting([id]).sorted().compactMap { id in
+            statuses.first { $0.id == id && $0.isReachable } ?? statuses.first { $0.id == id }
+        }
+        // One controller of the majority can have an older version, because the others report their links to it.
+        let olderCount = others.count { $0.isReachable && $0.isCaughtUp == nil && $0.role != "unknown" }
+        if !members.contains(id) {
+            self = .impossible("it is not a member: 'holdfast status' shows all")
+        } else if members.count <= 2, voters.contains(id) {
+            self = .impossible(
+                "a cluster needs three controllers to work without one: see 'holdfast cluster add --help'"
+            )
+        } else if olderCount > 1, voters.subtracting([id]).count - olderCount + 1 < majority {
+            self = .impossible(
+                "controllers of release 0.5 do not report their links: use 'holdfast status' until more are upgraded"
+            )
+        } else if statuses.leader != nil, Self.hasConnectedGroup(of: majority, in: others.filter(\.isReady)) {
+            self = .safe
+        } else {
+            let problems = statuses.filter { $0.id != id }.compactMap { status in
+                status.obstacle.map { "controller \(status.id.map { "\($0)" } ?? status.address): \($0)" }
+            }
+            self = .notYet(
+                problems.isEmpty ? "the others have no leader or no majority" : problems.joined(separator: "; ")
+            )
+        }
+    }
+
+    /// Whether there are `count` controllers of which each has a link to each other one.
+    private static func hasConnectedGroup(of count: Int, in statuses: [ControllerStatus]) -> Bool {
+        count == 0
+            || statuses.indices.contains {
+                self.hasConnectedGroup(of: count - 1, in: statuses[($0 + 1)...].filter(statuses[$0].hasLink))
+            }
+    }
+}
+
+extension ControllerStatus {
+    fileprivate var isReady: Bool {
+        self.isReachable && ["leader", "follower"].contains(self.role) && self.isCaughtUp ?? (self.problem == nil)
+    }
+
+    /// Why the cluster may be unable to rely on this controller.
+    fileprivate var obstacle: String? {
+        if let problem = self.problem { return problem }
+        if !self.isReady {
+            return self.role == "standby" ? "it does not vote yet" : "it has not caught up with a leader"
+        }
+        return self.missingLinks == nil ? "it does not report its links" : nil
+    }
+
+    /// Whether at least one of the two reports the link, and neither misses it.
+    fileprivate func hasLink(to other: ControllerStatus) -> Bool {
+        (self.missingLinks ?? other.missingLinks) != nil && self.missingLinks?[other.id ?? 0] == nil
+            && other.missingLinks?[self.id ?? 0] == nil
+    }
+}
