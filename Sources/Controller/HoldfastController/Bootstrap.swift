@@ -31,19 +31,58 @@ package struct Bootstrap: Sendable {
         self.tokensAbove = tokensAbove
     }
 
-    /// Whether an earlier call of `write` has created a cluster with these addresses.
-    package var isWritten: Bool {
-        guard self.backup == nil,
-            let file = try? JSONDecoder().decode(
-                ClientConfiguration.self,
-                from: Data(contentsOf: URL(filePath: self.clientFile))
-            )
-        else { return false }
-        return file.controllers == self.controllers.map(\.address)
+    /// The options with which a cluster was created. The directories of its controllers can be on other hosts by now.
+    private struct Record: Codable {
+        var controllers: [ClusterController]
+        var faultInjection: Bool
+        var tokensAbove: UInt64
     }
 
+    /// Returns whether an earlier call of `write` has created this cluster. Throws if that call had other options.
+    package func isWritten() throws -> Bool {
+        guard self.backup == nil, FileManager.default.fileExists(atPath: self.clientFile), let old = self.readRecord()
+        else {
+            return false
+        }
+        func options(_ controllers: [ClusterController]) -> String {
+            controllers.sorted { $0.id < $1.id }.map {
+                "--controller \($0.id)=\($0.address)\($0.peerAddress.map { ",\($0)" } ?? "")"
+            }.joined(separator: " ")
+        }
+        let difference: String
+        if options(old.controllers) != options(self.controllers) {
+            difference =
+                "with \(options(old.controllers)): repeat these options, and change its controllers with 'holdfast cluster'"
+        } else if old.faultInjection != self.faultInjection {
+            difference =
+                "\(old.faultInjection ? "with" : "without") --fault-injection: to change that, edit each holdfastd.json"
+        } else if old.tokensAbove < self.tokensAbove {
+            difference = "with --tokens-above \(old.tokensAbove): for larger tokens, restore a backup with this option"
+        } else {
+            return true
+        }
+        throw ConfigurationError("\(self.directory) already contains a cluster that was created \(difference)")
+    }
+
+    private func readRecord() -> Record? {
+        if let data = FileManager.default.contents(atPath: self.recordFile) {
+            return try? JSONDecoder().decode(Record.self, from: data)
+        }
+        // Release 0.5 has not written a record, so use the files of a controller.
+        for path in self.controllers.map({ "\(self.directory)/\($0.id)" }) {
+            guard let cluster = try? IdentityFiles(directory: "\(path)/data/identity").readDescription(),
+                let settings = try? ControllerConfiguration.load(path: "\(path)/holdfastd.json")
+            else { continue }
+            return Record(
+                controllers: cluster.controllers,
+                faultInjection: settings.value.faultInjection,
+                tokensAbove: 0
+            )
+        }
+        return nil
+    }
     /// Writes `ID/holdfastd.json` and `ID/data/` for each controller, where `ID` is the controller's id. Also writes
-    /// `authority/` and `client.json`. Throws if the directory already contains a cluster.
+    /// `authority/`, `bootstrap.json` and `client.json`. Throws if the directory already contains a cluster.
     package func write() throws {
         guard !FileManager.default.fileExists(atPath: self.clientFile) else {
             throw ConfigurationError(
@@ -66,6 +105,12 @@ package struct Bootstrap: Sendable {
         try self.makeDirectory(self.authorityDirectory)
         try writePrivate(cluster.authority.certificate, to: "\(self.authorityDirectory)/ca.pem")
         try writePrivate(cluster.authority.privateKey, to: "\(self.authorityDirectory)/ca.key")
+        let record = Record(
+            controllers: self.controllers,
+            faultInjection: self.faultInjection,
+            tokensAbove: lastToken.rawValue
+        )
+        try writePrivate(String(decoding: JSONEncoder().encode(record), as: UTF8.self), to: self.recordFile)
         // Write the client configuration last, because its existence means that the cluster is complete.
         let client = ClientConfiguration(
             controllers: self.controllers.map(\.address),
@@ -108,6 +153,7 @@ package struct Bootstrap: Sendable {
     /// this path.
     package var clientFile: String { "\(self.directory)/client.json" }
 
+    private var recordFile: String { "\(self.directory)/bootstrap.json" }
     private var authorityDirectory: String { "\(self.directory)/authority" }
 
     private func writeController(

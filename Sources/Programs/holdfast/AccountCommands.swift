@@ -39,12 +39,15 @@ struct NewTokenOptions: ParsableArguments {
     func call(_ method: String, _ parameters: JSONObject = [:]) async throws -> Int32 {
         let own = try ClientConfiguration.loadFromEnvironment()
         let saved = self.save.flatMap { try? ClientConfiguration.load(path: $0) }
-        if let path = self.save, FileManager.default.fileExists(atPath: path) {
+        if let path = self.save, FileManager.default.fileExists(atPath: path), !Self.isEmptyAndPrivate(path) {
             guard let account = saved?.account, self.isName(of: account) else {
-                throw CommandError("\(path) exists and does not belong to this account: choose another file")
+                throw CommandError(
+                    "\(path) exists, and belongs to another account or is readable by everyone: choose another file"
+                )
             }
         }
         try self.save.map(checkWritable)
+        let keptModel = try await self.keptModel(of: saved, declaration: parameters, as: own)
         var new = own
         new.token =
             try self.tokenFile.map(Self.readToken)
@@ -80,6 +83,7 @@ struct NewTokenOptions: ParsableArguments {
             )
             return ExitStatus.unknown
         }
+        new.model = keptModel ?? answer.models?.first?.uuid ?? own.model
         try self.report(
             answer,
             new,
@@ -101,14 +105,18 @@ struct NewTokenOptions: ParsableArguments {
         let name = answer.account
         var new = configuration
         new.account = String(name.prefix { $0 != ":" })
-        new.model = answer.models?.first?.uuid ?? new.model
-        // Running clients cannot change their model, and may reach the cluster through another address than this command.
         if let saved, isRotation || saved.token == new.token {
-            (new.model, new.controllers, new.caCertificate) = (saved.model, saved.controllers, saved.caCertificate)
-        } else if let saved, !new.account.hasPrefix("user-"), saved.model != new.model {
-            throw CommandError(
-                "\(name) was added, but the file belongs to an agent of another model: use 'account rotate' with a new file"
-            )
+            // The file's client may reach the cluster through other addresses than this command, such as that of a load balancer.
+            let bothTrustCluster = saved.trustsOnlyCluster && new.trustsOnlyCluster
+            if isRotation || !bothTrustCluster { new.caCertificate = saved.caCertificate }
+            if isRotation {
+                new.controllers = saved.controllers
+            } else if Set(saved.controllers).isDisjoint(with: new.controllers) {
+                new.controllers = saved.controllers
+                Terminal.printError(
+                    "the file keeps its own \"controllers\": \(saved.controllers.joined(separator: ", "))"
+                )
+            }
         }
         // A call with a new token has changed the account, even if the client has repeated it after a lost response.
         let hasNewToken = self.tokenFile == nil && !new.token.isEmpty && new.token != saved?.token
@@ -133,6 +141,32 @@ struct NewTokenOptions: ParsableArguments {
         )
     }
 
+    /// Returns the model in an existing file, unless that model no longer exists. Throws if the declaration has another default model,
+    /// because the clients of this file would then claim other leases than they hold.
+    private func keptModel(of saved: ClientConfiguration?, declaration: JSONObject, as own: ClientConfiguration)
+        async throws -> String?
+    {
+        guard let saved, !saved.model.isEmpty else { return saved?.model }
+        let models = try await callAccounts("List", [:], as: own, facade: "Model")["models"]?.array ?? []
+        func name(of model: JSONValue) -> String? {
+            models.first { $0["name"] == model || $0["uuid"] == model }?["name"]?.string
+        }
+        guard let old = name(of: .string(saved.model)) else { return nil }
+        if let role = declaration["role"], role != "admin",
+            let new = name(of: declaration["models"]?.array?.first ?? "controller"), new != old
+        {
+            throw CommandError(
+                "\(self.save ?? "") has the default model \(old), not \(new): change --model, or delete the file"
+            )
+        }
+        return saved.model
+    }
+
+    private static func isEmptyAndPrivate(_ path: String) -> Bool {
+        var status = stat()
+        return stat(path, &status) == 0 && status.st_size == 0 && status.st_mode & 0o037 == 0
+    }
+
     private static func readToken(_ path: String) throws -> String {
         guard let file = fopen(path, "re") else { throw CommandError("cannot read \(path)", errno: errno) }
         defer { fclose(file) }
@@ -148,12 +182,17 @@ struct NewTokenOptions: ParsableArguments {
     }
 }
 
-private func callAccounts(_ method: String, _ parameters: JSONObject, as configuration: ClientConfiguration)
+private func callAccounts(
+    _ method: String,
+    _ parameters: JSONObject,
+    as configuration: ClientConfiguration,
+    facade: String = "Account"
+)
     async throws -> JSONValue
 {
     await HostResolver.shared.waitForAny(of: configuration.controllers)
     return try await LeaseClient(configuration).call(
-        facade: "Account",
+        facade: facade,
         version: 1,
         method: method,
         params: .object(parameters),

@@ -76,7 +76,19 @@ struct RevokeModel: ClusterCommand {
     var account: String
 
     func execute() async throws -> Int32 {
-        try await self.options.call("Revoke", ["name": self.account], state: "is not granted to \(self.account)")
+        do {
+            return try await self.options.call(
+                "Revoke",
+                ["name": self.account],
+                state: "is not granted to \(self.account)"
+            )
+        } catch let error as LeaseClientError where ["not found", "model not found"].contains(error.protocolCode) {
+            try self.options.output.print(
+                ["account": .string(self.account), "changed": false],
+                text: "unchanged: \(error.message)"
+            )
+            return ExitStatus.success
+        }
     }
 }
 

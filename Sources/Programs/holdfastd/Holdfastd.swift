@@ -218,7 +218,7 @@ struct NewClusterOptions: ParsableArguments {
         )
         bootstrap.backup = backup
         do {
-            if bootstrap.isWritten {
+            if try bootstrap.isWritten() {
                 Terminal.printError("unchanged: \(self.directory) already contains this cluster")
             } else {
                 try bootstrap.write()

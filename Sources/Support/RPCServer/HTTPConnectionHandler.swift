@@ -163,6 +163,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         // This call throws if the connection has no TLS handler.
         let certificate = try? context.pipeline.syncOperations.nioSSL_peerCertificate()
         var request = HTTPRequest(path: String(head.uri.prefix { $0 != "?" }), peerCertificate: certificate)
+        request.hasQuery = head.uri.dropLast().contains("?")
         (request.method, request.headers, request.body) = (head.method, head.headers, body)
         // The HTTP decoder stops after a request for an upgrade. So the connection cannot be used for another request.
         let isReusable = head.isKeepAlive && !head.headers.contains(name: "upgrade")

@@ -6,6 +6,8 @@ package struct HTTPRequest: Sendable {
     package var method = HTTPMethod.GET
     /// The path of the requested URL, without the query.
     package var path: String
+    /// Whether the URL has parameters after its path.
+    package var hasQuery = false
     package var headers = HTTPHeaders()
     package var body = ByteBuffer()
     /// The client's certificate, which TLS has already verified. `nil` if the client has none.

@@ -52,7 +52,9 @@ extension Facade {
                     }
                     let remedy: String? =
                         if old.role != role {
-                            "with another role: remove it first"
+                            "with another role (\(old.role.rawValue)): remove it first"
+                        } else if old.models.first != models[0].number {
+                            "with another default model (\(accounts.model(nil, of: old)?.name ?? "removed")): remove it first"
                         } else if !models.allSatisfy(accounts.models(of: old).contains) {
                             "with other models: use 'holdfast model grant'"
                         } else if hash ?? old.tokenHash != old.tokenHash {
@@ -213,7 +215,10 @@ extension Fields {
         let tags = [false, true].compactMap { try? self.accountName(short, isAgent: $0) }
         let found = tags.compactMap { accounts.byName[$0 + model] }
         if found.isEmpty, model.isEmpty, let agent = accounts.byName.values.first(where: { tags.contains($0.tag) }) {
-            throw .notValid("name the agent's model, as in \(agent.name)")
+            throw RPCFailure(
+                code: "not found",
+                message: "there is no account \(name) in the first model: for another one, write \(agent.name)"
+            )
         }
         guard found.count < 2 else { throw .notValid("use the full name: \(found[0].name) or \(found[1].name)") }
         guard let account = found.first else {

@@ -24,6 +24,11 @@ struct HTTPCall: Sendable {
         guard !http.headers.contains(name: "origin") else {
             throw .permissionDenied("requests from web pages are not accepted")
         }
+        guard !http.hasQuery || http.path == "/status" else {
+            throw .notValid(
+                "this path has no query parameters: send all fields as a JSON object in the body of a POST request"
+            )
+        }
         let body: JSONValue
         do { body = http.method == .GET ? [:] : try JSONValue.parse(http.body) } catch {
             throw .notValid(error.description)

@@ -38,6 +38,15 @@ extension LeaseState {
         self.accounts.version += 1
     }
 
+    /// Raises the tokens of a new cluster to the microseconds since 1970, because its files may have started a cluster before.
+    ///
+    /// - Parameter date: the leader's wall clock, in milliseconds since 1970.
+    mutating func startTokens(at date: UInt64) {
+        guard self.rules?.isFromUpgrade == false else { return }
+        // Half of all tokens remain even if the clock is far ahead.
+        self.lastToken = max(self.lastToken, FencingToken(min(date, FencingToken.largest / 2_000) * 1_000))
+    }
+
     /// Returns the id under which the result of an operation is stored.
     @inline(__always)
     func storedID(_ id: OperationID, mask: UInt64) -> OperationID {

@@ -26,6 +26,7 @@ extension LeaseState {
         var results: [OperationResult] = []
         if answering { results.reserveCapacity(all.count) }
         self.newlyRevoking = []
+        if self.globalTime == .zero { self.startTokens(at: batch.date) }
         var events = self.advance(to: batch.clock, limit: batch.expiryLimit)
         if !all.isEmpty { self.durationPercent = batch.durationPercent }
         var lookups: [LeaseLookup] = []
