@@ -160,6 +160,11 @@ extension ClientConfiguration {
         do {
             var tls = TLSConfiguration.makeClientConfiguration()
             tls.minimumTLSVersion = .tlsv12
+            // BoringSSL's default list lacks P-521 and Ed25519.
+            tls.verifySignatureAlgorithms = [
+                .ecdsaSecp256R1Sha256, .ecdsaSecp384R1Sha384, .ecdsaSecp521R1Sha512, .ed25519, .rsaPssRsaeSha256,
+                .rsaPssRsaeSha384, .rsaPssRsaeSha512, .rsaPkcs1Sha256, .rsaPkcs1Sha384, .rsaPkcs1Sha512,
+            ]
             if self.caCertificate != "system" { tls.trustRoots = .certificates(try self.authorities()) }
             return try NIOSSLContext(configuration: tls)
         } catch {

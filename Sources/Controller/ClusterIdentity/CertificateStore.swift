@@ -38,12 +38,17 @@ package final class CertificateStore: Sendable {
     /// Uses the operator's certificate, and adds missing names to the controller's own. Returns whether the former has changed.
     package func apply(_ settings: TLSSettings, now: Date) throws(IdentityError) -> Bool {
         self.names.withLock { $0 = settings.names }
+        // A problem with one of the two certificates must not affect the other.
+        let isReplaced = Result { () throws(IdentityError) in try self.useExternal(settings.read(), now: now) }
         if !settings.names.isEmpty, let own = try? Certificate(pem: self.current.controller.certificate),
             !settings.names.allSatisfy(own.isValid)
         {
             try self.replaceKey(now: now)
         }
-        let pem = try settings.read()
+        return try isReplaced.get()
+    }
+
+    private func useExternal(_ pem: CertificateAndKey?, now: Date) throws(IdentityError) -> Bool {
         guard pem != self.current.external.withLock({ $0?.pem }) else { return false }
         let new = try pem.map { pem throws(IdentityError) in try ExternalCertificate(pem, now: now) }
         self.current.external.withLock { $0 = new }

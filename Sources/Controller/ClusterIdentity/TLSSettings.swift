@@ -11,11 +11,18 @@ package struct TLSSettings: Sendable, Hashable {
 
     package init() {}
 
-    /// Throws an error if the files cannot be used.
-    package func check() throws(IdentityError) {
+    /// Throws an error if the controller with this identity cannot apply the settings. Changes no files.
+    package func check(for identity: IdentityFiles) throws(IdentityError) {
         if let pem = try self.read() { _ = try ExternalCertificate(pem, now: Date()) }
+        guard let own = try? Certificate(pem: identity.read(identity.certificate)),
+            let name = self.names.first(where: { !own.isValid(for: $0) }),
+            (try? identity.signer(of: identity.readDescription())) == nil
+        else { return }
+        throw IdentityError(
+            .missing,
+            "cannot add \(name) to the certificate without \(identity.authorityKey): restore that file, or remove the name from \"tls-names\""
+        )
     }
-
     func read() throws(IdentityError) -> CertificateAndKey? {
         guard let certificate = self.certificate, let key = self.key else { return nil }
         let files = IdentityFiles(directory: "")
@@ -37,12 +44,24 @@ struct ExternalCertificate: Sendable {
     private(set) var tls = NIOSSLContextConfigurationOverride()
 
     init(_ pem: CertificateAndKey, now: Date) throws(IdentityError) {
-        guard let leaf = try? Certificate.all(in: pem.certificate).first,
+        guard let all = try? Certificate.all(in: pem.certificate), let leaf = all.first,
             let chain = try? NIOSSLCertificate.fromPEMBytes(Array(pem.certificate.utf8))
         else {
             throw IdentityError(
                 .malformed,
                 "\"tls-certificate\" is not valid: use a file with complete PEM certificates"
+            )
+        }
+        guard all.allSatisfy(\.hasSupportedKey) else {
+            throw IdentityError(
+                .malformed,
+                "\"tls-certificate\" has an unsupported key: use RSA with 2048 to 8192 bits, Ed25519, or the named curve P-256, P-384 or P-521"
+            )
+        }
+        guard leaf.isForServers else {
+            throw IdentityError(
+                .malformed,
+                "\"tls-certificate\" is not for servers: use one that allows serverAuth and digitalSignature"
             )
         }
         guard (try? leaf.belongs(to: PrivateKey(pem: pem.privateKey))) == true,

@@ -129,6 +129,28 @@ final class Certificate {
         return X509_check_private_key(self.pointer, key.pointer) == 1
     }
 
+    /// Whether the TLS libraries of controllers and clients support the certificate's key.
+    var hasSupportedKey: Bool {
+        defer { ERR_clear_error() }
+        guard let key = X509_get0_pubkey(self.pointer) else { return false }
+        switch EVP_PKEY_get_base_id(key) {
+        case EVP_PKEY_RSA: return (2_048...8_192).contains(EVP_PKEY_get_bits(key))
+        case EVP_PKEY_ED25519: return true
+        case EVP_PKEY_EC:
+            var (curve, isExplicit) = ([CChar](repeating: 0, count: 64), Int32(0))
+            EVP_PKEY_get_group_name(key, &curve, curve.count, nil)
+            EVP_PKEY_get_int_param(key, "decoded-from-explicit", &isExplicit)
+            return isExplicit == 0 && [NID_X9_62_prime256v1, NID_secp384r1, NID_secp521r1].contains(OBJ_sn2nid(curve))
+        default: return false
+        }
+    }
+
+    /// Whether the extensions allow a TLS server to sign with the key.
+    var isForServers: Bool {
+        X509_check_purpose(self.pointer, X509_PURPOSE_SSL_SERVER, 0) == 1
+            && X509_get_key_usage(self.pointer) & UInt32(KU_DIGITAL_SIGNATURE) != 0
+    }
+
     var notBefore: Date { Self.date(X509_get0_notBefore(self.pointer)) }
     var notAfter: Date { Self.date(X509_get0_notAfter(self.pointer)) }
 

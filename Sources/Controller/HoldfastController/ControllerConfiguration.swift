@@ -93,6 +93,10 @@ package struct ControllerConfiguration: AgentSettings {
         return tls
     }
 
+    package func checkTLS() throws {
+        try self.tls.check(for: IdentityFiles(directory: "\(self.dataDirectory)/identity"))
+    }
+
     package var apiLimits: APILimits {
         var limits = self.limits.values
         (limits.loginBurst, limits.loginIntervalMilliseconds) = (

@@ -65,6 +65,7 @@ package enum UpgradeClient {
                             NIOSSLClientHandler(context: tls, serverHostname: serverName), codec.encoder, codec.decoder,
                             UpgradeClientHandler(
                                 address: address,
+                                requiredName: serverName == host ? host : nil,
                                 request: head,
                                 webSocket: webSocket,
                                 deadline: deadline,
@@ -99,6 +100,8 @@ final class UpgradeClientHandler: ChannelInboundHandler, RemovableChannelHandler
     }
 
     private let address: String
+    /// The DNS name that the certificate must contain, even if it contains the IP address.
+    private let requiredName: String?
     private let request: HTTPRequestHead
     private let webSocket: NIOWebSocketClientUpgrader?
     private let deadline: NIODeadline
@@ -110,6 +113,7 @@ final class UpgradeClientHandler: ChannelInboundHandler, RemovableChannelHandler
 
     init(
         address: String,
+        requiredName: String? = nil,
         request: HTTPRequestHead,
         webSocket: NIOWebSocketClientUpgrader?,
         deadline: NIODeadline,
@@ -118,6 +122,7 @@ final class UpgradeClientHandler: ChannelInboundHandler, RemovableChannelHandler
         promise: EventLoopPromise<any Channel>
     ) {
         self.address = address
+        self.requiredName = requiredName
         self.request = request
         self.webSocket = webSocket
         self.deadline = deadline
@@ -161,6 +166,11 @@ final class UpgradeClientHandler: ChannelInboundHandler, RemovableChannelHandler
     }
 
     private func received(_ head: HTTPResponseHead, context: ChannelHandlerContext) {
+        if let name = self.requiredName {
+            do { try context.pipeline.syncOperations.nioSSL_peerCertificate()?.requireDNSName(name) } catch {
+                return self.errorCaught(context: context, error: error)
+            }
+        }
         guard head.status == .switchingProtocols else {
             self.state = .refused(head, ByteBuffer())
             return
