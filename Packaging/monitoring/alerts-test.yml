@@ -198,3 +198,37 @@ tests:
       - expr: count by (job) (ALERTS{alertname="HoldfastStateLarge",alertstate="firing"})
         eval_time: 30m
         exp_samples: *bad
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_api_peer_connected{job="holdfast-bad"}', values: '0x60'}
+      - {series: 'holdfast_api_peer_connected{job="holdfast-good"}', values: '0x60'}
+      - {series: 'up{job="holdfast-bad"}', values: '1x60'}
+      - {series: 'up{job="holdfast-good"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HoldfastLinkBroken",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: *bad
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_monitored_held{job="holdfast-bad"}', values: '0x60'}
+      - {series: 'holdfast_monitored_held{job="holdfast-good"}', values: '0x60'}
+      - {series: 'holdfast_monitored_needs_holder{job="holdfast-bad"}', values: '1x60'}
+      - {series: 'holdfast_monitored_needs_holder{job="holdfast-good"}', values: '0x60'}
+      - {series: 'holdfast_raft_has_leader{job="holdfast-bad"}', values: '1x60'}
+      - {series: 'holdfast_raft_has_leader{job="holdfast-good"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HoldfastLeaseWithoutHolder",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: *bad
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_monitored_tenure_seconds{job="holdfast-bad"}', values: '61x60'}
+      - {series: 'holdfast_monitored_tenure_seconds{job="holdfast-good"}', values: '60x60'}
+      - {series: 'holdfast_monitored_longest_tenure_seconds{job="holdfast-bad"}', values: '60x60'}
+      - {series: 'holdfast_monitored_longest_tenure_seconds{job="holdfast-good"}', values: '60x60'}
+      - {series: 'holdfast_raft_has_leader{job="holdfast-bad"}', values: '1x60'}
+      - {series: 'holdfast_raft_has_leader{job="holdfast-good"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HoldfastLeaseHeldTooLong",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: *bad

@@ -102,3 +102,17 @@ groups:
         expr: increase(holdfast_raft_guard_trips_total{guard!~"late_votes|pre_vote_term|sole_voter_term|change_.*|settle_previous|standby_votes"}[10m]) > 0
         labels: {severity: info}
         annotations: {summary: "A workaround for a bug in the Raft library was applied."}
+      - alert: HoldfastLinkBroken
+        expr: holdfast_api_peer_connected == 0 unless on (job) up == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "The controller has no link to controller {{ $labels.peer }} at {{ $labels.address }}."}
+      - alert: HoldfastLeaseWithoutHolder
+        expr: max by (job, model, namespace, lease) (holdfast_monitored_held < holdfast_monitored_needs_holder and on (job, instance) holdfast_raft_has_leader == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The lease {{ $labels.lease }} in the model {{ $labels.model }} has no holder."}
+      - alert: HoldfastLeaseHeldTooLong
+        expr: max by (job, model, namespace, lease) (holdfast_monitored_tenure_seconds > holdfast_monitored_longest_tenure_seconds and on (job, instance) holdfast_raft_has_leader == 1)
+        labels: {severity: warning}
+        annotations: {summary: "The lease {{ $labels.lease }} in the model {{ $labels.model }} has had the same holder for too long."}

@@ -26,6 +26,8 @@ package struct APIServerOptions: Sendable {
     /// The address for metrics, if they have their own port.
     package var metricsListen: HostAndPort?
     package var hasPublicMetrics = false
+    /// Returns the current value of the setting `monitored-leases`.
+    package var monitoredLeases: @Sendable () -> [MonitoredLease] = { [] }
     /// The file in which the server saves the accounts.
     package var accountsFile: String?
     /// How long calls may take to finish when the server stops. After this time, their connections are closed.

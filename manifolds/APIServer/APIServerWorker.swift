@@ -1,5 +1,6 @@
 import ClusterIdentity
 package import DependencyEngine
+import FoundationEssentials
 package import HoldfastResources
 import Leases
 import Logging
@@ -113,7 +114,8 @@ package struct APIServerWorker: Worker {
         self.output = ListeningAPIServer(
             address: self.server.localAddress.hostAndPort,
             peerAcceptor: peerAcceptor,
-            services: services
+            services: services,
+            monitor: LeaseMonitor(settings: options.monitoredLeases)
         )
     }
 
@@ -244,11 +246,13 @@ struct ListeningAPIServer: APIServer {
     /// `APIRouter` reads the function from the same box.
     let peerAcceptor: Locked<PeerAcceptor?>
     let services: APIServices
+    let monitor: LeaseMonitor
 
     var statistics: APIStatistics {
         var statistics = self.services.meter.statistics
         statistics.auditEvents = self.services.audit.totals
         statistics.links = self.services.overview?.current?.linkStatuses ?? []
+        statistics.monitoredLeases = self.monitor.statuses(self.services, now: Date())
         return statistics
     }
 

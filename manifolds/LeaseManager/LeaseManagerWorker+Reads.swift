@@ -15,6 +15,7 @@ extension LeaseManagerWorker {
                 }
                 var record = LeaseRecord(key, lease)
                 record.candidates = state.candidateCount(key)
+                if keys.count <= 64 { record.firstCandidates = state.firstCandidates(key, limit: 10) }
                 return record
             }
         }

@@ -61,6 +61,31 @@ enum APIMetrics {
             build.family("audit_events", .counter, "Audit events, including those that were omitted from the log.") {
                 $0.auditEvents.sorted { $0.key < $1.key }.map { MetricSample(["event": $0.key], count: $0.value) }
             },
+        ] + self.families(of: statistics?.monitoredLeases)
+    }
+
+    private static func families(of leases: [MonitoredLease.Status]?) -> [MetricFamily] {
+        func gauge(_ name: String, _ help: String, _ value: (MonitoredLease.Status) -> Double?) -> MetricFamily {
+            FamilyBuilder(prefix: "holdfast_monitored_", statistics: leases).family(name, .gauge, help) {
+                $0.compactMap { status in
+                    let setting = status.setting
+                    return value(status).map {
+                        MetricSample(
+                            ["model": setting.model, "namespace": setting.namespace, "lease": setting.lease],
+                            real: $0
+                        )
+                    }
+                }
+            }
+        }
+        return [
+            gauge("held", "1 if the lease has a holder.") { $0.tenureSeconds == nil ? 0 : 1 },
+            gauge("needs_holder", "1 if the lease should always have a holder.") { $0.setting.needsHolder ? 1 : 0 },
+            gauge("candidates", "Clients that wait for the lease.") { Double($0.candidates) },
+            gauge("tenure_seconds", "How long the holder has had the lease.") { $0.tenureSeconds },
+            gauge("longest_tenure_seconds", "How long a holder should have the lease at most.") {
+                $0.setting.longestTenure?.inSeconds
+            },
         ]
     }
 }

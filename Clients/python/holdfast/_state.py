@@ -1,6 +1,7 @@
 import asyncio
 import logging
 import os
+import time
 from concurrent.futures import Future
 from typing import Any
 
@@ -61,17 +62,18 @@ class ClientState:
         assert task
         self._reads.add(task)
         problem, backoff = "no controller has answered", 0.05
+        outage = _Outage(key["lease"])
         try:
             async with asyncio.timeout(timeout):
                 while not self._is_closed:
                     connection = None
                     try:
                         connection = await self.controllers.connection()
-                        return await _next_status(connection, key, previous)
+                        return await _next_status(connection, key, previous, outage)
                     except (UnavailableError, LoginError) as error:
                         if isinstance(error, LoginError) and not previous:
                             raise
-                        log(logging.INFO, "cannot read the lease %s: %s", key["lease"], error)
+                        outage.failed(error)
                         requested = error.retry_after if isinstance(error, TryAgainError) else 0
                         if connection:
                             self.controllers.replace(connection, is_urgent=False)
@@ -87,9 +89,30 @@ class ClientState:
         raise ClosedError("the client was closed")
 
 
-async def _next_status(connection: Connection, key: JSON, previous: LeaseStatus | None) -> LeaseStatus:
+class _Outage:
+    """Logs a warning when the reads of a lease have failed for some seconds, and another when they succeed again."""
+
+    def __init__(self, lease: str) -> None:
+        self._lease, self._is_reported = lease, False
+        self._start: float | None = None
+
+    def failed(self, error: Exception) -> None:
+        log(logging.INFO, "cannot read the lease %s: %s", self._lease, error)
+        self._start = self._start or time.monotonic()
+        if not self._is_reported and time.monotonic() - self._start > WATCH_TIMEOUT:
+            self._is_reported = True
+            log(logging.WARNING, "disconnected, so the holder of %s may have changed: %s", self._lease, error)
+
+    def succeeded(self) -> None:
+        if self._is_reported:
+            log(logging.WARNING, "reconnected, and following %s again", self._lease)
+        self._start, self._is_reported = None, False
+
+
+async def _next_status(connection: Connection, key: JSON, previous: LeaseStatus | None, outage: _Outage) -> LeaseStatus:
     while True:
         response = await connection.call_for_item("Check", key, CHECK_TIMEOUT)
+        outage.succeeded()
         status = LeaseStatus(response.get("holder"), response.get("token"), response.get("value"))
         if status != previous:
             return status

@@ -121,7 +121,7 @@ public struct LeaseResult: Sendable, Hashable {
     /// Explains to users why the operation was not applied.
     package var explanation: String {
         switch self.reason {
-        case "not-held": "this holder does not have the lease, or has it with another instance or token"
+        case "not-held": "this holder does not have the lease: it is free, or has another holder, instance or token"
         case "revoking": "an operator or a candidate has requested the lease; finish your work and revoke it"
         case "try-again", "not-leader", "stopping": "no leader can be reached"
         case "expired", "deadline-exceeded": "the cluster did not answer in time"
@@ -152,6 +152,16 @@ public struct LeaseResult: Sendable, Hashable {
 
 /// The holder of a lease, and the remaining time.
 public struct LeaseStatus: Sendable, Hashable {
+    /// A client that waits for the lease.
+    public struct Candidate: Sendable, Hashable {
+        /// The name under which it would hold the lease.
+        public var holder: String
+        /// Its instance, if it has one. See `ClaimRequest.instance`.
+        public var instance: String?
+        /// Its priority, from 0 to 100.
+        public var priority: Int
+    }
+
     /// The lease.
     public var lease: Lease
     /// The holder, or `nil` if the lease is free.
@@ -170,6 +180,8 @@ public struct LeaseStatus: Sendable, Hashable {
     public var isPinned = false
     /// How many clients wait for the lease as candidates; see `ClaimRequest.priority`. Always 0 in lists.
     public var candidates = 0
+    /// The first ten candidates, in the order in which they would get the lease. Empty in lists, and in checks of more than 64 leases.
+    public var firstCandidates: [Candidate] = []
     /// The version of the session to which the lease belongs. 0 if there is none.
     var sessionVersion: Int64 = 0
     /// Whether the lease has the expected holder and token. If the request named neither a holder nor a token, this is
@@ -191,6 +203,13 @@ public struct LeaseStatus: Sendable, Hashable {
         self.isPinned = json["pinned"]?.bool ?? false
         self.sessionVersion = json["session-version"]?.int ?? 0
         self.candidates = json["candidates"]?.int.flatMap { Int(exactly: $0) } ?? 0
+        self.firstCandidates = (json["first-candidates"]?.array ?? []).map {
+            Candidate(
+                holder: $0["holder"]?.string ?? "",
+                instance: $0["instance"]?.string,
+                priority: Int($0["priority"]?.int ?? 0)
+            )
+        }
         self.matches = json["matches"]?.bool ?? false
     }
 }

@@ -26,6 +26,13 @@ public struct Contender: Sendable, Hashable {
     public var grace: Duration?
     /// A text that other clients can read during the tenure; see `ClaimRequest.value`.
     public var value: String?
+    package var instance = Instance.random
+
+    package enum Instance: Sendable, Hashable {
+        case random
+        /// For a tenure that several processes share.
+        case fixed(String?)
+    }
 
     /// Creates a contender. The values are checked when it claims a lease.
     public init(
@@ -50,7 +57,7 @@ public struct Contender: Sendable, Hashable {
         return terms
     }
 
-    /// Returns a claim with a new instance. So two programs with the same name never hold the lease at the same time.
+    /// Returns a claim, by default with a new instance. So two programs with the same name never hold the lease at the same time.
     func claim(of lease: Lease) throws(LeaseClientError) -> ClaimRequest {
         if let grace = self.grace, grace < .zero || grace > self.duration / 4 {
             throw LeaseClientError(.notValid, "the grace period must be at most a quarter of the lease's duration")
@@ -63,6 +70,7 @@ public struct Contender: Sendable, Hashable {
             priority: self.priority
         )
         (claim.requestsHandover, claim.value) = (self.requestsHandover, self.value)
+        if case .fixed(let instance) = self.instance { claim.instance = instance }
         return claim
     }
 }

@@ -40,6 +40,14 @@ public struct LeaseChanges: Sendable, Hashable {
     public var hasGap: Bool
 }
 
+/// Whether a watch can still learn of changes.
+public enum ClusterContact: Sendable, Hashable {
+    /// No controller can answer, so the last known holder may be wrong. The text describes the problem.
+    case lost(String)
+    /// The cluster answers again. The changes that have happened in the meantime follow.
+    case regained
+}
+
 /// Selects the changes that `LeaseClient.changes` and `LeaseClient.watch` return.
 public struct WatchQuery: Sendable, Hashable {
     /// A position before all changes. The first response to it reports a gap.
@@ -113,11 +121,15 @@ extension LeaseClient {
     }
 
     /// Calls `body` for all changes, in order, until `body` throws an error or the task is cancelled. If changes are
-    /// missing, `LeaseChanges.hasGap` is true.
+    /// missing, `LeaseChanges.hasGap` is true. `onContact` is called when an outage begins and ends.
     ///
     /// - Throws: the error of `body`, `LeaseClientError` for errors that another attempt cannot fix, or
     ///   `CancellationError`.
-    public func watch(_ query: WatchQuery = .init(), _ body: (LeaseChanges) async throws -> Void) async throws {
+    public func watch(
+        _ query: WatchQuery = .init(),
+        _ body: (LeaseChanges) async throws -> Void,
+        onContact: (ClusterContact) throws -> Void = { _ in }
+    ) async throws {
         var query = query
         self.watchCount.withLock { $0 += 1 }
         defer { self.watchCount.withLock { $0 -= 1 } }
@@ -127,8 +139,8 @@ extension LeaseClient {
             // Without a cursor, wait for changes for only 1 ms. The response contains a cursor, from which the next
             // call continues. So no changes between two calls are lost.
             let wait = query.after == nil ? .milliseconds(1) : Self.pollInterval * Double.random(in: 1...longest)
-            let answer = try await self.untilAvailable {
-                try await self.changes(query, wait: wait, timeout: .seconds(30))
+            let answer = try await self.untilAvailable(onContact: onContact) {
+                try await self.changes(query, wait: wait, timeout: Self.pollInterval)
             }
             query.after = answer.cursor
             if !answer.changes.isEmpty || answer.hasGap { try await body(answer) }
@@ -139,11 +151,16 @@ extension LeaseClient {
     ///
     /// `body` always receives the latest status, so it can miss a short tenure. Use `watch` to see every change. The method
     /// runs until `body` throws an error or the task is cancelled, and continues after an outage of the cluster.
+    /// `onContact` is called when an outage begins and ends.
     ///
     /// - Throws: the error of `body`, `LeaseClientError` for errors that another attempt cannot fix, or
     ///   `CancellationError`.
-    public func follow(_ lease: Lease, _ body: (LeaseStatus) async throws -> Void) async throws {
-        var status = try await self.untilAvailable { try await self.check(lease) }
+    public func follow(
+        _ lease: Lease,
+        _ body: (LeaseStatus) async throws -> Void,
+        onContact: (ClusterContact) throws -> Void = { _ in }
+    ) async throws {
+        var status = try await self.untilAvailable(onContact: onContact) { try await self.check(lease) }
         try await body(status)
         let query = WatchQuery(
             namespace: lease.namespace,
@@ -154,8 +171,29 @@ extension LeaseClient {
         try await self.watch(query) { answer in
             guard answer.hasGap || answer.changes.contains(where: { $0.lease.name == lease.name }) else { return }
             let previous = status.token
-            status = try await self.untilAvailable { try await self.check(lease) }
+            status = try await self.untilAvailable(onContact: onContact) { try await self.check(lease) }
             if status.token != previous { try await body(status) }
+        } onContact: {
+            try onContact($0)
+        }
+    }
+
+    /// Repeats `call` like `untilAvailable(_:)`, and reports outages.
+    package func untilAvailable<Value>(onContact: (ClusterContact) throws -> Void, _ call: () async throws -> Value)
+        async throws -> Value
+    {
+        try await self.untilAvailable {
+            do { return try await call() } catch let error as LeaseClientError
+                where error.isTransient && !error.isOverQuota
+            {
+                // One failed controller is not an outage. A check of any lease tries the others, and needs a leader.
+                do { _ = try await self.check("any") } catch let failure as LeaseClientError where failure.isTransient {
+                    try onContact(.lost(failure.message))
+                    _ = try await self.untilAvailable { try await self.check("any") }
+                    try onContact(.regained)
+                }
+                throw error
+            }
         }
     }
 

@@ -93,6 +93,7 @@ extension ControllerAgent {
         api.peerListen = configuration.peerListen
         api.metricsListen = configuration.metricsListen
         api.hasPublicMetrics = configuration.hasPublicMetrics
+        api.monitoredLeases = { settings.current.monitoredLeases }
         api.accountsFile = "\(configuration.dataDirectory)/accounts.json"
         api.socket = PassedDescriptor.all.first?.descriptor
         var raft = RaftOptions(

@@ -1,7 +1,7 @@
 package import APIServerManifold
 package import ClusterIdentity
 package import EngineAgent
-import HoldfastResources
+package import HoldfastResources
 import NIOCore
 import RPCServer
 import Utilities
@@ -29,6 +29,7 @@ package struct ControllerConfiguration: AgentSettings {
     var peerListen: HostAndPort?
     var metricsListen: HostAndPort?
     var hasPublicMetrics = false
+    var monitoredLeases: [MonitoredLease] = []
     private var tlsCertificate: PathSetting?
     private var tlsKey: PathSetting?
     private var tlsNames: [String] = []
@@ -51,6 +52,7 @@ package struct ControllerConfiguration: AgentSettings {
         case peerListen = "peer-listen"
         case metricsListen = "metrics-listen"
         case hasPublicMetrics = "metrics-public"
+        case monitoredLeases = "monitored-leases"
         case tlsCertificate = "tls-certificate"
         case tlsKey = "tls-key"
         case tlsNames = "tls-names"
@@ -66,7 +68,7 @@ package struct ControllerConfiguration: AgentSettings {
         case requiresPlugins = "require-plugins"
     }
 
-    package static let liveKeys = [CodingKeys.tlsCertificate, .tlsKey, .tlsNames].map(\.rawValue)
+    package static let liveKeys = [CodingKeys.tlsCertificate, .tlsKey, .tlsNames, .monitoredLeases].map(\.rawValue)
     package static let restartKeys = CodingKeys.allCases.filter { $0 != .leaseTransport }.map(\.rawValue).filter {
         !Self.liveKeys.contains($0)
     }
@@ -112,6 +114,12 @@ package struct ControllerConfiguration: AgentSettings {
         }
         try require(!self.data.path.isEmpty, #""data-directory" is missing: add it"#)
         try require(!self.listen.host.isEmpty, #""listen" is missing: add it"#)
+        let monitored = Set(self.monitoredLeases.map { [$0.lease, $0.namespace, $0.model] })
+        try require(
+            min(monitored.count, 100) == self.monitoredLeases.count
+                && monitored.joined().allSatisfy { (1...512).contains($0.utf8.count) },
+            #""monitored-leases" must list at most 100 different leases, as in [{"lease": "db"}]"#
+        )
         let addresses = [self.listen, self.peerListen, self.metricsListen].compactMap { $0 }.filter { $0.port != 0 }
         try require(
             Set(addresses).count == addresses.count,
@@ -153,6 +161,8 @@ package struct ControllerConfiguration: AgentSettings {
         text.wholeMatch(of: /[A-Za-z0-9][A-Za-z0-9.\-]{0,252}/) == nil ? Self.ipAddress(text) : text
     }
 }
+
+extension MonitoredLease: AgentSettings {}
 
 /// The section `limits`. Its defaults are those of the API server.
 private struct LimitSettings: Codable, Equatable {

@@ -12,6 +12,8 @@ package struct LeaseRecord: Sendable, Hashable {
     package var isRevoking = false
     /// How many clients wait for the lease as candidates. `LeaseService.list` does not count them.
     package var candidates: Int
+    /// The first ten candidates. Only a check of at most 64 leases lists them, so that responses stay small.
+    package var firstCandidates: [RankedCandidate] = []
 
     package init(key: LeaseKey, grant: Grant?, isPinned: Bool, candidates: Int = 0) {
         self.key = key

@@ -175,7 +175,13 @@ struct Claim: ClusterCommand {
     @OptionGroup var slots: SlotsOption
     @OptionGroup var retry: RetryOptions
 
+    @Option(help: "If the lease is held, wait up to this long for your turn. (default: do not wait)")
+    var timeout: DurationArgument?
+
     func validate() throws {
+        guard self.retry.text == nil || self.timeout == nil else {
+            throw ValidationError("use either --operation-id or --timeout")
+        }
         guard self.retry.text == nil || self.slots.slots == 1 else {
             throw ValidationError("with --operation-id, name the slot of the earlier attempt instead of --slots")
         }
@@ -193,14 +199,43 @@ struct Claim: ClusterCommand {
             operation: self.retry.operation
         )
         request.value = self.claim.value
-        var result = try await withClient { client in
+        return try await withClient { client in
             request.holder = client.configuration.resolving(holder: request.holder)
-            if self.slots.slots != 1 { return try await client.claim(request, slots: self.slots.slots) }
-            return try await client.claim(request, timeout: LeaseClient.defaultTimeout)
+            let result = try await self.attempt(request, client)
+            guard result.outcome == .held, let timeout = self.timeout else {
+                return try self.options.print(result, done: "granted to")
+            }
+            let held = try await self.waitForTurn(request, timeout: timeout.duration, client)
+            // After a grant, this claim restarts the duration. After a time-out, it finds the current holder.
+            request.operation = OperationID()
+            let status = try await self.options.print(self.attempt(request, client), done: "granted to")
+            // Exit without closing the client, which would release the lease.
+            if status == ExitStatus.success { withExtendedLifetime(held) { Self.exit() } }
+            return status
         }
+    }
+
+    private func attempt(_ request: ClaimRequest, _ client: LeaseClient) async throws -> LeaseResult {
+        var result =
+            self.slots.slots == 1
+            ? try await client.claim(request, timeout: LeaseClient.defaultTimeout)
+            : try await client.claim(request, slots: self.slots.slots)
         // The user needs the name to repeat the claim.
         if result.outcome == .unknown { result.holder = request.holder }
-        return try self.options.print(result, done: "granted to")
+        return result
+    }
+
+    /// Waits as a candidate. Returns `nil` if another holder still has the lease after the time-out.
+    private func waitForTurn(_ request: ClaimRequest, timeout: Duration, _ client: LeaseClient) async throws
+        -> HeldLease?
+    {
+        var contender = Contender(holder: request.holder, for: self.holding.duration.duration, value: request.value)
+        contender.instance = .fixed(request.instance)
+        do {
+            return try await client.hold(request.lease, slots: self.slots.slots, as: contender, waiting: timeout) {
+                Terminal.printError("waiting for \(request.lease): \($0)")
+            }
+        } catch let error as LeaseClientError where error.code == .leaseHeld { return nil }
     }
 }
 
@@ -249,7 +284,7 @@ struct Revoke: ClusterCommand {
 
     @Option(
         help: """
-            The current holder. Operators can omit it to revoke the lease of any holder. The lease then becomes free when the \
+            The current holder. Operators can omit it, or only its --instance. The lease then becomes free when the \
             time that was granted to its holder has passed.
             """
     )
@@ -271,15 +306,30 @@ struct Revoke: ClusterCommand {
 
     func execute() async throws -> Int32 {
         let result = try await withClient { client in
-            try await client.revoke(
+            let result = try await client.revoke(
                 self.slots.lease(self.options.lease, holder: self.holder, instance: self.instance, client),
                 holder: self.holder,
                 instance: self.instance,
                 token: self.token,
                 force: self.force
             )
+            return result.reason == "not-held" ? try await self.revokeByName(client) ?? result : result
         }
         return try self.options.print(result, done: "revoked")
+    }
+
+    /// Revokes the lease as an operator, if its holder has the given name and any instance. Returns `nil` for other accounts.
+    private func revokeByName(_ client: LeaseClient) async throws -> LeaseResult? {
+        guard self.holder != nil, self.instance == nil else { return nil }
+        let requests = try self.options.lease.slots(self.slots.slots).map {
+            CheckRequest($0, holder: self.holder, token: self.token)
+        }
+        guard let status = try await client.check(requests).first(where: { $0.matches && $0.instance != nil }) else {
+            return nil
+        }
+        do {
+            return try await client.revoke(status.lease, token: status.token, force: self.force)
+        } catch let error as LeaseClientError where error.message.contains("permission denied") { return nil }
     }
 }
 
@@ -332,6 +382,16 @@ extension LeaseStatus {
             "holder": .text(self.holder), "instance": .text(self.instance), "token": .number(self.token),
             "expires-in-ms": .milliseconds(self.expiresIn), "pinned": .bool(self.isPinned),
             "candidates": .int(Int64(self.candidates)),
+            "first-candidates": self.firstCandidates.isEmpty
+                ? nil
+                : .array(
+                    self.firstCandidates.map {
+                        .members([
+                            "holder": .string($0.holder), "instance": .text($0.instance),
+                            "priority": .int(Int64($0.priority)),
+                        ])
+                    }
+                ),
             "matches": .bool(self.matches), "value": .text(self.value), "cursor": .text(self.cursor),
         ])
     }
@@ -342,7 +402,7 @@ extension LeaseStatus {
 struct Check: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "check",
-        abstract: "Show the holder of a lease.",
+        abstract: "Show the holder of a lease, and the first ten candidates in order.",
         discussion: "Exit status with --holder, --instance or --token: 0 if the lease has all of them, 3 otherwise."
     )
 
@@ -376,6 +436,11 @@ struct Check: ClusterCommand {
             if !status.remaining.isEmpty { text += ", \(status.remaining)\(status.isPinned ? "" : " left")" }
             if status.candidates > 0 { text += ", \(status.candidates) waiting" }
             if let value = status.value { text += ", value \(value)" }
+            for (index, candidate) in status.firstCandidates.enumerated() {
+                text +=
+                    "\n  \(index + 1). \(candidate.holder)"
+                    + (candidate.priority > 0 ? ", priority \(candidate.priority)" : "")
+            }
         }
         try self.options.output.print(status.json, text: text)
         let hasExpectation = self.holder != nil || self.instance != nil || self.token != nil

@@ -14,7 +14,8 @@ struct Watch: ClusterCommand {
 
             With --format json, each line is an object with the members kind, lease, namespace, holder, token, value and cursor. \
             The kinds held and free describe the current state. The kinds claimed, expired and revoked are changes. The kind gap \
-            means that changes are missing: discard what you know, because the current state follows.
+            means that changes are missing: discard what you know, because the current state follows. After the kind disconnected, \
+            the last holders may be wrong. After reconnected, the missed changes follow.
             """
     )
 
@@ -57,7 +58,9 @@ struct Watch: ClusterCommand {
             var printed: [Lease: UInt64] = [:]
             if query.after == nil { (query.after, printed) = try await self.printState(self.state(client)) }
             while true {
-                let answer = try await client.untilAvailable { try await client.changes(query, timeout: .seconds(5)) }
+                let answer = try await client.untilAvailable(onContact: { try self.print($0, cursor: query.after) }) {
+                    try await client.changes(query, timeout: .seconds(5))
+                }
                 query.after = answer.cursor
                 if answer.hasGap {
                     try self.print(
@@ -66,7 +69,9 @@ struct Watch: ClusterCommand {
                         cursor: Self.incompleteState
                     )
                     (query.after, printed) = try self.printState(
-                        await client.untilAvailable { try await self.state(client) }
+                        await client.untilAvailable(onContact: { try self.print($0, cursor: nil) }) {
+                            try await self.state(client)
+                        }
                     )
                     continue
                 }
@@ -127,6 +132,15 @@ struct Watch: ClusterCommand {
             tokens[Lease(status.lease.name, namespace: status.lease.namespace)] = status.token
         }
         return (state.cursor, tokens)
+    }
+
+    private func print(_ contact: ClusterContact, cursor: String?) throws {
+        let cursor = cursor ?? Self.incompleteState
+        switch contact {
+        case .lost(let problem):
+            try self.print("disconnected", "disconnected, so holders may have changed (\(problem))", cursor: cursor)
+        case .regained: try self.print("reconnected", "reconnected", cursor: cursor)
+        }
     }
 
     private func print(

@@ -57,6 +57,12 @@ enum LeaseReads {
                     text.writeMember(",\"pinned\":", record.isPinned)
                     if record.isRevoking { text.writeMember(",\"revoking\":", true) }
                     text.writeMember(",\"candidates\":", UInt64(record.candidates))
+                    for (index, candidate) in record.firstCandidates.enumerated() {
+                        text.writeStaticString(index == 0 ? ",\"first-candidates\":[" : ",")
+                        text.writeMember("{\"priority\":", UInt64(candidate.priority))
+                        text.writeHolder(candidate.holder)
+                        text.writeStaticString(index == record.firstCandidates.count - 1 ? "}]" : "}")
+                    }
                 } else {
                     text.writeStaticString(",\"outcome\":\"free\"")
                     if record != nil { text.writeMember(",\"pinned\":", true) }

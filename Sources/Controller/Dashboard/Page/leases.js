@@ -100,6 +100,9 @@ export function leasesView(connection, signal, parameters) {
         Pinned: selected.pinned ? 'yes' : 'no', Candidates: selected.candidates ? number(selected.candidates) : null,
       }),
       connection.isOperator ? actions(selected) : quiet('Pinning and revoking need the role operator.'),
+      selected['first-candidates'] && [h('h3', {}, 'First candidates'), table(selected['first-candidates'], {
+        Candidate: candidate => candidate.holder, Priority: candidate => String(candidate.priority),
+      })],
       h('h3', {}, 'History'), failure(error), selected.incomplete && quiet('Earlier tenures may be missing.'),
       !tenures?.length ? quiet(tenures ? 'No tenure is stored.' : 'Loading…') : table(tenures.toReversed(), {
         Holder: tenure => tenure.holder, Token: tenure => String(tenure.token), Start: tenure => dateAndTime(tenure['start-ms']),

@@ -19,6 +19,12 @@ struct Candidate: Sendable {
     }
 }
 
+/// A candidate, as clients see it.
+package struct RankedCandidate: Sendable, Hashable {
+    package let holder: Holder
+    package let priority: UInt8
+}
+
 /// The candidates for all leases. Only held leases have candidates.
 struct CandidateTable: Sendable {
     /// The candidates for each lease, in the order in which they began to wait. Some candidacies may have ended.

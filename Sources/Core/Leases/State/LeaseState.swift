@@ -87,6 +87,18 @@ extension LeaseState {
         (self.table.candidates.byLease[key] ?? []).count { self.tenureEnd(of: $0, for: key) != nil }
     }
 
+    /// Returns the first candidates for a lease, in the order in which they would get it.
+    package func firstCandidates(_ key: LeaseKey, limit: Int) -> [RankedCandidate] {
+        var first: [RankedCandidate] = []
+        for candidate in self.table.candidates.byLease[key] ?? [] {
+            let index = first.lastIndex { $0.priority >= candidate.priority }.map { $0 + 1 } ?? 0
+            guard index < limit, self.tenureEnd(of: candidate, for: key) != nil else { continue }
+            first.insert(RankedCandidate(holder: candidate.holder, priority: candidate.priority), at: index)
+            if first.count > limit { first.removeLast() }
+        }
+        return first
+    }
+
     /// Returns the entities that pin a lease, sorted by their UTF-8 bytes. A free lease can have pins too.
     package func pins(_ key: LeaseKey) -> [String] { self.table.pins[key] ?? [] }
 

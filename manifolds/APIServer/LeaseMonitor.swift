@@ -1,0 +1,38 @@
+import DependencyEngine
+import FoundationEssentials
+import HoldfastResources
+import Leases
+import Utilities
+
+/// Reads the state of the leases that have their own metrics. Thread-safe.
+final class LeaseMonitor: Sendable {
+    private let settings: @Sendable () -> [MonitoredLease]
+    /// When each current tenure began. If the history no longer has that date, this is when the monitor first saw the tenure.
+    private let starts = Locked<[FencingToken: Date]>([:])
+
+    init(settings: @escaping @Sendable () -> [MonitoredLease]) { self.settings = settings }
+
+    func statuses(_ services: APIServices, now: Date) -> [MonitoredLease.Status] {
+        guard let raft = services.raft.current else { return [] }
+        return self.starts.withLock { starts in
+            let known = exchange(&starts, with: [:])
+            return self.settings().map { setting in
+                var status = MonitoredLease.Status(setting)
+                guard let model = services.accounts.current.modelsByName[setting.model] else { return status }
+                let key = LeaseKey(namespace: setting.namespace, model: model.uuid, name: setting.lease)
+                let (lease, candidates) = raft.read { ($0.lease(key), $0.candidateCount(key)) }
+                guard let token = lease?.token else { return status }
+                let start = known[token] ?? Self.start(of: token, key, in: raft.read { $0.history }) ?? now
+                starts[token] = start
+                (status.tenureSeconds, status.candidates) = (max(now.timeIntervalSince(start), 0), candidates)
+                return status
+            }
+        }
+    }
+
+    private static func start(of token: FencingToken, _ key: LeaseKey, in history: LeaseHistory) -> Date? {
+        history.tenures(of: key, current: nil).last { $0.token == token }?.start.map {
+            Date(timeIntervalSince1970: Double($0) / 1_000)
+        }
+    }
+}
