@@ -79,7 +79,6 @@ package struct APIServerWorker: Worker {
                 isForClients: true,
                 router.route
             )
-            // Debian resolves a machine's own name to 127.0.1.1.
             let hosts = services.identity.controllers.compactMap { try? HostAndPort($0.address).host }
             for server in servers where isLoopback(server.localAddress.ipAddress ?? "") && !hosts.allSatisfy(isLoopback)
             {

@@ -49,8 +49,9 @@ class AsyncWithBlock:
 
 class BaseClient:
     def __init__(self, config: str | os.PathLike[str] | None = None) -> None:
-        """Reads the file `config`, by default the one in `HOLDFAST_CONFIG`. Raises `ConfigurationError`."""
-        if not (path := config or os.environ.get("HOLDFAST_CONFIG")):
+        """Reads the file `config`, by default the one that the command `holdfast` uses. Raises `ConfigurationError`."""
+        defaults = (os.path.expanduser(f"{folder}/holdfast/client.json") for folder in ["~/.config", "/etc", "/var/lib"])
+        if not (path := config or os.environ.get("HOLDFAST_CONFIG") or next(filter(os.path.exists, defaults), None)):
             raise ConfigurationError("set HOLDFAST_CONFIG to the file that `holdfast account add --save` has written")
         self._path = os.path.abspath(path)
         self._configuration = load(self._path)

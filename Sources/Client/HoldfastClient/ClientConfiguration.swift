@@ -71,14 +71,24 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         return String(decoding: try encoder.encode(self), as: UTF8.self) + "\n"
     }
 
+    /// The file that `loadFromEnvironment` reads.
+    package static var defaultPath: String? {
+        let environment = ProcessInfo.processInfo.environment
+        if let path = environment["HOLDFAST_CONFIG"], !path.isEmpty { return path }
+        return [environment["HOME"].map { "\($0)/.config" }, "/etc", "/var/lib"]
+            .compactMap { $0.map { "\($0)/holdfast/client.json" } }.first { access($0, F_OK) == 0 }
+    }
+
     /// Reads and checks the file that the environment variable `HOLDFAST_CONFIG` names.
+    ///
+    /// Without the variable, uses the first `client.json` in `~/.config/holdfast`, `/etc/holdfast` and `/var/lib/holdfast`.
     ///
     /// - Throws: `LeaseClientError` with the code `configuration`.
     public static func loadFromEnvironment() throws(LeaseClientError) -> ClientConfiguration {
-        guard let path = ProcessInfo.processInfo.environment["HOLDFAST_CONFIG"], !path.isEmpty else {
+        guard let path = Self.defaultPath else {
             throw LeaseClientError(
                 .configuration,
-                "HOLDFAST_CONFIG is not set: set it to the path of the cluster's client configuration file"
+                "there is no configuration: copy the file from 'holdfast account add --save' to /etc/holdfast/client.json or ~/.config/holdfast/client.json, or set HOLDFAST_CONFIG to its path"
             )
         }
         return try Self.load(path: path)
@@ -116,6 +126,11 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         guard status.st_mode & 0o037 == 0 || statvfs(path, &mount) == 0 && UInt(mount.f_flag) & UInt(ST_RDONLY) != 0
         else {
             throw failure("is accessible to other users than its owner: run chmod 600 \(path)")
+        }
+        guard faccessat(AT_FDCWD, path, R_OK, AT_EACCESS) == 0 else {
+            throw failure(
+                "cannot be read by this user: change its owner or group, or set HOLDFAST_CONFIG to your own file"
+            )
         }
         do { return try Data(contentsOf: URL(filePath: path)) } catch { throw failure("cannot be read: \(error)") }
     }

@@ -142,7 +142,7 @@ struct RotateAuthority: ClusterCommand {
                 "this command changes \"ca-certificate\": use a file that has the cluster's own authority there"
             )
         }
-        let path = ProcessInfo.processInfo.environment["HOLDFAST_CONFIG"] ?? ""
+        let path = ClientConfiguration.defaultPath ?? ""
         for file in [path, self.caFile ?? path] { try checkWritable(file) }
         let answers = try await withClient { client in
             // The configuration of the client may not list all controllers.

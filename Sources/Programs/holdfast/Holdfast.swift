@@ -13,7 +13,8 @@ struct Holdfast: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "holdfast",
         abstract: "Claim leases, and see and control the controllers of a cluster.",
-        discussion: "Set HOLDFAST_CONFIG to the path of the client.json that 'holdfastd bootstrap' has written.",
+        discussion:
+            "The configuration is the file in HOLDFAST_CONFIG, or else the first client.json in ~/.config/holdfast, /etc/holdfast and /var/lib/holdfast.",
         version: programVersion,
         subcommands: [
             LeaseCommand.self, StatusCommand.self, AccountCommand.self, ModelCommand.self, ClusterGroup.self,
@@ -87,7 +88,7 @@ extension OutputOptions {
     }
 }
 
-/// Creates a client with the configuration file that `HOLDFAST_CONFIG` names, passes it to `body`, and then closes it.
+/// Creates a client with the user's configuration file, passes it to `body`, and then closes it.
 ///
 /// The file is read again every two seconds, so that long-running commands use new addresses and tokens.
 func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) async throws -> Value {

@@ -330,7 +330,7 @@ extension LeaseClient {
     @discardableResult
     fileprivate func saveMembers() async -> [ControllerStatus] {
         let statuses = await self.controllerStatuses()
-        let path = ProcessInfo.processInfo.environment["HOLDFAST_CONFIG"] ?? ""
+        let path = ClientConfiguration.defaultPath ?? ""
         var configuration = self.configuration
         guard statuses.first?.isBehindBalancer != true, Set(configuration.controllers) != Set(statuses.map(\.address))
         else { return statuses }

@@ -84,9 +84,11 @@ package final class HTTPServer: Sendable {
                         try Self.configure(channel, tls: tls(), context: context)
                     }
                 }
-            let address =
+            var address =
                 socket == nil
                 ? try await HostResolver.shared.addresses(of: host, on: group.any(), takesTurn: false).get().first : nil
+            // Debian resolves a machine's own name to this loopback address, whereas other hosts resolve it to a real one.
+            if address == "127.0.1.1", address != host { address = "0.0.0.0" }
             let copy = socket.map { fcntl($0, F_DUPFD_CLOEXEC, 0) }
             if copy == -1 { throw IOError(errnoCode: errno, reason: "cannot copy the socket") }
             let listener = try await

@@ -43,7 +43,6 @@ enum Container {
         #!/bin/bash
         trap 'echo "FAILED: $BASH_COMMAND"; journalctl -n 30; exit 1' ERR
         \#(Self.assertions)
-        export HOLDFAST_CONFIG=/var/lib/holdfast/client.json
         # Prints a property of the unit $2, by default of the first controller.
         show() { systemctl show --value --property $1 ${2:-holdfastd@1}; }
         # Waits for a message that matches $1, in an entry with the fields in the other arguments.
@@ -71,9 +70,10 @@ enum Container {
         let directory = program("container-\(UUID())")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: false)
         defer { try? FileManager.default.removeItem(at: directory) }
-        try await FileManager.default.copyItem(at: self.package.value, to: directory.appending(path: "holdfast.deb"))
-        let sdk = try await self.package.value.deletingPathExtension().path + "-sdk.deb"
-        try FileManager.default.copyItem(atPath: sdk, toPath: "\(directory.path)/holdfast-sdk.deb")
+        let package = try await self.package.value.deletingPathExtension().path
+        for suffix in [".deb", "-client.deb", "-sdk.deb"] {
+            try FileManager.default.copyItem(atPath: package + suffix, toPath: "\(directory.path)/holdfast\(suffix)")
+        }
         for name in programs {
             try FileManager.default.linkItem(at: program(name), to: directory.appending(path: name))
         }
