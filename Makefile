@@ -98,6 +98,7 @@ faults: build
 	Scripts/plugin-faults --rounds $$(($(ROUNDS) / 2))
 	Scripts/disk-faults
 	Scripts/history-faults
+	Scripts/rolling-restarts
 
 test: setup
 	@Scripts/steps lint build-tests test-logic test-modules test-cluster

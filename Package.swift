@@ -254,7 +254,8 @@ let package = Package(
         library(
             "Sources/Controller/HoldfastResources",
             [
-                "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding", "LeaseQueue", "Leases", "PeerLink",
+                "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding", "JSON", "LeaseQueue", "Leases",
+                "PeerLink",
                 nioCore,
             ]
         ),

@@ -64,7 +64,7 @@ class Cluster(local_cluster.Cluster):
             assert libc.unshare(NEW_NETWORK) == 0, "cannot create a network namespace"
             self.namespaces[host], devices[host] = os.open("/proc/thread-self/ns/net", os.O_RDONLY), os.open("/dev/net/tun", os.O_RDWR)
             fcntl.ioctl(devices[host], TUN_ATTACH, struct.pack("16sH22x", b"faults", 0x1001))  # IP packets without a prefix
-            subprocess.run(["ip", "-batch", "-"], text=True, check=True, input=f"address add 10.9.0.{host}/24 dev faults\nlink set faults up\nlink set lo up\n")
+            subprocess.run(["ip", "-batch", "-"], text=True, check=True, input=f"address add 10.9.0.{host}/16 dev faults\nlink set faults up\nlink set lo up\n")
         self.control, other = socket.socketpair(type=socket.SOCK_SEQPACKET)
         if os.fork() == 0:
             self.control.close()
@@ -72,7 +72,7 @@ class Cluster(local_cluster.Cluster):
             finally: os._exit(0)
         cleanup.enter_context(self.control)
         os.environ["HOLDFAST_CONFIG"] = f"{folder}/client.json"
-        super().__init__(folder, cleanup, hosts=[f"10.9.0.{i}" for i in IDS], **options)
+        super().__init__(folder, cleanup, **{"hosts": [f"10.9.0.{i}" for i in IDS]} | options)
 
     def start(self, i):
         # A BPF program that passes the two system calls to a listener, and allows all others.
@@ -83,6 +83,11 @@ class Cluster(local_cluster.Cluster):
             listener = libc.syscall(SECCOMP, 1, 8 | 32, struct.pack("HP", len(rules), ctypes.addressof(program)))
             socket.send_fds(self.control, [json.dumps(["listener", [], i]).encode()], [listener])
         super().start(i, preexec_fn=enter)
+
+    def set_address(self, i, address):
+        """Replaces the address of a host. The last byte must stay the same."""
+        subprocess.run(["ip", "-batch", "-"], text=True, check=True, input=f"address flush dev faults\naddress add {address}/16 dev faults\n",
+                       preexec_fn=lambda: libc.setns(self.namespaces[i], NEW_NETWORK))
 
     def crash(self, i):
         self.controllers[i - 1].kill()

@@ -200,10 +200,8 @@ tests:
         exp_samples: *bad
   - interval: 1m
     input_series:
-      - {series: 'holdfast_api_peer_connected{job="holdfast-bad"}', values: '0x60'}
-      - {series: 'holdfast_api_peer_connected{job="holdfast-good"}', values: '0x60'}
-      - {series: 'up{job="holdfast-bad"}', values: '1x60'}
-      - {series: 'up{job="holdfast-good"}', values: '0x60'}
+      - {series: 'holdfast_api_link_broken{job="holdfast-bad"}', values: '1x60'}
+      - {series: 'holdfast_api_link_broken{job="holdfast-good"}', values: '0x60'}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="HoldfastLinkBroken",alertstate="firing"})
         eval_time: 30m

@@ -103,7 +103,7 @@ groups:
         labels: {severity: info}
         annotations: {summary: "A workaround for a bug in the Raft library was applied."}
       - alert: HoldfastLinkBroken
-        expr: holdfast_api_peer_connected == 0 unless on (job) up == 0
+        expr: holdfast_api_link_broken == 1
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "The controller has no link to controller {{ $labels.peer }} at {{ $labels.address }}."}

@@ -564,6 +564,17 @@ components:
             outcome: {type: string, enum: [held, free]}
             matches: {type: boolean}
             candidates: {$ref: "#/components/schemas/Number"}
+            first-candidates:
+              type: array
+              description: Up to ten candidates, in the order in which they would get the lease.
+              items:
+                type: object
+                required: [holder, priority]
+                properties:
+                  holder: {type: string}
+                  instance: {type: string}
+                  value: {type: string}
+                  priority: {type: integer}
             cursor: {type: string}
             global-time-ms: {$ref: "#/components/schemas/Number"}
     Wait:
@@ -627,6 +638,13 @@ components:
         id: {$ref: "#/components/schemas/Number"}
         address: {type: string}
         peer-address: {type: string}
+    Link:
+      type: object
+      required: [id, address, connected]
+      properties:
+        id: {$ref: "#/components/schemas/Number"}
+        address: {type: string}
+        connected: {type: boolean}
     Status:
       type: object
       required: [id, address, role, term, commit-index, applied-index, controllers, cluster-id, version]
@@ -643,6 +661,9 @@ components:
         version: {type: string}
         problem: {type: string}
         last-id: {$ref: "#/components/schemas/Number"}
+        caught-up: {type: boolean}
+        standbys: {type: array, items: {$ref: "#/components/schemas/Number"}}
+        links: {type: array, items: {$ref: "#/components/schemas/Link"}}
         reports:
           type: array
           items:
@@ -652,6 +673,8 @@ components:
                 required: [reachable]
                 properties:
                   reachable: {type: boolean}
+                  caught-up: {type: [boolean, "null"]}
+                  links: {type: [array, "null"], items: {$ref: "#/components/schemas/Link"}}
                   role: {type: [string, "null"]}
                   term: {type: [integer, "null"], format: int64}
                   version: {type: [string, "null"]}

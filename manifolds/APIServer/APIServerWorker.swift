@@ -251,6 +251,7 @@ struct ListeningAPIServer: APIServer {
         var statistics = self.services.meter.statistics
         statistics.auditEvents = self.services.audit.totals
         statistics.links = self.services.overview?.current?.linkStatuses ?? []
+        statistics.brokenLinks = self.services.overview?.current?.brokenLinks ?? []
         statistics.monitoredLeases = self.monitor.statuses(self.services, now: Date())
         return statistics
     }

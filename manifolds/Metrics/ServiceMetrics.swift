@@ -54,8 +54,13 @@ enum APIMetrics {
                     )
                 }
             },
-            build.family("peer_connected", .gauge, "1 if there is a link to this other controller.") {
-                $0.links.map { MetricSample(["peer": "\($0.id)", "address": $0.address], count: $0.connected ? 1 : 0) }
+            build.family("link_broken", .gauge, "1 if this other controller runs, but there is no link to it.") { all in
+                all.links.map {
+                    MetricSample(
+                        ["peer": "\($0.id)", "address": $0.address],
+                        count: all.brokenLinks.contains($0) ? 1 : 0
+                    )
+                }
             },
             build.gauge("calls_in_flight", "Calls that are not answered yet.") { $0.callsInFlight },
             build.family("audit_events", .counter, "Audit events, including those that were omitted from the log.") {

@@ -1,4 +1,5 @@
 import ClusterIdentity
+import HoldfastResources
 import Utilities
 
 /// The activity of the whole cluster in the last hour, and its latest leaders.
@@ -109,9 +110,9 @@ struct ClusterView: Sendable {
 
     /// See `ClusterOverview.linkProblem`.
     var linkProblem: String? {
-        let hasReports = self.controllers.contains { $0.id != self.id && $0.report != nil }
+        let hasReports = self.controllers.contains { $0.id != self.id && $0.report?.links != nil }
         // The only voter of a cluster leads it without reports from others.
-        guard hasReports || self.leader != nil else { return "no other controller has reported its links yet" }
+        guard hasReports || self.leader?.id == self.id else { return "no other controller has reported its links yet" }
         return self.brokenLinks(of: self.id).first.map { "no link to controller \($0.id) at \($0.address)" }
     }
 

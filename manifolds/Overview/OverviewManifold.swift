@@ -82,6 +82,8 @@ struct OverviewWorker: Worker, ClusterOverview {
         }
     }
 
+    var brokenLinks: [LinkStatus] { self.view.watched.current?.brokenLinks(of: self.identity.id) ?? [] }
+
     var linkProblem: String? {
         guard !self.linkStatuses.allSatisfy(\.connected) else { return nil }
         guard let view = self.view.watched.current else { return "starting" }

@@ -54,15 +54,17 @@ def test_a_forced_revoke_cancels_only_the_work_of_an_asyncio_election(cluster, c
     assert len(tokens) == 2
 
 
-def test_a_follower_sees_each_holder_even_after_an_outage(client, network, name):
+def test_a_follower_sees_each_holder_even_after_an_outage(client, network, name, caplog):
     statuses = holdfast.Client(network.file).follow(name)
     assert next(statuses).holder is None
     with ThreadPoolExecutor() as pool:
         network.set("reset")
         status = pool.submit(next, statuses)
         with client.lease(name, value="host:80") as lease:
+            wait_for("a warning", lambda: "disconnected" in caplog.text)
             network.set("up")
             assert status.result() == holdfast.LeaseStatus(lease.holder, lease.token, "host:80")
+            assert "reconnected" in caplog.text
             status = pool.submit(next, statuses)
         assert status.result().holder is None
 

@@ -104,6 +104,8 @@ extension LeaseClient {
     /// For controllers that the configuration does not list, it contains what they have last told the others, up to three seconds ago.
     public func controllerStatuses() async -> [ControllerStatus] {
         var statuses = await self.memberStatuses()
+        // Behind a load balancer, the controller that answers may lack a link that others have. Another one then knows more.
+        for _ in 1...5 where statuses.hidesRunningMember { statuses = await self.memberStatuses() }
         let running = statuses.filter(\.isReachable).compactMap(\.id)
         for (index, status) in statuses.enumerated() {
             let broken = running.compactMap { id in status.missingLinks?[id].map { "controller \(id) at \($0)" } }
@@ -221,6 +223,13 @@ extension LeaseClient {
 }
 
 extension [ControllerStatus] {
+    fileprivate var hidesRunningMember: Bool {
+        self.contains { member in
+            member.isBehindBalancer && !member.isReachable
+                && self.contains { $0.missingLinks?.keys.contains(member.id ?? 0) == false }
+        }
+    }
+
     /// The controller that reports the role `leader`. During a change of leader, two can do so, and the higher term decides.
     package var leader: ControllerStatus? { self.filter { $0.role == "leader" }.max { $0.term ?? 0 < $1.term ?? 0 } }
 }

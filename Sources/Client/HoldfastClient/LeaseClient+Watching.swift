@@ -191,6 +191,8 @@ extension LeaseClient {
                     try onContact(.lost(failure.message))
                     _ = try await self.untilAvailable { try await self.check("any") }
                     try onContact(.regained)
+                } catch is LeaseClientError {
+                    // The cluster has answered. The next attempt shows whether the error also applies to `call`.
                 }
                 throw error
             }

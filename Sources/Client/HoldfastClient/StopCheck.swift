@@ -13,7 +13,9 @@ package enum StopCheck: Equatable {
             return
         }
         let members = Set(newest.memberIDs.values)
-        let voters = members.subtracting(newest.standbys)
+        // Release 0.5 does not list the standbys.
+        let reportedStandbys = newest.isCaughtUp == nil ? answered.flatMap(\.standbys) : []
+        let voters = members.subtracting(newest.standbys + reportedStandbys)
         let majority = voters.count / 2 + 1
         let others = voters.subtracting([id]).sorted().compactMap { id in
             statuses.first { $0.id == id && $0.isReachable } ?? statuses.first { $0.id == id }

@@ -79,7 +79,13 @@ package struct Bootstrap: Sendable {
                 tokensAbove: 0
             )
         }
-        return nil
+        // Only the addresses are left, so assume the defaults for all other options.
+        guard let addresses = try? ClientConfiguration.load(path: self.clientFile).controllers else { return nil }
+        return Record(
+            controllers: zip(1..., addresses).map { ClusterController(id: $0, addresses: $1[...]) },
+            faultInjection: false,
+            tokensAbove: 0
+        )
     }
     /// Writes `ID/holdfastd.json` and `ID/data/` for each controller, where `ID` is the controller's id. Also writes
     /// `authority/`, `bootstrap.json` and `client.json`. Throws if the directory already contains a cluster.

@@ -46,6 +46,8 @@ package protocol ClusterOverview: Sendable {
     var statuses: [UInt8] { get }
     /// This controller's links to all other members, at this moment.
     var linkStatuses: [LinkStatus] { get }
+    /// The missing links to members that are known to run.
+    var brokenLinks: [LinkStatus] { get }
     /// `nil` if this controller has links to all members that are known to run. Otherwise a text for operators.
     var linkProblem: String? { get }
 

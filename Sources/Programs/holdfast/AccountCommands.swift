@@ -47,7 +47,8 @@ struct NewTokenOptions: ParsableArguments {
             }
         }
         try self.save.map(checkWritable)
-        let keptModel = try await self.keptModel(of: saved, declaration: parameters, as: own)
+        let keptModel =
+            method == "Rotate" ? saved?.model : try await self.keptModel(of: saved, declaration: parameters, as: own)
         var new = own
         new.token =
             try self.tokenFile.map(Self.readToken)
@@ -112,6 +113,12 @@ struct NewTokenOptions: ParsableArguments {
             if isRotation {
                 new.controllers = saved.controllers
             } else if Set(saved.controllers).isDisjoint(with: new.controllers) {
+                guard new.caCertificate.contains(saved.caCertificate) || saved.caCertificate.contains(new.caCertificate)
+                else {
+                    throw CommandError(
+                        "\(name) exists, but its file has another authority and other controllers: delete the file"
+                    )
+                }
                 new.controllers = saved.controllers
                 Terminal.printError(
                     "the file keeps its own \"controllers\": \(saved.controllers.joined(separator: ", "))"
@@ -152,7 +159,7 @@ struct NewTokenOptions: ParsableArguments {
             models.first { $0["name"] == model || $0["uuid"] == model }?["name"]?.string
         }
         guard let old = name(of: .string(saved.model)) else { return nil }
-        if let role = declaration["role"], role != "admin",
+        if declaration["role"] != "admin",
             let new = name(of: declaration["models"]?.array?.first ?? "controller"), new != old
         {
             throw CommandError(

@@ -205,13 +205,18 @@ struct Claim: ClusterCommand {
             guard result.outcome == .held, let timeout = self.timeout else {
                 return try self.options.print(result, done: "granted to")
             }
-            let held = try await self.waitForTurn(request, timeout: timeout.duration, client)
-            // After a grant, this claim restarts the duration. After a time-out, it finds the current holder.
-            request.operation = OperationID()
-            let status = try await self.options.print(self.attempt(request, client), done: "granted to")
+            guard let held = try await self.waitForTurn(request, timeout: timeout.duration, client) else {
+                // A last attempt finds the current holder.
+                request.operation = OperationID()
+                return try await self.options.print(self.attempt(request, client), done: "granted to")
+            }
+            var grant = LeaseResult(held.lease, .applied, operation: request.operation)
+            (grant.holder, grant.instance, grant.token) = (request.holder, request.instance, held.token)
+            grant.expiresIn = held.safeUntil - .now
+            _ = try self.options.print(grant, done: "granted to")
             // Exit without closing the client, which would release the lease.
-            if status == ExitStatus.success { withExtendedLifetime(held) { Self.exit() } }
-            return status
+            defer { withExtendedLifetime(held) {} }
+            Self.exit()
         }
     }
 

@@ -1,5 +1,5 @@
 """Tests the dashboard in Chromium, with three real controllers. Each test fails if the browser's console has a message."""
-import base64, ssl, unittest, urllib.request
+import base64, ssl, subprocess, unittest, urllib.request
 
 from selenium.webdriver import Keys
 
@@ -104,6 +104,16 @@ class DashboardTests(unittest.TestCase):
             self.page.type("search", text + "\n")
             self.page.expect(found)
             self.page.expect("job-48", is_shown=False)
+
+    def test_a_lease_shows_who_waits_for_it(self):
+        self.claim("db")
+        waiting = subprocess.Popen(["holdfast", "lease", "claim", "db", "--holder", "next-one", "--timeout", "5m"], env=self.cluster.environment)
+        self.addCleanup(self.enterContext(waiting).kill)
+        self.log_in()
+        self.page.click("Leases")
+        self.page.expect("db")
+        self.page.click("db")
+        self.page.expect("next-one")
 
     def test_a_user_can_choose_only_among_its_own_models(self):
         for model in "red", "blue", "green":

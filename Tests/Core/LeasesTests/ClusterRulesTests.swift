@@ -129,4 +129,39 @@ import Testing
             #expect(hasReadMany == (model == "model"))
         }
     }
+
+    @Test("the first entry of a new cluster raises its tokens to the date, and later entries do not")
+    func firstToken() {
+        for (date, expected) in [(1, 5_000), (7, 7_000), (.max, FencingToken.largest / 2_000 * 1_000)]
+            as [(UInt64, UInt64)]
+        {
+            var state = LeaseState(lastToken: FencingToken(5_000))
+            state.begin(with: ClusterRules(cursorBase: 1, salt: 1))
+            for date in [date, 9] { _ = state.apply(LeaseBatch(clock: at(1), date: date, operations: [])) }
+            #expect(state.lastToken == FencingToken(expected))
+        }
+    }
+
+    @Test("candidates are listed in the order in which they get the lease")
+    func candidateOrder() throws {
+        var scene = Scene()
+        scene.claim(by: "first")
+        for number in 0..<12 {
+            scene.apply(
+                .candidate(
+                    key("db"),
+                    holder: Holder(text: "\(number)"),
+                    milliseconds: 5_000,
+                    priority: UInt8(number % 3),
+                    requestsHandover: false
+                )
+            )
+        }
+        let listed = scene.state.firstCandidates(key("db"), limit: 10)
+        try #require(listed.count == 10)
+        for candidate in listed {
+            scene.apply(.revoke(key("db"), holder: nil, force: true))
+            #expect(scene.state.lease(key("db"))?.holder == candidate.holder)
+        }
+    }
 }

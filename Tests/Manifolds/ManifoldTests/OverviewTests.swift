@@ -133,4 +133,15 @@ import Utilities
         cluster.run(seconds: 1)
         #expect(cluster.view.alarms.map(\.controller) == (index == 7 ? [3] : []))
     }
+
+    @Test("a missing link counts as broken only while its other end runs", arguments: [false, true])
+    func links(isRunning: Bool) {
+        var cluster = Cluster()
+        cluster.reports[3] = nil
+        cluster.reports[1]?.links = [LinkStatus(id: 3, address: "host-3:2", connected: false)]
+        cluster.reports[2]?.links = [LinkStatus(id: 3, address: "host-3:2", connected: isRunning)]
+        cluster.run(seconds: 4)
+        #expect(cluster.view.alarms.map(\.alert) == [isRunning ? "HoldfastLinkBroken" : "HoldfastControllerDown"])
+        #expect(cluster.view.linkProblem == (isRunning ? "no link to controller 3 at host-3:2" : nil))
+    }
 }

@@ -39,6 +39,8 @@ import Testing
                 await [ -e held$n ]
             done
             kill -STOP $(show MainPID holdfastd@2)
+            fails holdfast cluster can-stop 1 --timeout 0s
+            holdfast cluster can-stop 2
             # The holders must have extended their leases by the time this one ends.
             await holdfast lease claim timer --holder a --for 10s
             holdfast lease wait timer
@@ -106,6 +108,37 @@ import Testing
                 rm a
                 wait $!
                 HOLDFAST_CONFIG=client.json holdfast lease list | fails grep db
+                """#
+            )
+        }
+    }
+
+    @Test("each certificate that passes the check works, and a host name must be among its DNS names")
+    func kindsOfCertificates() async throws {
+        try await Shell.with { shell in
+            let port = shell.cluster.controllers[0].address.split(separator: ":")[1]
+            try shell.cluster.configure(1, ["tls-certificate": "../server.pem", "tls-key": "../server.key"])
+            shell.cluster.reload(1)
+            try await shell.expect(
+                #"""
+                new() { openssl req -x509 -newkey $key -nodes -keyout $1.key -out $1.pem -subj /CN=$1 "${@:2}" 2>/dev/null; }
+                issue() { new company; new server -CA company.pem -CAkey company.key -addext subjectAltName="$@"; }
+                check() { holdfastd check --config 1/holdfastd.json; }
+                connect() {
+                    await curl -sf --cacert company.pem https://127.0.0.1:\#(port)/health
+                    cp client.json company.json
+                    sed -i "s/127.0.0.1/$1/; s|-----BEGIN.*\"|$(sed 's/$/\\\\n/' company.pem | tr -d '\n')\"|" company.json
+                    HOLDFAST_CONFIG=company.json holdfast lease list 2>&1
+                }
+                for key in rsa:1024 rsa-pss ed448 'ec -pkeyopt group:'{P-224,secp256k1}; do issue DNS:localhost; fails check; done
+                for key in rsa:2048 ed25519 'ec -pkeyopt group:'P-{521,384,256}; do issue IP:127.0.0.1,DNS:LocalHost; check; connect localhost; done
+                issue DNS:localhost -addext extendedKeyUsage=clientAuth
+                fails check
+                issue IP:127.0.0.1,DNS:other.test
+                connect 127.0.0.1
+                connect localhost | grep 'for another host'
+                rm 1/data/identity/ca.key
+                HOLDFASTD_TLS_NAMES=leases.test check 2>&1 | grep 'cannot add leases.test'
                 """#
             )
         }

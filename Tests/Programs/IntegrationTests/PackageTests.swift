@@ -189,4 +189,23 @@ import Testing
             """#
         )
     }
+
+    @Test("the client's package works alone, with a controller that listens under Debian's name for its host")
+    func client() async throws {
+        try await Container.run(
+            #"""
+            dpkg -i holdfast-client.deb
+            fails type holdfastd
+            holdfast status 2>&1 | grep /etc/holdfast/client.json
+            dpkg -i holdfast.deb
+            echo 127.0.1.1 host1 >>/etc/hosts
+            holdfastd bootstrap --directory /var/lib/holdfast --controller 1=host1:17070
+            systemctl start holdfastd@1
+            holdfast account add app --role user --save /etc/holdfast/client.json
+            sed -i s/host1:/127.0.0.2:/ /etc/holdfast/client.json
+            holdfast lease claim db | grep 'granted to app/'
+            : </dev/tcp/127.0.0.2/17170
+            """#
+        )
+    }
 }

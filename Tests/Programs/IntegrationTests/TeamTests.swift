@@ -122,7 +122,7 @@ import Utilities
                 HOLDFAST_CONFIG=backup.json holdfast lease list
                 fails holdfast model remove controller
                 holdfast account add mysql/0 --role agent --model red
-                fails holdfast account remove mysql/0
+                holdfast account remove mysql/0 | grep 'unchanged.*unit-mysql-0:red'
                 holdfast account remove mysql/0:red | grep removed
                 holdfast model add $(printf %064d 0)
                 fails holdfast model add $(printf %065d 0)
@@ -243,7 +243,7 @@ import Utilities
         }
         var params: JSONValue = method == "History" ? .object(item) : ["leases": [.object(item)]]
         if method == "List" { params = ["search": pick("", "b", "app/1")] }
-        // The first change is certain to exist, whereas the latest one may still be on its way to the watches.
+        // The first change is certain to exist, whereas the latest one may not have reached the watches yet.
         if method == "Watch" { params = ["after": .string(cursor), "limit": 1] }
         do {
             return try await call(method, params).description.replacing(

@@ -38,7 +38,7 @@ extension Facade {
                 return try await call.changeAccount("add") { accounts throws(RPCFailure) in
                     let models = try fields.models(for: role, in: accounts)
                     let name = role == .agent && models[0].number != 0 ? "\(tag):\(models[0].name)" : tag
-                    // An account whose models were all removed can be declared anew.
+                    // An account whose models were all removed can be declared again.
                     guard let old = accounts.byName[name], !accounts.models(of: old).isEmpty else {
                         return (
                             name,

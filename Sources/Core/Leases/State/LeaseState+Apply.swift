@@ -26,7 +26,7 @@ extension LeaseState {
         var results: [OperationResult] = []
         if answering { results.reserveCapacity(all.count) }
         self.newlyRevoking = []
-        if self.globalTime == .zero { self.startTokens(at: batch.date) }
+        if self.globalTime == .zero { self.startTokens(at: batch.date ?? 0) }
         var events = self.advance(to: batch.clock, limit: batch.expiryLimit)
         if !all.isEmpty { self.durationPercent = batch.durationPercent }
         var lookups: [LeaseLookup] = []

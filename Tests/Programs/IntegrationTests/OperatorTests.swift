@@ -1,0 +1,127 @@
+import ClusterIdentity
+import Testing
+
+/// Tests what the commands, the probes and the metrics tell an operator.
+@Suite(.serialized, .timeLimit(.minutes(10))) struct OperatorTests {
+    /// `get ID PATH` requests a path from a controller. `exits STATUS COMMAND` expects an exit status.
+    private func functions(_ shell: Shell) -> String {
+        """
+        addresses=('' \(shell.cluster.controllers.map(\.address).joined(separator: " ")))
+        get() { curl -sk --oauth2-bearer $(grep -o '[0-9a-f]\\{64\\}' client.json) "https://${addresses[$1]}$2" "${@:3}"; }
+        exits() { local status=0; "${@:2}" || status=$?; [ $status = $1 ]; }
+        """
+    }
+
+    @Test("a broken link is named, and the controller that both ends need cannot stop")
+    func brokenLink() async throws {
+        try await Shell.with(size: 3) { shell in
+            try await shell.expect(
+                "\(self.functions(shell))\nfor id in 1 2 3; do holdfast cluster can-stop $id; await get $id /ready -f; done"
+            )
+            shell.cluster.kill9(3)
+            try await shell.expect(
+                """
+                \(self.functions(shell))
+                exits 3 holdfast cluster can-stop 1 --timeout 0s
+                exits 1 holdfast cluster can-stop 4 --timeout 1h
+                holdfast cluster can-stop 3
+                await get 1 /ready -f
+                sed -i s/\(shell.cluster.controllers[1].peerAddress ?? "")/127.0.0.1:1/ 3/data/identity/cluster.json
+                """
+            )
+            try shell.cluster.start(3)
+            try await shell.expect(
+                """
+                \(self.functions(shell))
+                await holdfast cluster transfer 1
+                holdfast cluster can-stop 2
+                exits 3 holdfast cluster can-stop 1 --timeout 1s
+                for command in 'holdfast status' 'get 3 /ready'; do await "$command | grep 'no link to controller 2 at 127.0.0.1:1'"; done
+                await get 3 /health -f
+                await "get 3 /metrics | grep 'link_broken.*127.0.0.1:1.* 1$'"
+                """
+            )
+        }
+    }
+
+    @Test(
+        "claims wait in the order that check shows, and an administrator revokes the holder by its name",
+        arguments: [1, 2]
+    )
+    func queue(slots: Int) async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                \(self.functions(shell))
+                claim() { holdfast lease claim db --slots \(slots) --for 1h --holder "$@"; }
+                holdfast lease claim 'db#2' --for 1h
+                holdfast account add a --role user --save a.json
+                holdfast lease run db --holder a -- work a &
+                await [ -e a ]
+                exits 3 claim b --timeout 1s
+                claim b --timeout 5m & waiting=$!
+                await 'holdfast lease check db | grep "1. b"'
+                holdfast lease run db --holder c --priority 1 -- true &
+                await 'holdfast lease check db | xargs | grep "1. c, priority 1 2. b"'
+                exits 3 holdfast lease revoke db --holder other
+                HOLDFAST_CONFIG=a.json exits 3 holdfast lease revoke db --holder a
+                holdfast lease revoke db --slots \(slots) --holder a
+                wait $waiting
+                holdfast lease check db --holder b --format json | grep -E '"expires-in-ms":3[0-9]{6}'
+                holdfast lease revoke db --holder b
+                holdfast lease check db | grep free
+                """
+            )
+        }
+    }
+
+    @Test("a watch reports an outage and its end, and then continues")
+    func outage() async throws {
+        try await Shell.with { shell in
+            try shell.start("exec holdfast lease watch db")
+            try await shell.waitForOutput("free")
+            shell.cluster.kill9(1)
+            try await shell.waitForOutput("disconnected")
+            try shell.cluster.start(1)
+            try await shell.waitForOutput("reconnected")
+            try await shell.expect("holdfast lease claim db --holder a")
+            try await shell.waitForOutput("claimed by a")
+        }
+    }
+
+    @Test("monitored leases get metrics after a reload, and their number is limited")
+    func monitoredLeases() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                "sed -i 's/}$/, \(shell.codeBlock("Monitor a lease", in: "cluster/operations"))}/' 1/holdfastd.json"
+            )
+            shell.cluster.reload(1)
+            try await shell.expect(
+                #"""
+                \#(self.functions(shell))
+                holdfast model add red
+                holdfast lease claim nightly --model red --for 1h
+                for line in 'held.*scheduler.* 0' 'held.*nightly.* 1' 'longest_tenure.* 7200' 'tenure_seconds.*nightly.* [1-9]'; do
+                    await "get 1 /metrics | grep '^holdfast_monitored_$line'"
+                done
+                check() { HOLDFASTD_MONITORED_LEASES="[$(seq -s, -f '{"lease":"l%g"}' $1)]" holdfastd check --config 1/holdfastd.json; }
+                check 100
+                fails check 101
+                """#
+            )
+        }
+    }
+
+    @Test("a query parameter is an error, and the operation is not applied")
+    func query() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                \(self.functions(shell))
+                get 1 '/lease/claim?model=red' -d '{"lease": "db", "holder": "a", "duration-ms": 60000}' | grep 'no query parameters'
+                holdfast lease check db | grep free
+                """
+            )
+        }
+    }
+}
