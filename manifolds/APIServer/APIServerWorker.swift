@@ -245,7 +245,7 @@ struct ListeningAPIServer: APIServer {
     /// `APIRouter` reads the function from the same box.
     let peerAcceptor: Locked<PeerAcceptor?>
     let services: APIServices
-    let monitor: LeaseMonitor
+    var monitor = LeaseMonitor { [] }
 
     var statistics: APIStatistics {
         var statistics = self.services.meter.statistics

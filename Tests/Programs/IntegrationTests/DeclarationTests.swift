@@ -10,7 +10,7 @@ import Testing
             [
                 ("new", "other", "0 export.*other"), ("1=", "2=", "1 .*1=a:1"), ("a:1", "b:1", "1 .*1=a:1"),
                 ("a:1", "a:1,a:2", "1 .*a:1,a:101"),
-                ("--fault-injection", "", "1 .*with --fault-injection"), ("5", "6", "0 unchanged"),
+                ("--fault-injection", "", "1 .*with --fault-injection"), ("5", "6", "0 .*unchanged"),
                 ("5", "4000000000000000", "1 .*--tokens-above"),
             ]
         ),

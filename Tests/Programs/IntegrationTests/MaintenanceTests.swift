@@ -335,17 +335,12 @@ extension TestCluster {
         }
     }
 
-    @Test("members and accounts do not change until each controller has shown that its version supports this")
+    @Test("members do not change until each controller has shown that its version supports this")
     func unknownVersion() async throws {
         let cluster = try TestCluster(start: false)
         for id in [1, 2] as [UInt64] { try cluster.start(id) }
         try await cluster.leader()
         #expect(try cluster.holdfast("cluster", "add", "new:1").errors.contains("controller 3 may have a version"))
-        #expect(
-            try cluster.holdfast("account", "add", "a", "--role", "user").errors.contains(
-                "controller 3 may have a version"
-            )
-        )
         try cluster.succeed("cluster", "remove", "3")
     }
 

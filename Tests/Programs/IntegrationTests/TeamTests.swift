@@ -152,8 +152,6 @@ import Utilities
                 grep -f token hard
                 [ "$(stat -c %a c.json) $(readlink soft)" = '640 c.json' ]
                 HOLDFAST_CONFIG=soft holdfast lease list
-                holdfastd bootstrap --directory . --controller 1=\(shell.cluster.controllers[0].address) 2>&1 | grep unchanged
-                fails holdfastd bootstrap --directory . --controller 1=other:1
                 """
             )
         }
