@@ -95,6 +95,7 @@ faults: build
 	Scripts/lease-run-faults --rounds $(ROUNDS)
 	@Scripts/install-python-client
 	$(WITH_PYTHON) Scripts/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
+	PATH="$(CURDIR)/.build/release:$$PATH" .build-tools/python/bin/python Scripts/python-many-leases
 	Scripts/plugin-faults --rounds $$(($(ROUNDS) / 2))
 	Scripts/disk-faults
 	Scripts/history-faults

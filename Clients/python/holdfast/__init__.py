@@ -12,9 +12,11 @@ from ._errors import (
     UnavailableError,
 )
 from ._lease import Lease, LeaseOptions, LeaseStatus
+from ._lock import AsyncLock, Lock
 
 __all__ = [
     "AsyncClient",
+    "AsyncLock",
     "Client",
     "ClosedError",
     "ConfigurationError",
@@ -24,6 +26,7 @@ __all__ = [
     "LeaseLostError",
     "LeaseOptions",
     "LeaseStatus",
+    "Lock",
     "LoginError",
     "RequestError",
     "UnavailableError",

@@ -4,23 +4,25 @@ import asyncio
 import contextlib
 import logging
 import os
+import select
 import selectors
-import threading
+import sys
 import time
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future, ThreadPoolExecutor
-from random import SystemRandom
-from typing import Any, TypeVar
+from random import Random
+from typing import Any
 
-from ._errors import HoldfastError
-
-T = TypeVar("T")
+from ._errors import ConfigurationError, HoldfastError, UnavailableError
+from ._threads import Callback, ClientLoop, Flag, Outcome, T, call_on, main_greenlet_starter, original, start_thread
 
 # This generator does not depend on the program's seed, and does not change the program's random numbers.
-random = SystemRandom()
+random = Random()
+# One flag for each log line and each callback of the program that is in progress. The exit waits for them.
+unfinished_calls: set[Flag] = set()
 
 # The loops by process id and name. A forked child never runs or closes those of its parent.
-_loops: dict[tuple[int, str], asyncio.AbstractEventLoop] = {}
+_loops: dict[tuple[int, str], ClientLoop] = {}
+_start_logging_greenlet: Callable[[Callback], object] | None = None
 _logger = logging.getLogger("holdfast")
 _tasks: set[asyncio.Task[Any]] = set()
 
@@ -30,42 +32,98 @@ def now() -> float:
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
-class DaemonThreads(ThreadPoolExecutor):
-    """Runs each call on a new thread. The standard executor stops when the main thread has ended."""
+class Selector(selectors.SelectSelector):
+    """Uses the real `poll`, which gevent and eventlet replace. A forked child would share an epoll instance."""
 
-    def submit(self, function: Callable[..., T], /, *arguments: Any, **keywords: Any) -> Future[T]:
-        future = Future[T]()
-        future.set_running_or_notify_cancel()
+    def __init__(self) -> None:
+        super().__init__()
+        self._new_poll = original("select", "poll")
 
-        def run() -> None:
-            try:
-                future.set_result(function(*arguments, **keywords))
-            except Exception as error:
-                future.set_exception(error)
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        poll, keys = self._new_poll(), self.get_map()
+        kinds = [(selectors.EVENT_READ, select.POLLIN), (selectors.EVENT_WRITE, select.POLLOUT)]
+        for key in keys.values():
+            poll.register(key.fd, sum(bit for event, bit in kinds if key.events & event))
+        errors = ~(select.POLLIN | select.POLLOUT)
+        return [
+            (keys[descriptor], keys[descriptor].events & sum(event for event, bit in kinds if found & (bit | errors)))
+            for descriptor, found in poll.poll(None if timeout is None else max(timeout, 0) * 1000)
+        ]
 
-        threading.Thread(target=run, name="holdfast-call", daemon=True).start()
-        return future
+
+def background_loop() -> ClientLoop:
+    """Starts the client's thread if necessary."""
+    global _start_logging_greenlet
+    if (os.getpid(), "holdfast") not in _loops:
+        if not getattr(sys.modules.get("uwsgi"), "has_threads", True):
+            raise ConfigurationError("uWSGI stops the thread that extends leases: start it with --enable-threads")
+        random.seed()
+        _start_logging_greenlet = main_greenlet_starter()
+    try:
+        # Python 3.12 cannot start this thread during the exit.
+        _loop("holdfast-log")
+        return _loop("holdfast")
+    except (RuntimeError, OSError) as error:
+        raise UnavailableError(f"cannot start the client's thread ({error}): check the process's limits") from error
 
 
-def background_loop(name: str = "holdfast") -> asyncio.AbstractEventLoop:
+def _loop(name: str) -> ClientLoop:
     key = (os.getpid(), name)
     if key not in _loops:
-        # A forked child would share an epoll instance with its parent.
-        loop = asyncio.SelectorEventLoop(selectors.PollSelector())
+        loop = ClientLoop(Selector())
         loop.set_debug(False)
-        loop.set_default_executor(DaemonThreads())
-        if _loops.setdefault(key, loop) is loop:
-            threading.Thread(target=loop.run_forever, name=name, daemon=True).start()
-        else:
+        try:
+            # If two threads get here together, only one loop runs.
+            start_thread(lambda: loop.run_forever() if _loops.setdefault(key, loop) is loop else loop.close(), name)
+        except RuntimeError:
             loop.close()
+            raise
+        _loops.setdefault(key, loop)
     return _loops[key]
 
 
-def log(level: int, message: str, *arguments: object) -> None:
-    """Logs on a separate thread, because the program's handlers can block."""
-    if _logger.isEnabledFor(level):
+def call_program(start: Callable[[Callback], object] | None, function: Callback) -> Flag:
+    """Runs code of the program through `start`, or else on the thread for logs. The flag is set when it has ended."""
+    unfinished_calls.add(finished := Flag())
+    finished.subscribe(lambda: unfinished_calls.discard(finished))
+
+    def run() -> None:
+        try:
+            function()
+        finally:
+            finished.set()
+
+    if start:
         with contextlib.suppress(RuntimeError):  # The process may have reached its limit of threads.
-            background_loop("holdfast-log").call_soon_threadsafe(_logger.log, level, message, *arguments)
+            start(run)
+            return finished
+    call_on(_loop("holdfast-log"), run)
+    return finished
+
+
+def log(level: int, message: str, *arguments: object) -> None:
+    """Logs on a separate thread or greenlet, because the program's handlers can block."""
+    # `isEnabledFor` can wait for a lock of the program.
+    if level >= _logger.getEffectiveLevel():
+        call_program(_start_logging_greenlet, lambda: _logger.log(level, message, *arguments))
+
+
+async def in_thread(function: Callable[[], T]) -> T:
+    """Like `asyncio.to_thread`, but works with gevent and eventlet, and after the main thread has ended."""
+    outcome = Outcome[T]()
+
+    def run() -> None:
+        try:
+            outcome.resolve(function())
+        except Exception as error:
+            outcome.resolve(error)
+
+    try:
+        start_thread(run)
+    except RuntimeError:
+        call_on(_loop("holdfast-log"), run)
+    await outcome.wait_async()
+    return outcome.get()
 
 
 def spawn(coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:

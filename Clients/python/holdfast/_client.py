@@ -1,68 +1,43 @@
 import asyncio
-import contextlib
 import inspect
 import logging
 import os
 import time
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from concurrent import futures
-from typing import Any, Self, Unpack
+from typing import Self, Unpack
 
-from ._background import T, background_loop, log
+from ._acquisition import Acquisition
+from ._background import log, now
 from ._configuration import load
 from ._connection import Controllers
-from ._errors import ConfigurationError, LoginError
+from ._errors import ClosedError, ConfigurationError, LoginError
 from ._lease import Lease, LeaseOptions, LeaseStatus
-from ._runner import Runner, texts
-from ._state import ClientState
+from ._lock import AsyncLock, Lock
+from ._runner import Claim, texts
+from ._state import CLOSE_TIMEOUT, ClientState, wait_for_all
+from ._threads import Outcome, T, require_waiting
 
 # How long an election pauses after a rejected log-in, in seconds.
 LOGIN_PAUSE = 2
 
 
-class WithBlock:
-    """Hides the decorator form of a context manager, which would run a coroutine or a generator without the lease."""
-
-    def __init__(self, manager: contextlib.AbstractContextManager[Lease]) -> None:
-        self._manager = manager
-
-    def __enter__(self) -> Lease:
-        return self._manager.__enter__()
-
-    def __exit__(self, *error: Any) -> None:
-        self._manager.__exit__(*error)
-
-
-class AsyncWithBlock:
-    """Like `WithBlock`, for `async with`."""
-
-    def __init__(self, manager: contextlib.AbstractAsyncContextManager[Lease]) -> None:
-        self._manager = manager
-
-    async def __aenter__(self) -> Lease:
-        return await self._manager.__aenter__()
-
-    async def __aexit__(self, *error: Any) -> None:
-        await self._manager.__aexit__(*error)
-
-
 class BaseClient:
     def __init__(self, config: str | os.PathLike[str] | None = None) -> None:
         """Reads the file `config`, by default the one that the command `holdfast` uses. Raises `ConfigurationError`."""
-        defaults = (os.path.expanduser(f"{folder}/holdfast/client.json") for folder in ["~/.config", "/etc", "/var/lib"])
+        defaults = (
+            os.path.expanduser(f"{folder}/holdfast/client.json") for folder in ["~/.config", "/etc", "/var/lib"]
+        )
         if not (path := config or os.environ.get("HOLDFAST_CONFIG") or next(filter(os.path.exists, defaults), None)):
             raise ConfigurationError("set HOLDFAST_CONFIG to the file that `holdfast account add --save` has written")
         self._path = os.path.abspath(path)
         self._configuration = load(self._path)
         self._states: dict[int, ClientState] = {}
+        self._closed_in: set[int] = set()
 
-    def close(self) -> None:
-        """Ends all waits and elections, and reports all leases as lost. Each is released when its block has ended.
-
-        This does not block. Any thread and any signal handler can call it.
-        """
-        self._state.close()
+    def _close(self) -> list[Acquisition]:
+        self._closed_in.add(os.getpid())
+        return state.close() if (state := self._states.get(os.getpid())) else []
 
     @property
     def _state(self) -> ClientState:
@@ -71,10 +46,14 @@ class BaseClient:
         if pid not in self._states:
             state = self._states.setdefault(pid, ClientState(Controllers(self._path, self._configuration)))
             weakref.finalize(self, state.close).atexit = False
+            if pid in self._closed_in:
+                state.close()
         return self._states[pid]
 
     def _pause_of_election(self, error: Exception, lease: Lease | None) -> float:
         """Returns the seconds until an election continues. Raises `error` if it ends the election."""
+        if lease and lease.lost.is_inherited:
+            raise ClosedError("this election has begun in the parent process") from error
         if lease and lease._error and not lease._is_released:
             if error is not lease._error:
                 log(logging.WARNING, "the work has ended with %r after the loss of the lease %s", error, lease.name)
@@ -95,29 +74,25 @@ class Client(BaseClient):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def lease(self, name: str, **options: Unpack[LeaseOptions]) -> contextlib.AbstractContextManager[Lease, None]:
-        """Waits for a lease, and holds it until the `with` block has ended.
+    def close(self) -> None:
+        """Ends all waits and elections, and reports all leases as lost. Each is released when its work has ended.
+
+        Waits up to two seconds for the releases of other threads. Any thread and any signal handler can call this.
+        """
+        wait_for_all(self._close())
+
+    def lease(self, name: str, **options: Unpack[LeaseOptions]) -> Lock:
+        """Returns a lock. Its `with` block waits for the lease, and holds it until the block has ended.
 
         The block must stop by itself if the lease is lost; see `Lease`. It then ends with `LeaseLostError`.
         After `timeout`, the block does not run, and the error is `LeaseHeldError` or `UnavailableError`.
         """
-        return WithBlock(self._hold(name, options))
+        return Lock(lambda: self._state, Claim(name, options))
 
-    @contextlib.contextmanager
-    def _hold(self, name: str, options: LeaseOptions) -> Iterator[Lease]:
-        runner = Runner(self._state.controllers, name, options)
-        try:
-            self._state.start(runner)
-            lease = runner.acquired.result()
-            lease.check()
-            yield lease
-            if runner.pid == os.getpid():
-                lease.check()
-        finally:
-            if runner.pid == os.getpid():
-                background_loop().call_soon_threadsafe(runner.release)
-                futures.wait([runner.ended], runner.release_timeout)
-                runner.warn_unless_released()
+    def claim(self, name: str, **options: Unpack[LeaseOptions]) -> int | None:
+        """Takes a lease for `duration`, even if the program ends. Returns its token, or None if it has a holder."""
+        lock = self.lease(name, **options)
+        return lock._keep_until_expiry() if lock.acquire("timeout" in options) else None
 
     def elect(self, name: str, lead: Callable[[Lease], T], **options: Unpack[LeaseOptions]) -> T:
         """Calls `lead` whenever this program becomes the leader.
@@ -132,20 +107,25 @@ class Client(BaseClient):
                     result = lead(lease)
                     if inspect.iscoroutine(result) or inspect.isgenerator(result):
                         raise TypeError("lead must do its work before it returns: use AsyncClient for a coroutine")
+                    lease.check()
                     return result
             except Exception as error:
                 time.sleep(self._pause_of_election(error, lease))
 
     def status(self, name: str, *, namespace: str = "lease", timeout: float = 10) -> LeaseStatus:
         """Returns who holds a lease. Raises `UnavailableError` after `timeout` seconds."""
-        return _result(self._state.read(texts(lease=name, namespace=namespace), None, timeout))
+        return _result(self._state.status(texts(lease=name, namespace=namespace), None, timeout))
 
     def follow(self, name: str, *, namespace: str = "lease") -> Iterator[LeaseStatus]:
         """Yields who holds a lease, now and after each change. Outages do not end it. It can skip short tenures."""
         status = None
         while True:
-            status = _result(self._state.read(texts(lease=name, namespace=namespace), status, None))
+            status = _result(self._state.status(texts(lease=name, namespace=namespace), status, None))
             yield status
+
+    def list(self, prefix: str = "", *, namespace: str = "lease", timeout: float = 30) -> dict[str, LeaseStatus]:
+        """Returns the held leases whose names begin with `prefix`. Raises `UnavailableError` after `timeout`."""
+        return _result(self._state.leases(texts(prefix=prefix or None, namespace=namespace), timeout))
 
 
 class AsyncClient(BaseClient):
@@ -155,30 +135,27 @@ class AsyncClient(BaseClient):
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self.close()
+        await self.aclose()
 
-    def lease(self, name: str, **options: Unpack[LeaseOptions]) -> contextlib.AbstractAsyncContextManager[Lease, None]:
+    def close(self) -> None:
+        """Like `aclose`, but does not wait for the releases. Any thread and any signal handler can call this."""
+        self._close()
+
+    async def aclose(self) -> None:
+        """Like `Client.close`."""
+        limit = now() + CLOSE_TIMEOUT
+        for acquisition in self._close():
+            if acquisition.is_released or not acquisition.is_in_block or acquisition.task is not asyncio.current_task():
+                await acquisition.ended.wait_async(limit - now())
+
+    def lease(self, name: str, **options: Unpack[LeaseOptions]) -> AsyncLock:
         """Like `Client.lease`. If the lease is lost, the block is cancelled and ends with `LeaseLostError`."""
-        return AsyncWithBlock(self._hold(name, options))
+        return AsyncLock(lambda: self._state, Claim(name, options))
 
-    @contextlib.asynccontextmanager
-    async def _hold(self, name: str, options: LeaseOptions) -> AsyncIterator[Lease]:
-        runner = Runner(self._state.controllers, name, options)
-        try:
-            self._state.start(runner)
-            lease = await asyncio.wrap_future(runner.acquired)
-            lease.check()
-            with _cancel_when_lost(lease):
-                yield lease
-            if runner.pid == os.getpid():
-                lease.check()
-        finally:
-            if runner.pid == os.getpid():
-                background_loop().call_soon_threadsafe(runner.release)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(runner.release_timeout):
-                        await asyncio.wrap_future(runner.ended)
-                runner.warn_unless_released()
+    async def claim(self, name: str, **options: Unpack[LeaseOptions]) -> int | None:
+        """Like `Client.claim`."""
+        lock = self.lease(name, **options)
+        return lock._keep_until_expiry() if await lock.acquire("timeout" in options) else None
 
     async def elect(self, name: str, lead: Callable[[Lease], Awaitable[T]], **options: Unpack[LeaseOptions]) -> T:
         """Like `Client.elect`. If the lease is lost, `lead` is cancelled. Cancel the task to resign."""
@@ -196,61 +173,32 @@ class AsyncClient(BaseClient):
 
     async def status(self, name: str, *, namespace: str = "lease", timeout: float = 10) -> LeaseStatus:
         """Like `Client.status`."""
-        return await asyncio.wrap_future(self._state.read(texts(lease=name, namespace=namespace), None, timeout))
+        return await _async_result(self._state.status(texts(lease=name, namespace=namespace), None, timeout))
 
     async def follow(self, name: str, *, namespace: str = "lease") -> AsyncIterator[LeaseStatus]:
         """Like `Client.follow`."""
         status = None
         while True:
-            status = await asyncio.wrap_future(self._state.read(texts(lease=name, namespace=namespace), status, None))
+            status = await _async_result(self._state.status(texts(lease=name, namespace=namespace), status, None))
             yield status
 
+    async def list(self, prefix: str = "", *, namespace: str = "lease", timeout: float = 30) -> dict[str, LeaseStatus]:
+        """Like `Client.list`."""
+        return await _async_result(self._state.leases(texts(prefix=prefix or None, namespace=namespace), timeout))
 
-def _result(future: futures.Future[T]) -> T:
+
+def _result(read: Outcome[T]) -> T:
     try:
-        return future.result()
+        require_waiting()
+        read.wait()
+        return read.get()
     finally:
-        future.cancel()
+        read.set()
 
 
-@contextlib.contextmanager
-def _cancel_when_lost(lease: Lease) -> Iterator[None]:
-    """Cancels the current task if the lease is lost, and replaces this cancellation by `LeaseLostError`."""
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
-    assert task
-    earlier_cancellations = task.cancelling()
-    is_active, has_cancelled = True, False
-    timer: asyncio.TimerHandle
-
-    def check() -> None:
-        nonlocal timer, has_cancelled
-        if not is_active or has_cancelled:
-            return
-        if lease.is_safe:
-            timer = loop.call_later(lease._next_check(), check)
-        else:
-            has_cancelled = task.cancel()
-
-    def wake() -> None:
-        with contextlib.suppress(RuntimeError):  # The loop may be closed by now.
-            loop.call_soon_threadsafe(check)
-
-    def task_ended(_: object) -> None:
-        lease._end("its block cannot be cancelled: enter and leave the block in the same task")
-
-    # This timer runs on the task's own loop, so the cancellation does not depend on another thread.
-    timer = loop.call_later(lease._next_check(), check)
-    lease.on_lost(wake)
-    task.add_done_callback(task_ended)
+async def _async_result(read: Outcome[T]) -> T:
     try:
-        yield
-    except asyncio.CancelledError:
-        if has_cancelled and task.cancelling() == earlier_cancellations + 1:
-            lease.check()
-        raise
+        await read.wait_async()
+        return read.get()
     finally:
-        is_active = False
-        timer.cancel()
-        task.remove_done_callback(task_ended)
-        if has_cancelled:
-            task.uncancel()
+        read.set()

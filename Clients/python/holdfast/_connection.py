@@ -8,12 +8,13 @@ import contextlib
 import itertools
 import logging
 import socket
+from collections.abc import Callable
 from typing import Any
 
 import aiohttp
-from aiohttp.abc import ResolveResult
+from aiohttp.abc import AbstractResolver, ResolveResult
 
-from ._background import log, now, random, spawn
+from ._background import in_thread, log, now, random, spawn
 from ._configuration import Configuration, load
 from ._errors import (
     ConfigurationError,
@@ -24,6 +25,7 @@ from ._errors import (
     TryAgainError,
     UnavailableError,
 )
+from ._threads import original
 
 JSON = dict[str, Any]
 
@@ -34,11 +36,10 @@ CONNECT_DELAY = 0.25
 REPLACEMENT_TIME = 1.0
 
 
-class Resolver(aiohttp.ThreadedResolver):
+class Resolver(AbstractResolver):
     """Returns another address first each time. Uses the last known addresses while DNS is slow or fails."""
 
     def __init__(self) -> None:
-        super().__init__()
         self.known: dict[tuple[str, int], list[ResolveResult]] = {}
         self.lookups: dict[tuple[str, int], asyncio.Task[None]] = {}
         self.turns: dict[tuple[str, int], int] = {}
@@ -59,16 +60,41 @@ class Resolver(aiohttp.ThreadedResolver):
         return self.lookups[host, port]
 
     async def _ask_system(self, host: str, port: int) -> None:
-        self.known[host, port] = sorted(
-            await super().resolve(host, port, socket.AF_UNSPEC), key=lambda each: each["host"]
-        )
+        look_up, flags = original("socket", "getaddrinfo"), socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
+        found = await in_thread(lambda: look_up(host, port, socket.AF_UNSPEC, socket.SOCK_STREAM))
+        self.known[host, port] = [
+            ResolveResult(hostname=host, host=address[0], port=port, family=family, proto=protocol, flags=flags)
+            for family, _, protocol, _, address in sorted(found)
+        ]
+
+    async def close(self) -> None:
+        pass
+
+
+def item_result(result: JSON) -> JSON | HoldfastError:
+    if "error" not in result and result.get("reason") != "invalid":
+        return result
+    message = result.get("error", result)["message"]
+    # The estimate of the cluster's time is too high after an outage. This response has corrected it.
+    return TryAgainError(message) if message.startswith(('"not-after-ms"', "notAfter")) else RequestError(message)
 
 
 class Connection:
     """A connection to one controller. `ready` completes after the log-in, with None or an error."""
 
-    def __init__(self, address: str, configuration: Configuration, resolver: Resolver) -> None:
-        self.address = address
+    def __init__(
+        self,
+        address: str,
+        configuration: Configuration,
+        resolver: Resolver,
+        on_last_id: Callable[["Connection", int], None],
+    ) -> None:
+        self.address, self._on_last_id = address, on_last_id
+        # When the controller last applied an operation.
+        self.last_success = 0.0
+        # Whether a wait can end at an ordinary revoke. Controllers before release 0.6 reject such a wait.
+        self.reports_revoking = True
+        self._wait_turn = asyncio.Lock()
         self.is_usable = True
         self.ready: asyncio.Future[HoldfastError | None] = asyncio.Future()
         self._ids = itertools.count(1)
@@ -81,16 +107,17 @@ class Connection:
         time, received = self._global_time
         return time + round((now() - received + after) * 1000)
 
-    async def call(self, method: str, parameters: JSON, timeout: float) -> JSON:
-        """Calls a method of the facade `Lease`. After a plain `UnavailableError`, the outcome is unknown."""
+    async def call(self, method: str, parameters: JSON, timeout: float, facade: str = "Lease") -> JSON:
+        """Calls a method of the API. After a plain `UnavailableError`, the outcome is unknown."""
         if not self.is_usable:
             raise TryAgainError(f"the connection to {self.address} has ended")
         id, future = next(self._ids), asyncio.Future[JSON | None]()
         self._calls[id] = (method, future)
-        request = {"request-id": id, "type": "Lease", "version": 1, "request": method}
+        request = {"request-id": id, "type": facade, "version": 1, "request": method}
+        limit = {"timeout-ms": round(timeout * 1000)} if facade == "Lease" else {}
         try:
             async with asyncio.timeout(timeout + 1):
-                await self._socket.send_json(request | {"params": parameters | {"timeout-ms": round(timeout * 1000)}})
+                await self._socket.send_json(request | {"params": parameters | limit})
                 message = await future
         except (OSError, aiohttp.ClientError):
             message = None
@@ -104,14 +131,25 @@ class Connection:
 
     async def call_for_item(self, method: str, item: JSON, timeout: float) -> JSON:
         response = await self.call(method, {"leases": [item]}, timeout)
-        result: JSON = response["results"][0]
-        if "error" in result or result.get("reason") == "invalid":
-            message = result.get("error", result)["message"]
-            # The estimate of the cluster's time is too high after an outage. This response has corrected it.
-            raise (
-                TryAgainError(message) if message.startswith(('"not-after-ms"', "notAfter")) else RequestError(message)
-            )
+        if isinstance(result := item_result(response["results"][0]), HoldfastError):
+            raise result
         return response | result
+
+    async def wait(self, item: JSON) -> bool:
+        """Returns whether the event has happened.
+
+        Each wait needs its own call. So that many waits do not delay extensions, they last longer, and
+        they start one at a time, with pauses that grow if the loop is slow.
+        """
+        await self._wait_turn.acquire()
+        loop, start = asyncio.get_running_loop(), now()
+        loop.call_soon(lambda: loop.call_later(min((now() - start) * 2, 1), self._wait_turn.release))
+        timeout = 60 * random.uniform(1, min(1 + len(self._calls) / 50, 10))
+        try:
+            return bool((await self.call_for_item("Wait", item, timeout))["outcome"] != "held")
+        except RequestError as error:
+            self.reports_revoking &= "revoking" not in str(error)
+            raise
 
     def stop_using(self) -> None:
         """Ends all waits. Closes the connection after the other calls, because late answers still count."""
@@ -134,6 +172,7 @@ class Connection:
         response: JSON = message["response"]
         if "global-time-ms" in response:
             self._global_time = (response["global-time-ms"], now())
+        self._on_last_id(self, response.get("last-id", 0))
         return response
 
     async def _run(self, configuration: Configuration, resolver: Resolver) -> None:
@@ -182,6 +221,10 @@ class Controllers:
         self._connecting_since = self._next_warning = 0.0
         self._resolver: Resolver | None = None
         self._turn = random.randrange(len(configuration.controllers))
+        # What the cluster has reported after the latest change of its members.
+        self._members: list[str] = []
+        self._last_id = 0
+        self._has_failed = False
 
     async def connection(self) -> Connection:
         if self._connecting and not self._connecting.done():
@@ -210,9 +253,14 @@ class Controllers:
 
     async def _connect(self) -> None:
         """Tries the controllers in turn, and uses the first one that answers."""
-        await asyncio.wait([spawn(asyncio.to_thread(self._reload))], timeout=0.1)
+        await asyncio.wait([spawn(in_thread(self._reload))], timeout=0.1)
         self._resolver = self._resolver or Resolver()
         addresses = self.configuration.controllers
+        if self._has_failed:
+            addresses = list(dict.fromkeys(addresses + self._members))
+        elif self.current and self.current.address in self._members:
+            # Otherwise, the client may be behind a load balancer, and unable to reach the members directly.
+            addresses = self._members
         # Look up all names now, because DNS may be down when another controller is needed.
         for host, _, port in (address.lower().rpartition(":") for address in addresses):
             self._resolver.look_up(host.strip("[]"), int(port))
@@ -227,7 +275,9 @@ class Controllers:
                 is_rejected = any(isinstance(each, LoginError) for each in errors)
                 if len(attempts) + len(errors) < count or (len(attempts) < count and not is_rejected and now() < limit):
                     self._turn = (self._turn + 1) % len(addresses)
-                    attempts.append(Connection(addresses[self._turn], self.configuration, self._resolver))
+                    attempts.append(
+                        Connection(addresses[self._turn], self.configuration, self._resolver, self._found_last_id)
+                    )
                 await asyncio.wait(
                     [each.ready for each in attempts], timeout=CONNECT_DELAY, return_when=asyncio.FIRST_COMPLETED
                 )
@@ -237,10 +287,12 @@ class Controllers:
                         if self.current:
                             self.current.stop_using()
                         self.current, self._turn = attempt, addresses.index(attempt.address)
+                        self._has_failed = False
                         return
                     errors.append(error)
                 if attempts and len(errors) >= count:
                     await asyncio.sleep(CONNECT_DELAY)
+            self._has_failed = True
             # One bad certificate is not a permanent problem if other controllers are only unreachable.
             error = min(errors, key=lambda each: [LoginError, UnavailableError, NotTrustedError].index(type(each)))
             if now() > self._next_warning:
@@ -250,6 +302,18 @@ class Controllers:
         finally:
             for attempt in attempts:
                 attempt.stop_using()
+
+    def _found_last_id(self, connection: Connection, last_id: int) -> None:
+        if last_id > self._last_id:
+            self._last_id = last_id
+            spawn(self._learn_members(connection))
+
+    async def _learn_members(self, connection: Connection) -> None:
+        try:
+            status = await connection.call("Status", {}, CONNECT_TIMEOUT, facade="Cluster")
+            self._members = [each["address"] for each in status["controllers"]]
+        except HoldfastError:
+            self._last_id = 0
 
     def _reload(self) -> None:
         """Reads new addresses, authorities and tokens."""

@@ -84,7 +84,7 @@ class WaitEnded:
     has_happened: bool
 
 
-Event = Answer | WaitEnded | Literal["timer", "release"]
+Event = Answer | WaitEnded | Literal["timer", "release", "abandon"]
 Action = Attempt | Wait | Hold | Literal["report-revoking", "lose", "give-up", "end"]
 
 
@@ -127,6 +127,8 @@ class Holding:
                 actions = self._receive(event, now)
             case "release":
                 actions = self._release(now)
+            case "abandon":
+                return self._end(is_free=False)
             case WaitEnded(wait, has_happened) if wait == self.last_wait:
                 self.is_waiting = False
                 # The controller's replica may be outdated. The next claim or extension returns the current state.

@@ -1,14 +1,12 @@
 import inspect
 import logging
-import os
-import threading
-import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypedDict
 
-from ._background import log, now
+from ._background import call_program, log, now
 from ._errors import LeaseLostError
+from ._threads import Flag, main_greenlet_starter, start_thread
 
 
 class LeaseOptions(TypedDict, total=False):
@@ -26,6 +24,10 @@ class LeaseOptions(TypedDict, total=False):
     """A text that others can read during the tenure, such as an address."""
     priority: int
     """From 0 to 100. The waiting program with the highest priority is next."""
+    hand_over: bool
+    """Whether a holder with a lower priority must give up the lease."""
+    slots: int
+    """How many holders there can be at once, from 1 to 64. All must use the same number."""
     namespace: str
     """The default is `lease`."""
 
@@ -46,19 +48,19 @@ class Lease:
     holder: str
     token: int
     """The fencing token. The resource that the lease protects should reject tokens below the largest that it knows."""
-    lost: threading.Event
-    """Set when the program must stop using the lease, and at the end of the block."""
+    lost: Flag
+    """A `threading.Event` that is set when the program must stop using the lease, and at its release."""
+    requested: Flag
+    """Like `lost`, but already set when an operator or a candidate asks for the lease. Finish, and release it."""
 
     def __init__(self, name: str, holder: str, token: int, safe_until: float, grace: float) -> None:
         self.name, self.holder, self.token = name, holder, token
-        self.lost = threading.Event()
+        self.lost, self.requested = Flag(), Flag()
         self._safe_until, self._grace = safe_until, grace
         self._expiry_reason = "it could not be extended in time"
-        self._error: LeaseLostError | None = None
-        self._is_released = False
-        self._callbacks: list[Callable[[], object]] = []
-        self._lock = threading.RLock()
-        _leases.add(self)
+        # The reasons for the end, and whether each is a release. The first one counts.
+        self._ends: list[tuple[LeaseLostError, bool]] = []
+        self._callbacks_finished: list[Flag] = []
 
     def __repr__(self) -> str:
         return f"Lease({self.name!r}, holder={self.holder!r}, token={self.token})"
@@ -66,12 +68,14 @@ class Lease:
     @property
     def remaining(self) -> float:
         """The seconds until the safe time ends. Use it as the time-out of blocking calls."""
-        return max(self._safe_until - now(), 0)
+        return 0 if self.lost.is_inherited or self._is_released else max(self._safe_until - now(), 0)
 
     @property
     def is_safe(self) -> bool:
         """Whether the program may continue its work. This reads the clock, so it is also right after a pause."""
-        if self.remaining <= self._grace:
+        if self.lost.is_inherited:
+            self._end("it belongs to the parent process", is_release=True)
+        elif self.remaining <= self._grace:
             self._end(self._expiry_reason)
         return self._error is None
 
@@ -81,44 +85,35 @@ class Lease:
             raise self._error.with_traceback(None)
 
     def on_lost(self, callback: Callable[[], object]) -> None:
-        """Calls `callback` on a new thread when the lease is lost, or now if it is lost already."""
+        """Calls `callback` on a new thread or greenlet when the lease is lost, or now if it is lost already."""
         if inspect.iscoroutinefunction(callback):
             raise TypeError("on_lost needs a plain function: with asyncio, clean up in a `finally` inside the block")
-        with self._lock:
-            if not self._error:
-                self._callbacks.append(callback)
-            elif not self._is_released:
-                try:
-                    threading.Thread(target=callback, name="holdfast-lost", daemon=True).start()
-                except RuntimeError as error:
-                    log(logging.ERROR, "cannot call %r after the loss of the lease %s: %s", callback, self.name, error)
+        start, finished = main_greenlet_starter() or start_thread, Flag()
+        self._callbacks_finished.append(finished)
+
+        def call() -> None:
+            if not self._is_released:
+                call_program(start, callback).subscribe(finished.set)
+
+        self.lost.subscribe(call)
+
+    @property
+    def _error(self) -> LeaseLostError | None:
+        return self._ends[0][0] if self._ends else None
+
+    @property
+    def _is_released(self) -> bool:
+        return bool(self._ends) and self._ends[0][1]
 
     def _next_check(self) -> float:
         """Returns the seconds until a timer should read `is_safe`. Timers stop while the machine is suspended."""
         return min(self.remaining - self._grace, 1)
 
     def _end(self, reason: str, is_release: bool = False) -> None:
-        with self._lock:
-            if self._error:
-                return
-            self._error, self._is_released = LeaseLostError(f"the lease {self.name} was lost: {reason}"), is_release
+        if self._ends:
+            return
+        self._ends.append((error := LeaseLostError(f"the lease {self.name} was lost: {reason}"), is_release))
+        if self._error is error and not is_release:
+            log(logging.WARNING, "%s", error)
         self.lost.set()
-        for callback in self._callbacks:
-            self.on_lost(callback)
-        if not is_release:
-            log(logging.WARNING, "%s", self._error)
-
-
-_leases = weakref.WeakSet[Lease]()
-
-
-def _end_inherited_leases() -> None:
-    for lease in _leases:
-        # Another thread may have held these locks during the fork.
-        lease._lock = threading.RLock()
-        threading.Event.__init__(lease.lost)
-        lease._error, lease._safe_until = None, 0
-        lease._end("it belongs to the parent process", is_release=True)
-
-
-os.register_at_fork(after_in_child=_end_inherited_leases)
+        self.requested.set()

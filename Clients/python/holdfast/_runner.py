@@ -1,67 +1,79 @@
 import asyncio
 import contextlib
+import functools
 import logging
-import os
-import secrets
-import socket
-from concurrent.futures import Future
+from collections.abc import Callable
 from math import inf
 from typing import cast
 
 from ._background import log, now, random, spawn
-from ._connection import JSON, Connection, Controllers
-from ._errors import ClosedError, HoldfastError, LeaseHeldError, RequestError, TryAgainError, UnavailableError
+from ._connection import JSON, Connection
+from ._errors import HoldfastError, LeaseHeldError, RequestError, TryAgainError, UnavailableError
 from ._holding import Action, Answer, Attempt, Event, Hold, Holding, Terms, Wait, WaitEnded
 from ._lease import Lease, LeaseOptions
+from ._sender import Operation, Sender
+
+METHODS = {"claim": "Claim", "candidate": "Claim", "extend": "Extend", "resolve": "Resolve", "revoke": "Revoke"}
 
 
-class Runner:
-    """Carries out the actions of one `Holding`. After its creation, only the background thread calls its methods."""
+class Claim:
+    """The name and the options of a lock, after they were checked."""
 
-    def __init__(self, controllers: Controllers, name: str, options: LeaseOptions) -> None:
+    def __init__(self, name: str, options: LeaseOptions) -> None:
         if unknown := options.keys() - LeaseOptions.__optional_keys__:
             raise TypeError(f"unknown option {min(unknown)}: use {', '.join(sorted(LeaseOptions.__optional_keys__))}")
         options = cast(LeaseOptions, {key: value for key, value in options.items() if value is not None})
-        for key in ["duration", "timeout", "grace"]:
+        for key in ["duration", "grace"]:
             if not isinstance(options.get(key, 0), (int, float)):
                 raise RequestError(f"the {key} must be a number of seconds")
-        terms = Terms(options.get("duration", 30), options.get("grace"), not options.get("priority"))
-        timeout = options.get("timeout")
+        self.candidacy = {"priority": options.get("priority", 0), "hand-over": bool(options.get("hand_over"))}
+        terms = self.terms = Terms(options.get("duration", 30), options.get("grace"), not any(self.candidacy.values()))
+        self.timeout = checked_timeout(options.get("timeout", inf))
         if not 2 <= terms.duration <= 86400:
             raise RequestError("the duration must be from 2 to 86400 seconds")
         if not 0 <= terms.grace <= terms.duration / 4:
             raise RequestError("the grace period must be from 0 to a quarter of the duration")
-        if timeout is not None and not timeout >= 0:
-            raise RequestError("the timeout must be at least 0, or None for no limit")
         if not isinstance(options.get("priority", 0), int):
             raise RequestError("the priority must be a whole number")
+        if not isinstance(count := options.get("slots", 1), int) or not 1 <= count <= 64:
+            raise RequestError("the number of slots must be from 1 to 64")
+        self.slots = [name] + [f"{name}#{number}" for number in range(2, count + 1)]
+        self.namespace, self.holder, self.value = options.get("namespace"), options.get("holder"), options.get("value")
+        texts(lease=name, slot=self.slots[-1], namespace=self.namespace, holder=self.holder, value=self.value)
 
-        self.pid = os.getpid()
-        account = controllers.configuration.account.removeprefix("user-")
-        holder = options.get("holder", f"{account}/{socket.gethostname()}-{self.pid}")
-        self.key = texts(lease=name, namespace=options.get("namespace"))
-        # With a new instance for each block, a late request cannot affect another tenure.
-        self.identity = self.key | texts(holder=holder, instance=secrets.token_hex(8))
-        self.claim = self.identity | texts(value=options.get("value"))
-        self.controllers, self.name, self.priority = controllers, name, options.get("priority", 0)
-        self.holding = Holding(terms, inf if timeout is None else timeout, now(), random.random)
+
+def checked_timeout(timeout: object) -> float:
+    if not isinstance(timeout, (int, float)) or not timeout >= 0:
+        raise RequestError("the timeout must be at least 0 seconds, or None for no limit")
+    return timeout
+
+
+class Runner:
+    """Carries out the actions of one `Holding`, on the background thread. Calls `on_result` at most once."""
+
+    def __init__(
+        self,
+        sender: Sender,
+        name: str,
+        claim: Claim,
+        waiting: float,
+        on_result: Callable[["Runner", Lease | HoldfastError], None],
+        on_end: Callable[[], None],
+    ) -> None:
+        self.sender, self.controllers, self.name, self.claim = sender, sender.controllers, name, claim
+        self.key: JSON = {"lease": name, "namespace": claim.namespace}
+        # With a new instance for each tenure, a late request cannot affect another one.
+        self.identity = self.key | {"holder": claim.holder or sender.default_holder, "instance": sender.new_id()[:16]}
+        self.holding = Holding(claim.terms, waiting, now(), random.random)
         self.lease: Lease | None = None
-        self.acquired, self.ended = Future[Lease](), Future[None]()
-        # A running future cannot be cancelled by a task that waits for it.
-        self.acquired.set_running_or_notify_cancel()
-        self.ended.set_running_or_notify_cancel()
+        self._on_result, self._on_end, self._has_result = on_result, on_end, False
         self._wait_reason: HoldfastError = UnavailableError("no controller has answered")
-        self._connection: Connection | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._wait: asyncio.Task[None] | None = None
-        self._attempts: dict[int, asyncio.Task[None]] = {}
+        self._latest: Operation | None = None
+        self._is_latest_answered = False
         # The operation id and the time limit of the latest direct claim that was sent.
         self._direct_claim: JSON = {}
-
-    @property
-    def release_timeout(self) -> float:
-        """How long the end of a block waits for the release. The client then keeps trying in the background."""
-        return min(max(self.holding.safe_until - now(), 1), 5)
 
     def handle(self, event: Event) -> None:
         for action in self.holding.handle(event, now()):
@@ -74,109 +86,105 @@ class Runner:
         if delay < inf:
             self._timer = asyncio.get_running_loop().call_later(delay, self.handle, "timer")
 
-    def close(self) -> None:
-        """Tells the program to stop. It keeps the lease until its block has ended."""
-        self._fail(ClosedError("the client was closed"))
+    def release(self, keeps_lease: bool = False) -> None:
         if self.lease:
-            self.lease._end("the client was closed")
-
-    def release(self) -> None:
-        if self.lease:
-            if self.lease.is_safe:
-                self.lease._end("its block has ended", is_release=True)
+            self.lease._end("it was released", is_release=True)
             self.lease._safe_until = 0
-        self.handle("release")
+        self.handle("abandon" if keeps_lease else "release")
 
-    def warn_unless_released(self) -> None:
-        """Call this on any thread, when the program no longer waits for the release."""
-        if not self.holding.is_free:
-            action = "revoke" if self.lease else "withdraw the claim of"
-            log(logging.WARNING, "could not %s the lease %s; it may stay held until it expires", action, self.name)
-
-    def _fail(self, error: HoldfastError) -> None:
-        if not self.acquired.done():
-            self.acquired.set_exception(error)
+    def _resolve(self, result: Lease | HoldfastError) -> None:
+        if not self._has_result:
+            self._has_result = True
+            self._on_result(self, result)
 
     def _perform(self, action: Action) -> None:
         match action:
             case Attempt():
-                self._attempts[action.number] = spawn(self._send(action))
+                self._send(action)
             case Wait():
                 if self._wait:
                     self._wait.cancel()
                 self._wait = spawn(self._wait_for(action))
             case Hold(_, safe_until) if self.lease:
                 self.lease._safe_until = safe_until
-            case Hold(token, safe_until) if not self.acquired.done():
+            case Hold(token, safe_until) if not self._has_result:
                 self.lease = Lease(self.name, self.identity["holder"], token, safe_until, self.holding.terms.grace)
                 log(logging.INFO, "holding the lease %s with token %d", self.name, token)
-                self.acquired.set_result(self.lease)
+                self._resolve(self.lease)
             case "report-revoking" if self.lease:
                 self.lease._expiry_reason = "an operator or a candidate with a higher priority has requested it"
+                self.lease.requested.set()
             case "lose" if self.lease:
                 if self.lease.remaining:
                     self.lease._expiry_reason = "it was revoked"
                 self.lease._safe_until = 0
                 self.lease._end(self.lease._expiry_reason)
             case "give-up":
-                self._fail(self._wait_reason)
+                self._resolve(self._wait_reason)
             case "end":
-                for task in filter(None, [self._wait, *self._attempts.values()]):
-                    task.cancel()
-                self.ended.set_result(None)
+                if self._wait:
+                    self._wait.cancel()
+                if self._latest:
+                    self.sender.withdraw(self._latest)
+                self._on_end()
 
     async def _wait_for(self, wait: Wait) -> None:
         has_happened = False
         with contextlib.suppress(HoldfastError):
             connection = await self.controllers.connection()
             item = self.key | {"token": wait.token} if wait.token else self.identity
-            has_happened = (await connection.call_for_item("Wait", item, 60))["outcome"] != "held"
+            if self.lease and not self.lease.requested.is_set() and connection.reports_revoking:
+                item = item | {"revoking": True}
+            has_happened = await connection.wait(item)
         self.handle(WaitEnded(wait, has_happened))
 
-    async def _send(self, attempt: Attempt) -> None:
-        if attempt.needs_another_controller and self._connection:
-            self.controllers.replace(self._connection, is_urgent=attempt.number - 1 in self._attempts)
-        if attempt.request == "resolve" and (claim := self._attempts.pop(attempt.unresolved_claim, None)):
-            # The claim may still be waiting for a connection.
-            claim.cancel()
-        connection = None
-        try:
-            if attempt.request == "resolve" and not self._direct_claim:
-                answer = Answer(attempt, "not-held")
-            else:
-                connection = self._connection = await self.controllers.connection()
-                answer = self._answer(attempt, await self._call(attempt, connection))
-        except UnavailableError as error:
-            self._report(UnavailableError(f"the cluster cannot serve the lease {self.name}: {error}"))
-            if isinstance(error, TryAgainError):
-                answer = Answer(attempt, "refused", retry_after=error.retry_after)
-            else:
-                answer = Answer(attempt, "unknown" if connection else "refused")
-        except HoldfastError as error:
-            # A holder repeats the attempt after any error, because its configuration file may get a new token.
-            self._fail(error)
-            self._report(error)
-            answer = Answer(attempt, "refused")
-        del self._attempts[attempt.number]
-        self.handle(answer)
+    def _send(self, attempt: Attempt) -> None:
+        if previous := self._latest:
+            self.sender.withdraw(previous)
+            connection = previous.connection
+            # If the controller has applied other operations in the meantime, a new connection would only add load.
+            if attempt.needs_another_controller and connection and connection.last_success < previous.sent:
+                self.controllers.replace(connection, is_urgent=not self._is_latest_answered)
+        if attempt.request == "resolve" and not self._direct_claim:
+            asyncio.get_running_loop().call_soon(self.handle, Answer(attempt, "not-held"))
+            return
+        item, complete = functools.partial(self._item, attempt), functools.partial(self._receive, attempt)
+        self._latest = Operation(METHODS[attempt.request], attempt.timeout, item, complete)
+        self._is_latest_answered = False
+        self.sender.send(self._latest, is_repeated=attempt.needs_another_controller)
 
-    async def _call(self, attempt: Attempt, connection: Connection) -> JSON:
+    def _item(self, attempt: Attempt, connection: Connection) -> JSON:
         duration: JSON = {"duration-ms": round(attempt.duration * 1000)}
         match attempt.request:
             case "claim" | "candidate":
-                operation = {"operation-id": secrets.token_hex(16), "not-after-ms": connection.global_time(10)}
+                operation = {"operation-id": self.sender.new_id(), "not-after-ms": connection.global_time(10)}
                 if attempt.number == attempt.unresolved_claim:
                     self._direct_claim = operation
-                method, item = "Claim", self.claim | duration | operation
-                if attempt.request == "candidate":
-                    item["priority"] = self.priority
+                item = self.identity | {"value": self.claim.value} | duration | operation
+                return item | self.claim.candidacy if attempt.request == "candidate" else item
             case "extend":
-                method, item = "Extend", self.identity | duration | {"token": attempt.token}
+                return self.identity | duration | {"token": attempt.token}
             case "resolve":
-                method, item = "Resolve", self.key | self._direct_claim
+                return self.key | self._direct_claim
             case "revoke":
-                method, item = "Revoke", self.identity
-        return await connection.call_for_item(method, item, attempt.timeout)
+                return self.identity
+
+    def _receive(self, attempt: Attempt, result: JSON | HoldfastError) -> None:
+        self._is_latest_answered |= attempt.number == self.holding.attempts
+        if isinstance(result, dict):
+            answer = self._answer(attempt, result)
+        elif isinstance(result, UnavailableError):
+            self._report(UnavailableError(f"the cluster cannot serve the lease {self.name}: {result}"))
+            if isinstance(result, TryAgainError):
+                answer = Answer(attempt, "refused", retry_after=result.retry_after)
+            else:
+                answer = Answer(attempt, "unknown")
+        else:
+            # A holder repeats the attempt after any error, because its configuration file may get a new token.
+            self._resolve(result)
+            self._report(result)
+            answer = Answer(attempt, "refused")
+        self.handle(answer)
 
     def _answer(self, attempt: Attempt, result: JSON) -> Answer:
         outcome, reason = result["outcome"], result.get("reason")

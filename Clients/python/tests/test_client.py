@@ -64,7 +64,7 @@ def test_a_follower_sees_each_holder_even_after_an_outage(client, network, name,
             wait_for("a warning", lambda: "disconnected" in caplog.text)
             network.set("up")
             assert status.result() == holdfast.LeaseStatus(lease.holder, lease.token, "host:80")
-            assert "reconnected" in caplog.text
+            wait_for("another warning", lambda: "reconnected" in caplog.text)
             status = pool.submit(next, statuses)
         assert status.result().holder is None
 
@@ -162,4 +162,4 @@ def test_a_failed_withdrawal_is_logged(cluster, client, network, name, caplog):
         wait_for("a candidate", lambda: "1 waiting" in cluster.admin("lease", "check", name))
         network.set("silent")
         assert isinstance(waiting.exception(), holdfast.HoldfastError)
-    assert f"could not withdraw the claim of the lease {name}" in caplog.text
+    wait_for("a warning", lambda: f"could not withdraw the claim of the lease {name}" in caplog.text)

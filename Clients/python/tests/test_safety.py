@@ -38,7 +38,7 @@ def test_a_late_release_does_not_end_the_tenure_of_a_successor_with_the_same_nam
         network.set("silent")
     with client.lease(name, holder="app") as successor:
         network.set("up")
-        wait_for("the release is answered", lambda: not late._state._runners)
+        wait_for("the release is answered", lambda: not late._state._acquisitions)
         assert client.status(name).token == successor.token
 
 
@@ -61,7 +61,7 @@ def test_a_cancelled_election_ends_its_work_before_the_release(client, name):
 
 def test_work_stops_after_an_unexpected_error_in_the_client(client, name, monkeypatch):
     with pytest.raises(holdfast.LeaseLostError), client.lease(name, duration=3) as lease:
-        monkeypatch.setattr("holdfast._runner.Runner._call", None)
+        monkeypatch.setattr("holdfast._runner.Runner._item", lambda *_: 1 / 0)
         lease.lost.wait()
         monkeypatch.undo()
 

@@ -1,0 +1,96 @@
+import asyncio
+import logging
+import threading
+
+from ._background import log, now, spawn
+from ._errors import ClosedError, HoldfastError, LeaseHeldError, UnavailableError
+from ._lease import Lease
+from ._runner import Claim, Runner
+from ._sender import Sender
+from ._threads import Flag, Outcome
+
+
+class Acquisition:
+    """One use of a lock: gets one of its slots, and releases it. Only the background thread changes this object."""
+
+    def __init__(self, claim: Claim, sender: Sender, timeout: float, client: object) -> None:
+        self.claim, self.deadline = claim, now() + timeout
+        self.acquired, self.ended = Outcome[Lease](), Flag()
+        self.lease: Lease | None = None
+        # The thread and the task that use the lease. Inside their block, they cannot wait for the release.
+        self.thread = threading.get_ident()
+        self.task: asyncio.Task[object] | None = None
+        self.is_in_block = self.is_released = False
+        # A client without references would be closed.
+        self._client, self._sender = client, sender
+        self._runners: list[Runner] = []
+        self._winner: Runner | None = None
+        self._is_trying_in_turn = len(claim.slots) > 1
+
+    @property
+    def release_timeout(self) -> float:
+        """How long the program waits for the release. The client then keeps trying in the background."""
+        return min(max(self._winner.holding.safe_until - now(), 1), 5) if self._winner else 1
+
+    def start(self) -> None:
+        # First try one slot at a time. Otherwise, this call would briefly hold several, and others would find none.
+        self._run(self.claim.slots[0], 0 if self._is_trying_in_turn else max(self.deadline - now(), 0))
+
+    def close(self, reason: str) -> None:
+        """Ends the wait, or tells the program to stop. A holder keeps the lease until it releases it."""
+        if self.lease:
+            self.lease._end(reason)
+        else:
+            self.acquired.resolve(ClosedError(reason))
+            self.release()
+
+    def release(self, keeps_lease: bool = False) -> None:
+        if self.lease and not self.lease._is_released:
+            spawn(self._release_after_callbacks(self.lease))
+        else:
+            self._release(keeps_lease)
+
+    async def _release_after_callbacks(self, lease: Lease) -> None:
+        """The callbacks of a lost lease may still be stopping its work."""
+        limit = now() + lease._grace
+        for finished in lease._callbacks_finished:
+            await finished.wait_async(limit - now())
+        self._release(keeps_lease=False)
+
+    def _release(self, keeps_lease: bool) -> None:
+        self.acquired.resolve(ClosedError("the lock was released"))
+        for runner in self._runners:
+            runner.release(keeps_lease and runner is self._winner)
+        self._check_end()
+
+    def warn_unless_released(self) -> None:
+        """Call this on any thread, when the program no longer waits for the release."""
+        for runner in [each for each in self._runners if not each.holding.is_free]:
+            action = "revoke" if runner.lease else "withdraw the claim of"
+            log(logging.WARNING, "could not %s the lease %s; it may stay held until it expires", action, runner.name)
+
+    def _run(self, name: str, waiting: float) -> None:
+        self._runners.append(Runner(self._sender, name, self.claim, waiting, self._answered, self._check_end))
+        self._runners[-1].handle("timer")
+
+    def _answered(self, runner: Runner, result: Lease | HoldfastError) -> None:
+        if self.acquired.is_set():
+            return
+        if self._is_trying_in_turn and isinstance(result, (LeaseHeldError, UnavailableError)):
+            if isinstance(result, LeaseHeldError) and len(self._runners) < len(self.claim.slots):
+                return self._run(self.claim.slots[len(self._runners)], 0)
+            if (waiting := self.deadline - now()) > 0:
+                self._is_trying_in_turn = False
+                for name in self.claim.slots:
+                    self._run(name, waiting)
+                return
+        if isinstance(result, Lease):
+            self.lease, self._winner = result, runner
+        self.acquired.resolve(result)
+        for other in self._runners:
+            if other is not runner:
+                other.release()
+
+    def _check_end(self) -> None:
+        if self.acquired.is_set() and all(each.holding.phase == "ended" for each in self._runners):
+            self.ended.set()

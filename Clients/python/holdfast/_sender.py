@@ -1,0 +1,95 @@
+"""Sends the operations of all leases of a client in few calls. Only the background thread uses this."""
+
+import asyncio
+import os
+import secrets
+import socket
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from ._background import now, spawn
+from ._connection import JSON, Connection, Controllers, item_result
+from ._errors import HoldfastError, RequestError, TryAgainError, UnavailableError
+
+ITEMS_PER_CALL = 200
+# How many failed claims a client repeats each second. It always repeats extensions and revokes.
+REPEATED_CLAIMS = 200
+
+
+@dataclass(eq=False, slots=True)
+class Operation:
+    method: str
+    timeout: float
+    item: Callable[[Connection], JSON]
+    complete: Callable[[JSON | HoldfastError], None]
+    """Called once. After a plain `UnavailableError`, the outcome is unknown."""
+    connection: Connection | None = None
+    sent: float = 0
+
+
+class Sender:
+    def __init__(self, controllers: Controllers) -> None:
+        self.controllers = controllers
+        self._unsent: dict[Operation, None] = {}
+        self._task: asyncio.Task[None] | None = None
+        self._repeats = self._second = 0
+        self._ids: list[str] = []
+        account = controllers.configuration.account.removeprefix("user-")
+        self.default_holder = f"{account}/{socket.gethostname()}-{os.getpid()}"
+
+    def new_id(self) -> str:
+        """Returns 32 random hexadecimal digits. Gets many at once, because system calls are slow in a busy program."""
+        self._ids = self._ids or secrets.token_bytes(4096).hex(" ", 16).split()
+        return self._ids.pop()
+
+    def send(self, operation: Operation, is_repeated: bool) -> None:
+        if is_repeated and operation.method == "Claim":
+            second = int(now())
+            self._repeats, self._second = self._repeats + 1 if second == self._second else 1, second
+            if self._repeats > REPEATED_CLAIMS:
+                return self._refuse(operation, TryAgainError("too many claims of this client have failed", 1))
+        self._unsent[operation] = None
+        if not self._task or self._task.done():
+            self._task = spawn(self._send_all())
+
+    def withdraw(self, operation: Operation) -> None:
+        """Refuses an operation if it is still waiting for a connection."""
+        if operation in self._unsent:
+            del self._unsent[operation]
+            self._refuse(operation, TryAgainError("no controller has answered"))
+
+    def _refuse(self, operation: Operation, error: HoldfastError) -> None:
+        asyncio.get_running_loop().call_soon(operation.complete, error)
+
+    async def _send_all(self) -> None:
+        try:
+            connection = await self.controllers.connection()
+        except HoldfastError as error:
+            for operation in self._unsent:
+                self._refuse(operation, TryAgainError(str(error)) if isinstance(error, UnavailableError) else error)
+            return self._unsent.clear()
+        unsent, self._unsent = self._unsent, {}
+        groups: dict[tuple[str, float], list[tuple[Operation, JSON]]] = {}
+        for operation in sorted(unsent, key=lambda each: each.method != "Extend"):
+            operation.connection, operation.sent = connection, now()
+            groups.setdefault((operation.method, operation.timeout), []).append((operation, operation.item(connection)))
+        for group in groups.values():
+            for start in range(0, len(group), ITEMS_PER_CALL):
+                spawn(self._call(connection, group[start : start + ITEMS_PER_CALL]))
+
+    async def _call(self, connection: Connection, batch: list[tuple[Operation, JSON]]) -> None:
+        first = batch[0][0]
+        try:
+            response = await connection.call(first.method, {"leases": [item for _, item in batch]}, first.timeout)
+            results = [item_result(each) for each in response["results"]]
+            if any(each.get("outcome") == "applied" for each in response["results"]):
+                connection.last_success = now()
+        except HoldfastError as error:
+            if isinstance(error, RequestError) and len(batch) > 1:
+                # One forbidden item can make the controller reject the whole call.
+                for half in batch[::2], batch[1::2]:
+                    spawn(self._call(connection, half))
+                return
+            results = [error] * len(batch)
+        for (operation, _), result in zip(batch, results, strict=True):
+            operation.complete(result)

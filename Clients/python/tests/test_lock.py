@@ -1,0 +1,150 @@
+import asyncio
+import contextlib
+import gc
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from local_cluster import wait_for
+
+import holdfast
+from holdfast._connection import Connection
+
+
+def test_a_lock_can_be_used_again_and_released_by_another_thread(client, name):
+    lock = client.lease(name)
+    with lock as first:
+        assert not lock.acquire(blocking=False) and not client.lease(name).acquire(timeout=0.1)
+        with pytest.raises(RuntimeError):
+            lock.release()
+    assert lock.acquire() and lock.locked() and lock.lease.token > first.token
+    ThreadPoolExecutor().submit(lock.release).result()
+    assert client.status(name).holder is None
+    with pytest.raises(RuntimeError):
+        lock.release()
+
+
+def test_a_late_release_of_a_shared_lock_does_not_affect_its_next_user(cluster, client, name):
+    lock = client.lease(name)
+    lock.acquire()
+    second = ThreadPoolExecutor().submit(lock.acquire)
+    cluster.admin("lease", "revoke", name, "--force")
+    lock.lease.lost.wait()
+    with pytest.raises(holdfast.LeaseLostError):
+        lock.release()
+    assert second.result() and client.status(name).token == lock.lease.token
+    lock.release()
+
+
+def test_tasks_share_a_lock_and_closing_waits_for_the_release(client, name):
+    async def work(lock, started):
+        async with lock:
+            started.set()
+            await asyncio.Future()
+
+    async def run():
+        async with holdfast.AsyncClient() as own:
+            lock, started = own.lease(name), asyncio.Event()
+            assert await lock.acquire()
+            tasks = asyncio.gather(work(lock, started), work(lock, started), return_exceptions=True)
+            await lock.release()
+            await started.wait()
+        assert client.status(name).holder is None
+        assert list(map(type, await tasks)) == [holdfast.LeaseLostError, holdfast.ClosedError]
+
+    asyncio.run(run())
+
+
+def test_a_dropped_lock_and_client_keep_their_lease(client, name):
+    lease = holdfast.Client().lease(name).__enter__()
+    gc.collect()
+    assert client.status(name).token == lease.token and lease.is_safe
+
+
+def test_a_generator_that_is_collected_on_the_clients_thread_tells_its_holder(client, name, monkeypatch):
+    def generate():
+        with client.lease(name) as lease:
+            yield lease
+
+    monkeypatch.setattr("holdfast._acquisition.Acquisition.release_timeout", 3600)
+    generators, told = [generate()], threading.Event()
+    next(generators[0]).on_lost(told.set)
+    client._state._loop.call_soon_threadsafe(generators.clear)
+    with client.lease(name):
+        assert told.wait()
+
+
+def test_a_child_without_fork_hooks_sees_no_safe_lease_and_a_failed_start_is_repeated(python):
+    process = python("""
+        import contextlib, ctypes, holdfast, os, sys, threading
+        client = holdfast.Client()
+        threading.stack_size(1 << 50)
+        with contextlib.suppress(holdfast.UnavailableError):
+            print(client.status("forked"))
+        threading.stack_size(0)
+        with client.lease("forked") as lease:
+            # Without hooks, a child would wait forever if another thread had asked for the interpreter.
+            sys.setswitchinterval(1000)
+            client.status("forked")
+            if ctypes.PyDLL(None).fork() == 0:
+                os._exit(not lease.lost.is_set() or lease.remaining > 0 or lease.is_safe)
+            print(os.wait()[1])
+        """)
+    assert process.stdout.read() == "0\n"
+
+
+def test_a_waiter_gets_the_slot_that_becomes_free(cluster, client, name):
+    locks = [client.lease(name, slots=2) for _ in range(3)]
+    assert [each.acquire(blocking=False) for each in locks] == [True, True, False]
+    third = ThreadPoolExecutor().submit(locks[2].acquire)
+    wait_for("a candidate", lambda: "1 waiting" in cluster.admin("lease", "check", f"{name}#2"))
+    locks[1].release()
+    assert third.result() and locks[2].lease.name == f"{name}#2"
+    locks[2].release()
+    locks[0].release()
+    assert client.list(name) == {}
+
+
+def test_a_holder_learns_of_a_request_for_a_hand_over(client, name):
+    with ThreadPoolExecutor() as pool, client.lease(name, duration=86400) as lease:
+        token = pool.submit(client.elect, name, lambda lease: lease.token, priority=1, hand_over=True)
+        assert lease.requested.wait() and lease.is_safe
+    assert token.result() > lease.token
+
+
+def test_claims_share_calls_and_a_forbidden_one_fails_alone(client, name, monkeypatch):
+    methods, call, gate = [], Connection.call, threading.Event()
+    monkeypatch.setattr(
+        Connection, "call", lambda self, method, *more: methods.append(method) or call(self, method, *more)
+    )
+
+    async def run():
+        own = holdfast.AsyncClient()
+        # The client's thread continues when all claims are waiting for it.
+        own._state._loop.call_soon_threadsafe(gate.wait)
+        claims = [own.claim(f"{name}{number}", holder="app" if number else "bob", timeout=60) for number in range(1100)]
+        results = asyncio.gather(*claims, return_exceptions=True)
+        asyncio.get_running_loop().call_soon(gate.set)
+        assert isinstance((await results)[0], holdfast.RequestError)
+        assert len(await own.list(name)) == 1099
+
+    asyncio.run(run())
+    assert methods.count("Claim") < 500
+
+
+def test_the_client_learns_the_other_members_after_a_change(cluster, network, name):
+    with contextlib.closing(holdfast.Client(network.file)) as client:
+        cluster.admin("cluster", "add", "127.0.0.1:1")
+        wait_for("the members", lambda: client.elect(name, repr) and client._state.controllers._members)
+        network.set("reset")
+        client._state._loop.call_soon_threadsafe(client._state.controllers.disconnect)
+        assert client.status(name, timeout=60).holder is None
+
+
+def test_the_release_waits_for_the_callbacks_of_a_loss(client, name):
+    own, tokens = holdfast.Client(), []
+    with pytest.raises(holdfast.LeaseLostError), own.lease(name, duration=400, grace=100) as lease:
+        lease.on_lost(lambda: tokens.extend(client.status(name).token for _ in range(10)))
+        own.close()
+    with client.lease(name):
+        assert tokens == [lease.token] * 10
