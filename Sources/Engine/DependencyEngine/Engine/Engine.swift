@@ -29,7 +29,7 @@ public actor Engine: Service {
     }
 
     /// The version of the engine. Plugins that were built for another version are rejected.
-    public static var version: String { "0.5.0" }
+    public static var version: String { "0.6.0" }
 
     /// One thread creates the tasks of this many workers.
     private static let workersPerLaunch = 32
