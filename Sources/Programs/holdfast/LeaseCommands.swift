@@ -64,7 +64,8 @@ struct LeaseOptions: ParsableArguments {
             let time = result.token != nil && result.expiresIn == .zero ? ", no time left" : remaining
             let note =
                 result.reason == "value-unchanged"
-                ? "; the value has not changed, because only the first claim sets it" : ""
+                ? "; the value has not changed, because only the first claim sets it"
+                : result.reason == "revoking" ? "; it is free when its holder has stopped or this time has passed" : ""
             text = done + (result.holder.map { " \($0)" } ?? "") + token + time + note
             status = ExitStatus.success
         case .held:

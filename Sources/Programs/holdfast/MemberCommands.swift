@@ -217,12 +217,14 @@ struct CanStop: ClusterCommand {
         abstract: "Wait until a controller can stop without an outage.",
         discussion: """
             This is so when the other controllers include a majority that has caught up and is fully connected. The command reserves \
-            nothing, so stop only one controller at a time.
+            nothing, so stop only one controller at a time. It takes at least 6 s to succeed, because a link may just have failed.
 
             Exit status: 0 if it can stop, 3 if it cannot after --timeout, and 1 if waiting would not help.
             """
     )
 
+    /// A controller needs this long to notice that a link drops all packets.
+    private static let detectionTime = Duration.seconds(6)
     /// What controllers report about others can be this old.
     private static let reportDelay = Duration.milliseconds(4_500)
 
@@ -245,6 +247,7 @@ struct CanStop: ClusterCommand {
 
     private func wait(_ client: LeaseClient) async throws -> (status: Int32, reason: String?) {
         let deadline = ContinuousClock.now + self.timeout.duration
+        let earliest = ContinuousClock.now + Self.detectionTime
         var (lastUnsafe, printed) = (ContinuousClock.now, "")
         while true {
             let start = ContinuousClock.now
@@ -262,7 +265,9 @@ struct CanStop: ClusterCommand {
             case .safe:
                 // Only a controller that has answered itself has an applied index.
                 let isCurrent = statuses.allSatisfy { !$0.isReachable || $0.appliedIndex != nil }
-                if isCurrent || start - lastUnsafe >= Self.reportDelay { return (ExitStatus.success, nil) }
+                if start >= (isCurrent ? earliest : max(earliest, lastUnsafe) + Self.reportDelay) {
+                    return (ExitStatus.success, nil)
+                }
             }
             try await Task.sleep(for: .milliseconds(250))
         }

@@ -16,7 +16,7 @@ import Testing
     func brokenLink() async throws {
         try await Shell.with(size: 3) { shell in
             try await shell.expect(
-                "\(self.functions(shell))\nfor id in 1 2 3; do holdfast cluster can-stop $id; await get $id /ready -f; done"
+                "\(self.functions(shell))\nholdfast cluster can-stop 1; for id in 1 2 3; do await get $id /ready -f; done"
             )
             shell.cluster.kill9(3)
             try await shell.expect(
