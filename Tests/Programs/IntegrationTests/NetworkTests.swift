@@ -17,6 +17,7 @@ import Testing
             cd /var/lib/holdfast
             holdfastd bootstrap --directory . $(for n in 1 2 3; do echo --controller $n=127.0.1.$n:17070; done)
             sed -i 's/}$/, "trusted-proxies": ["127.0.0.1"]}/' */holdfastd.json
+            override holdfastd@ WatchdogSec=0
             systemctl start holdfastd@{1..3}
             await holdfast status
             sed 's/10\.0\.0\./127.0.1./; s|/etc/|/var/lib/|' >balancer <<'END'
