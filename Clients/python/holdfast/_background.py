@@ -38,8 +38,13 @@ class Selector(selectors.SelectSelector):
     def __init__(self) -> None:
         super().__init__()
         self._new_poll = original("select", "poll")
+        self._next_poll = 0.0
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        # Each poll lets busy threads take the interpreter. So finish the steps that follow from the last one first.
+        if timeout == 0 and time.thread_time() < self._next_poll:
+            return []
+        self._next_poll = time.thread_time() + 0.002
         poll, keys = self._new_poll(), self.get_map()
         kinds = [(selectors.EVENT_READ, select.POLLIN), (selectors.EVENT_WRITE, select.POLLOUT)]
         for key in keys.values():

@@ -143,7 +143,7 @@ class Connection:
         """
         await self._wait_turn.acquire()
         loop, start = asyncio.get_running_loop(), now()
-        loop.call_soon(lambda: loop.call_later(min((now() - start) * 2, 1), self._wait_turn.release))
+        loop.call_soon(lambda: loop.call_later(min((now() - start) * 10, 3), self._wait_turn.release))
         timeout = 60 * random.uniform(1, min(1 + len(self._calls) / 50, 10))
         try:
             return bool((await self.call_for_item("Wait", item, timeout))["outcome"] != "held")

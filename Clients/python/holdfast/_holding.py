@@ -38,7 +38,7 @@ class Terms:
         self.attempt_interval = min(max((safe_time(duration) - self.grace - self.renew_after) / 4, 0.1), 2)
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Attempt:
     """Send this request. To resolve is to ensure that the attempt `unresolved_claim` is not applied later."""
 
@@ -52,14 +52,14 @@ class Attempt:
     timeout: float
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Wait:
     """Wait until the tenure with `token` ends. Without a token, wait until the lease is free or granted."""
 
     token: int | None
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Hold:
     """The program may use the lease until `safe_until`."""
 
@@ -67,7 +67,7 @@ class Hold:
     safe_until: float
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Answer:
     """The result of an attempt. A successful revoke or resolve has the outcome `not-held`."""
 
@@ -78,7 +78,7 @@ class Answer:
     retry_after: float = 0
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class WaitEnded:
     wait: Wait
     has_happened: bool

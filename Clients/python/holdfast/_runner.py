@@ -69,22 +69,41 @@ class Runner:
         self._on_result, self._on_end, self._has_result = on_result, on_end, False
         self._wait_reason: HoldfastError = UnavailableError("no controller has answered")
         self._timer: asyncio.TimerHandle | None = None
+        self._deadline = inf
+        self._shared_timer: set[Callable[[], None]] = set()
         self._wait: asyncio.Task[None] | None = None
         self._latest: Operation | None = None
-        self._is_latest_answered = False
+        self._latest_number, self._is_latest_answered = 0, False
         # The operation id and the time limit of the latest direct claim that was sent.
         self._direct_claim: JSON = {}
 
     def handle(self, event: Event) -> None:
         for action in self.holding.handle(event, now()):
             self._perform(action)
+        self._deadline = self.holding.deadline
+        self._set_timer()
+
+    def _set_timer(self) -> None:
         if self._timer:
             self._timer.cancel()
-        delay = self.holding.deadline - now()
+        self._shared_timer.discard(self._wake)
+        delay = self._deadline - now()
+        if self.lease and self.holding.phase == "holding":
+            # A holder with a second to spare can wake a little late.
+            # Read the clock each second, because timers stop while the machine is suspended.
+            if self.lease._safe_until - self.lease._grace - now() > (delay := min(delay, 1)) + 1:
+                self._shared_timer = self.sender.shared_timer(delay)
+                return self._shared_timer.add(self._wake)
         if self.lease and self.lease.is_safe:
             delay = min(delay, self.lease._next_check())
         if delay < inf:
-            self._timer = asyncio.get_running_loop().call_later(delay, self.handle, "timer")
+            self._timer = asyncio.get_running_loop().call_later(delay, self._wake)
+
+    def _wake(self) -> None:
+        if self._deadline <= now():
+            self.handle("timer")
+        else:
+            self._set_timer()
 
     def release(self, keeps_lease: bool = False) -> None:
         if self.lease:
@@ -142,15 +161,26 @@ class Runner:
         if previous := self._latest:
             self.sender.withdraw(previous)
             connection = previous.connection
-            # If the controller has applied other operations in the meantime, a new connection would only add load.
-            if attempt.needs_another_controller and connection and connection.last_success < previous.sent:
-                self.controllers.replace(connection, is_urgent=not self._is_latest_answered)
+            if attempt.needs_another_controller and connection:
+                is_extending = (attempt.request, previous.method) == (
+                    "extend",
+                    "Extend",
+                ) and not self._is_latest_answered
+                if is_extending and now() - previous.sent < min(self.sender.lag * 6, 1.2):
+                    # This thread may not have had the time to read the answer.
+                    return
+                if connection.last_success < previous.sent:
+                    self.controllers.replace(connection, is_urgent=not self._is_latest_answered)
+                elif is_extending:
+                    # The controller has applied other operations in the meantime, so give it one more interval.
+                    previous.sent = now()
+                    return
         if attempt.request == "resolve" and not self._direct_claim:
             asyncio.get_running_loop().call_soon(self.handle, Answer(attempt, "not-held"))
             return
         item, complete = functools.partial(self._item, attempt), functools.partial(self._receive, attempt)
         self._latest = Operation(METHODS[attempt.request], attempt.timeout, item, complete)
-        self._is_latest_answered = False
+        self._latest_number, self._is_latest_answered = attempt.number, False
         self.sender.send(self._latest, is_repeated=attempt.needs_another_controller)
 
     def _item(self, attempt: Attempt, connection: Connection) -> JSON:
@@ -170,7 +200,7 @@ class Runner:
                 return self.identity
 
     def _receive(self, attempt: Attempt, result: JSON | HoldfastError) -> None:
-        self._is_latest_answered |= attempt.number == self.holding.attempts
+        self._is_latest_answered |= attempt.number == self._latest_number
         if isinstance(result, dict):
             answer = self._answer(attempt, result)
         elif isinstance(result, UnavailableError):

@@ -11,9 +11,11 @@ from ._background import now, spawn
 from ._connection import JSON, Connection, Controllers, item_result
 from ._errors import HoldfastError, RequestError, TryAgainError, UnavailableError
 
-ITEMS_PER_CALL = 200
+ITEMS_PER_CALL = 400
 # How many failed claims a client repeats each second. It always repeats extensions and revokes.
 REPEATED_CLAIMS = 200
+# Holders that are due within the same interval, in seconds, share a timer and so a call.
+TICK = 0.05
 
 
 @dataclass(eq=False, slots=True)
@@ -33,6 +35,9 @@ class Sender:
         self._unsent: dict[Operation, None] = {}
         self._task: asyncio.Task[None] | None = None
         self._repeats = self._second = 0
+        # How late the timers have been recently, in seconds. Busy threads of the program cause this.
+        self.lag = self._lag_time = 0.0
+        self._ticks: dict[int, set[Callable[[], None]]] = {}
         self._ids: list[str] = []
         account = controllers.configuration.account.removeprefix("user-")
         self.default_holder = f"{account}/{socket.gethostname()}-{os.getpid()}"
@@ -41,6 +46,22 @@ class Sender:
         """Returns 32 random hexadecimal digits. Gets many at once, because system calls are slow in a busy program."""
         self._ids = self._ids or secrets.token_bytes(4096).hex(" ", 16).split()
         return self._ids.pop()
+
+    def shared_timer(self, delay: float) -> set[Callable[[], None]]:
+        """Returns the set of functions that are called after `delay`, or up to one tick later."""
+        loop = asyncio.get_running_loop()
+        tick = int((loop.time() + delay) / TICK) + 1
+        if tick not in self._ticks:
+            self._ticks[tick] = set()
+            loop.call_at(tick * TICK, self._run_tick, tick)
+        return self._ticks[tick]
+
+    def _run_tick(self, tick: int) -> None:
+        time = asyncio.get_running_loop().time()
+        # Older delays count half as much every two seconds.
+        self.lag, self._lag_time = max(time - tick * TICK, self.lag * 0.5 ** ((time - self._lag_time) / 2)), time
+        for function in self._ticks.pop(tick).copy():
+            function()
 
     def send(self, operation: Operation, is_repeated: bool) -> None:
         if is_repeated and operation.method == "Claim":
