@@ -21,7 +21,7 @@ final class OutboxRunner: Sendable {
     private let transport: Deferred<any LeaseTransport>
     private let raft: Deferred<any RaftService>
     private let clock: any UptimeClock
-    /// The calls that wait for the end of each event loop's turn.
+    /// The new calls by event loop. Each loop submits them together when it has handled its current events.
     private let incoming = Locked<[ObjectIdentifier: [LeaseCall]]>([:])
     private let timer: SoonestTimer
     private let state = Locked(State())

@@ -9,6 +9,7 @@ from local_cluster import wait_for
 
 import holdfast
 from holdfast._connection import Connection
+from holdfast._sender import REPEATED_CLAIMS, Operation, Sender
 
 
 def test_a_lock_can_be_used_again_and_released_by_another_thread(client, name):
@@ -148,3 +149,16 @@ def test_the_release_waits_for_the_callbacks_of_a_loss(client, name):
         own.close()
     with client.lease(name):
         assert tokens == [lease.token] * 10
+
+
+def test_repeated_claims_are_limited_but_repeated_extensions_are_not(client, monkeypatch):
+    async def count_refusals(method):
+        sender, errors = Sender(client._state.controllers), []
+        sender._task = asyncio.Future()  # Nothing is sent while this is pending.
+        for _ in range(REPEATED_CLAIMS + 1):
+            sender.send(Operation(method, 1, dict, errors.append), is_repeated=True)
+        await asyncio.sleep(0)
+        return len(errors)
+
+    monkeypatch.setattr("holdfast._sender.now", lambda: 1)
+    assert [asyncio.run(count_refusals(method)) for method in ["Claim", "Extend"]] == [1, 0]

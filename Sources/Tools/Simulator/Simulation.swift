@@ -142,7 +142,7 @@ package final class Simulation {
         self.random = random
         self.faults = FaultProfile(controllers: count)
         self.report = SimulationReport(seed: options.seed, controllers: count)
-        // Some runs follow the rules of an upgraded cluster before its switch.
+        // Some runs have no `ClusterRules`, like an upgraded cluster before `finish-upgrade`.
         if !options.seed.isMultiple(of: 4) {
             self.leases.rules = ClusterRules(cursorBase: options.seed % 2, salt: options.seed)
         }

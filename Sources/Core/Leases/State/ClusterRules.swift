@@ -50,7 +50,7 @@ extension LeaseState {
     /// Returns the id under which the result of an operation is stored.
     @inline(__always)
     func storedID(_ id: OperationID, mask: UInt64) -> OperationID {
-        // An upgraded cluster may have applied the operation before the switch.
+        // An operation that was applied before `finish-upgrade` is stored under its original id.
         if self.rules?.isFromUpgrade == true, self.results[id] != nil { return id }
         return OperationID(high: id.high ^ mask, low: id.low)
     }

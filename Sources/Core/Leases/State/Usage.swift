@@ -60,7 +60,7 @@ extension LeaseState {
         models.reduce(.zero) { $0 + self.table.usage[name, $1] + self.table.candidates.usage[name, $1] }
     }
 
-    /// Returns how much a command can add to the state.
+    /// Returns how many leases, pins and bytes a command can add to the state.
     package func growth(by command: LeaseCommand) -> Usage {
         switch command {
         case .claim(let key, let holder, _), .candidate(let key, let holder, _, _, _):
