@@ -9,6 +9,8 @@ from local_cluster import wait_for
 
 import holdfast
 from holdfast._connection import Connection
+from holdfast._holding import Attempt
+from holdfast._runner import Claim, Runner
 from holdfast._sender import REPEATED_CLAIMS, Operation, Sender
 
 
@@ -162,3 +164,22 @@ def test_repeated_claims_are_limited_but_repeated_extensions_are_not(client, mon
 
     monkeypatch.setattr("holdfast._sender.now", lambda: 1)
     assert [asyncio.run(count_refusals(method)) for method in ["Claim", "Extend"]] == [1, 0]
+
+
+@pytest.mark.parametrize(("lag", "silence", "is_replaced"), [(0, 0.5, True), (0.2, 0.5, False), (60, 2, True)])
+def test_a_busy_client_waits_a_little_longer_for_a_silent_controller(client, monkeypatch, lag, silence, is_replaced):
+    async def extend_twice():
+        sender = Sender(controllers)
+        sender.lag, sender._task = lag, asyncio.Future()  # Nothing is sent while this is pending.
+        runner = Runner(sender, "db", Claim("db", {}), 0, print, print)
+        runner._send(Attempt(1, "extend", 5, 1, 0, False, 1, 5))
+        operation, _ = sender._unsent.popitem()
+        operation.connection, operation.sent = controllers.current, 1
+        runner._send(Attempt(2, "extend", 5, 1, 0, True, 1 + silence, 5))
+
+    client.status("db")
+    controllers, replaced = client._state.controllers, []
+    monkeypatch.setattr(controllers, "replace", lambda *_, **__: replaced.append(True))
+    monkeypatch.setattr("holdfast._runner.now", lambda: 1 + silence)
+    asyncio.run(extend_twice())
+    assert bool(replaced) == is_replaced
