@@ -12,10 +12,11 @@ from ._background import log, now
 from ._configuration import load
 from ._connection import Controllers
 from ._errors import ClosedError, ConfigurationError, LoginError
+from ._exit import CLOSE_TIMEOUT, wait_for_all
 from ._lease import Lease, LeaseOptions, LeaseStatus
 from ._lock import AsyncLock, Lock
 from ._runner import Claim, texts
-from ._state import CLOSE_TIMEOUT, ClientState, wait_for_all
+from ._state import ClientState
 from ._threads import Outcome, T, require_waiting
 
 # How long an election pauses after a rejected log-in, in seconds.

@@ -1,56 +1,23 @@
 import asyncio
-import atexit
 import functools
 import logging
 import os
-import threading
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from ._acquisition import Acquisition
-from ._background import background_loop, log, now, random, spawn, unfinished_calls
+from ._background import background_loop, log, now, random, spawn
 from ._connection import JSON, Connection, Controllers
 from ._errors import ClosedError, LoginError, TryAgainError, UnavailableError
+from ._exit import EXITING, all_acquisitions, is_exiting, register_worker_hooks
 from ._holding import ANSWER_TIMEOUT
 from ._lease import LeaseStatus
 from ._sender import Sender
-from ._threads import Outcome, T, call_on, can_wait
+from ._threads import Outcome, T, call_on
 
 # These time-outs, in seconds, limit how long a read stays with a frozen controller.
 CHECK_TIMEOUT, WATCH_TIMEOUT, LIST_TIMEOUT = 2, 3, 5
-# How long `close` and the exit wait for all holders together, in seconds.
-CLOSE_TIMEOUT = 2
-CLOSED, EXITING = "the client was closed", "the program is exiting"
-
-# The acquisitions of all clients that have not ended.
-_acquisitions: set[Acquisition] = set()
-# Later exit handlers run on this thread, and can still use leases.
-_exiting_thread: int | None = None
-
-
-def wait_for_all(acquisitions: list[Acquisition]) -> None:
-    """Waits briefly for the releases, except for the calling thread's own blocks."""
-    if not can_wait():
-        return
-    limit = now() + CLOSE_TIMEOUT
-    for each in acquisitions:
-        if each.is_released or not each.is_in_block or each.thread != threading.get_ident():
-            each.ended.wait(limit - now())
-
-
-@atexit.register
-def _stop_holders() -> None:
-    global _exiting_thread
-    _exiting_thread, limit = threading.get_ident(), now() + CLOSE_TIMEOUT
-    acquisitions = [each for each in _acquisitions.copy() if not each.ended.is_set()]
-    for each in acquisitions:
-        if each.lease:
-            each.lease._end(EXITING)
-        else:
-            background_loop().call_soon_threadsafe(each.close, EXITING)
-    wait_for_all(acquisitions)
-    for finished in unfinished_calls.copy():
-        finished.wait(limit - now())
+CLOSED = "the client was closed"
 
 
 class ClientState:
@@ -64,6 +31,7 @@ class ClientState:
         self._reads: set[Outcome[Any]] = set()
 
     def add(self, acquisition: Acquisition, starts: bool) -> None:
+        register_worker_hooks()
         self._loop.call_soon_threadsafe(self._add, acquisition, starts)
 
     def release(self, acquisition: Acquisition, keeps_lease: bool) -> None:
@@ -94,16 +62,16 @@ class ClientState:
         if acquisition.acquired.is_set():
             return
         self._acquisitions.add(acquisition)
-        _acquisitions.add(acquisition)
+        all_acquisitions.add(acquisition)
         acquisition.ended.subscribe(lambda: self._remove(acquisition))
-        if self._is_closed or _exiting_thread not in (None, acquisition.thread):
+        if self._is_closed or is_exiting(acquisition.thread):
             acquisition.close(CLOSED if self._is_closed else EXITING)
         elif starts:
             acquisition.start()
 
     def _remove(self, acquisition: Acquisition) -> None:
         self._acquisitions.discard(acquisition)
-        _acquisitions.discard(acquisition)
+        all_acquisitions.discard(acquisition)
         if self._is_closed and not self._acquisitions:
             self.controllers.disconnect()
 

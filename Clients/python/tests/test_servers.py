@@ -5,7 +5,8 @@ import re
 import signal
 import subprocess
 import sys
-import types
+import sysconfig
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -16,22 +17,48 @@ import holdfast
 RECIPES = (Path(__file__).parents[3] / "docs/leases/python-recipes.md").read_text()
 FASTAPI, GUNICORN, PERIODIC, UNIT_TEST = re.findall("```python\n(.*?)```", RECIPES, re.DOTALL)
 WSGI = "import holdfast\ndef app(request, respond):\n    respond('200 OK', [])\n    return []"
+UWSGI = "uwsgi_python3 --master --die-on-term --need-app --socket web --module website:app"
 PATCHES = ["from gevent import monkey; monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"]
+# Starts two leaders, of which only one stops when it is told to.
+HOLDERS = """
+import holdfast, os, threading, time
+
+def say(text):
+    os.write(1, f"{text}\\n".encode())  # Celery and uWSGI redirect `print`.
+
+def start(prefix):
+    client, started = holdfast.Client(), threading.Semaphore(0)
+    for name, work in ("stops", lambda lease: lease.lost.wait()), ("continues", lambda _: time.sleep(3600)):
+        lead = lambda lease, work=work: started.release() or work(lease)
+        threading.Thread(target=client.elect, args=[prefix + name, lead], daemon=True).start()
+        started.acquire()
+    client.lease(prefix + "open").__enter__().on_lost(lambda: say("told"))
+    say("started")
+"""
+
+
+@pytest.fixture
+def serve(client, cleanup, tmp_path):
+    """A function that writes `website.py` and starts a command next to it and to the module `holders`."""
+
+    def start(command, code):
+        (tmp_path / "holders.py").write_text(HOLDERS)
+        (tmp_path / "website.py").write_text(textwrap.dedent(code))
+        # uWSGI uses the system's Python.
+        packages = f"{Path(holdfast.__file__).parents[1]}:{sysconfig.get_path('purelib')}"
+        environment = os.environ | {"PYTHONUNBUFFERED": "1", "PYTHONPATH": packages}
+        server = subprocess.Popen(command.split(), cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True)
+        cleanup.callback(cleanup.enter_context(server).terminate)
+        return server
+
+    return start
 
 
 @pytest.mark.parametrize("kind", ["uvicorn", "sync", "gthread --preload", "gevent", "gevent --preload"])
-def test_one_worker_leads_and_releases_the_lease_when_it_ends(cluster, client, cleanup, tmp_path, kind):
-    (tmp_path / "website.py").write_text(FASTAPI if kind == "uvicorn" else WSGI)
+def test_one_worker_leads_and_releases_the_lease_when_it_ends(cluster, client, serve, tmp_path, kind):
     (tmp_path / "gunicorn.conf.py").write_text(GUNICORN)
     command = "uvicorn --uds web" if kind == "uvicorn" else f"gunicorn --no-control-socket -b unix:web -k {kind}"
-    server = subprocess.Popen(
-        [*command.split(), "--workers=2", "website:app"],
-        cwd=tmp_path,
-        env=os.environ | {"PYTHONUNBUFFERED": "1"},
-        stdout=subprocess.PIPE,
-        text=True,
-    )
-    cleanup.callback(cleanup.enter_context(server).terminate)
+    server = serve(f"{command} --workers=2 website:app", FASTAPI if kind == "uvicorn" else WSGI)
     tokens = (int(match[1]) for line in server.stdout if (match := re.search(r"token (\d+)", line)))
     first = next(tokens)
     subprocess.run(["curl", "-s", "--noproxy", "*", "--unix-socket", "web", "localhost"], cwd=tmp_path, check=True)
@@ -83,23 +110,73 @@ def test_greenlets_wait_independently_and_a_busy_one_keeps_its_lease(cluster, py
 
 
 @pytest.mark.parametrize("patch", ["", *PATCHES])
-def test_an_exit_releases_only_the_leases_whose_work_has_ended(client, python, name, patch):
-    process = python(f"""
-        {patch}
-        import holdfast, threading, time
-        client, started = holdfast.Client(), threading.Semaphore(0)
-        for name, work in ("stops", lambda lease: lease.lost.wait()), ("continues", lambda _: time.sleep(3600)):
-            lead = lambda lease, work=work: started.release() or work(lease)
-            threading.Thread(target=client.elect, args=["{name}" + name, lead], daemon=True).start()
-            started.acquire()
-        client.lease("{name}open").__enter__().on_lost(lambda: print("told"))
-        """)
-    assert process.stdout.read() == "told\n" and process.wait() == 0
+def test_an_exit_releases_only_the_leases_whose_work_has_ended(client, serve, name, patch):
+    process = serve("python website.py", f"{patch}\nimport holders\nholders.start('{name}')")
+    assert process.stdout.read() == "started\ntold\n" and process.wait() == 0
     assert list(client.list(name)) == [f"{name}continues", f"{name}open"]
 
 
-def test_the_first_call_fails_in_uwsgi_without_threads(client, monkeypatch):
-    monkeypatch.setitem(sys.modules, "uwsgi", types.SimpleNamespace(has_threads=0))
-    monkeypatch.setattr("holdfast._background._loops", {})
-    with pytest.raises(holdfast.ConfigurationError, match="--enable-threads"):
-        client.status("db")
+@pytest.mark.parametrize("method", ["fork", "forkserver", "spawn"])
+@pytest.mark.parametrize("has_threads", [False, True])
+def test_a_multiprocessing_worker_stops_its_holders_after_its_threads(client, serve, name, method, has_threads):
+    code = f"""
+        import concurrent.futures, holders, holdfast, multiprocessing, threading
+        holdfast.Client().elect("{name}import", repr)
+        pool = concurrent.futures.ThreadPoolExecutor()
+
+        def work():
+            if not {has_threads}:
+                return holders.start("{name}")
+            pool.submit(holdfast.Client().elect, "{name}pool", repr).result()
+            lock = holdfast.Client().lease("{name}thread")
+            lock.acquire()
+            holders.start("{name}")
+            finish = lambda: threading.main_thread().join() or lock.lease.check() or lock.release()
+            threading.Thread(target=finish).start()
+
+        if __name__ == "__main__":
+            (worker := multiprocessing.get_context("{method}").Process(target=work)).start()
+            worker.join()
+        """
+    assert serve("python website.py", code).stdout.read() == "started\ntold\n"
+    assert list(client.list(name)) == [f"{name}continues", f"{name}open"]
+
+
+@pytest.mark.parametrize("pool", ["prefork", "prefork --max-tasks-per-child=1", "threads", "gevent"])
+def test_a_celery_worker_stops_its_holders_when_it_ends(client, serve, name, pool):
+    code = f"""
+        import celery.signals, holders
+        app = celery.Celery(broker="memory://")
+        task = app.task(holders.start)
+        celery.signals.worker_ready.connect(lambda **_: task.delay("{name}"), weak=False)
+        """
+    server = serve(f"celery --quiet --app website worker --concurrency 1 --pool {pool}", code)
+    assert server.stdout.readline() == "started\n"
+    if "max-tasks" in pool:
+        assert server.stdout.readline() == "told\n"
+    server.terminate()
+    assert server.wait() == 0
+    assert list(client.list(name)) == [f"{name}continues", f"{name}open"]
+
+
+@pytest.mark.parametrize("options", ["--enable-threads", "--threads 2", "--enable-threads --lazy-apps"])
+def test_a_uwsgi_worker_stops_its_holders_when_it_ends(client, serve, name, options):
+    when = "" if "lazy" in options else "uwsgi.post_fork_hook = lambda: "
+    server = serve(f"{UWSGI} {options}", f"{WSGI}\nimport holders, uwsgi\n{when}holders.start('{name}')")
+    assert server.stdout.readline() == "started\n"
+    server.terminate()
+    assert server.stdout.read() == "told\n"
+    assert list(client.list(name)) == [f"{name}continues", f"{name}open"]
+
+
+def test_the_first_call_fails_in_uwsgi_without_threads(serve):
+    code = """
+        import holders, holdfast, uwsgi
+        try:
+            holders.say("always" if uwsgi.version_info >= (2, 0, 27) else holdfast.Client().status("db"))
+        except holdfast.ConfigurationError as error:
+            holders.say(error)
+        """
+    if (output := serve(UWSGI, code).stdout.read()) == "always\n":
+        pytest.skip("this uWSGI always has threads")
+    assert "--enable-threads" in output
