@@ -1,6 +1,7 @@
 """Stops the holders when the process ends normally."""
 
 import atexit
+import contextlib
 import functools
 import multiprocessing.util
 import os
@@ -17,12 +18,13 @@ EXITING = "the program is exiting"
 
 # The acquisitions of all clients that have not ended.
 all_acquisitions: set[Acquisition] = set()
-_exiting_thread: int | None = None
+# The thread that runs the exit handlers, by process id.
+_exiting_threads: dict[int, int] = {}
 
 
 def is_exiting(thread: int) -> bool:
     """Whether the exit has begun on another thread. Later exit handlers can still use leases."""
-    return _exiting_thread not in (None, thread)
+    return _exiting_threads.get(os.getpid(), thread) != thread
 
 
 def wait_for_all(acquisitions: list[Acquisition]) -> None:
@@ -36,9 +38,10 @@ def wait_for_all(acquisitions: list[Acquisition]) -> None:
 
 
 @atexit.register
-def _stop_holders(**_: object) -> None:
-    global _exiting_thread
-    _exiting_thread, limit = threading.get_ident(), now() + CLOSE_TIMEOUT
+def _stop_holders(exiting_thread: int | None = None, **_: object) -> None:
+    if os.getpid() in _exiting_threads:
+        return
+    _exiting_threads[os.getpid()], limit = exiting_thread or threading.get_ident(), now() + CLOSE_TIMEOUT
     acquisitions = [each for each in all_acquisitions.copy() if not each.ended.is_set()]
     for each in acquisitions:
         if each.lease:
@@ -52,33 +55,38 @@ def _stop_holders(**_: object) -> None:
 
 def register_worker_hooks() -> None:
     """Registers the exit handler with Celery and `multiprocessing`, whose forked workers skip `atexit`."""
-    is_forked = multiprocessing.parent_process() is not None and multiprocessing.get_start_method(True) != "spawn"
-    _register_once(os.getpid(), is_forked)
+    # A worker discards the hooks that were registered while it imported the main module.
+    _register_once(os.getpid(), is_worker=multiprocessing.parent_process() is not None)
 
 
 @functools.cache
-def _register_once(pid: int, is_forked: bool) -> None:
+def _register_once(pid: int, is_worker: bool) -> None:
     if signal := getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None):
         signal.connect(_stop_holders)
-    if is_forked:
-        # With this priority, the holders stop before the worker closes its queues and pools.
-        multiprocessing.util.Finalize(None, _stop_holders_after_threads, exitpriority=100)
+    if is_worker:
+        # With this priority, the hook runs before the worker closes its queues and pools.
+        hook = multiprocessing.util.Finalize(None, _stop_holders_after_threads, exitpriority=100)
+        if multiprocessing.util.is_exiting() and _working_threads():
+            hook()
+
+
+def _working_threads() -> list[threading.Thread]:
+    others = (each for each in threading.enumerate() if each is not threading.main_thread())
+    return [each for each in others if not each.daemon and each.is_alive() and each.name != "holdfast-exit"]
 
 
 def _stop_holders_after_threads() -> None:
     """Lets threads without `daemon=True` finish first, as a normal exit does."""
 
-    def running() -> list[threading.Thread]:
-        own = threading.main_thread(), threading.current_thread()
-        return [each for each in threading.enumerate() if not each.daemon and each not in own and each.is_alive()]
-
     def finish() -> None:
-        while threads := running():
+        threading.main_thread().join()
+        while threads := _working_threads():
             threads[0].join()
-        _stop_holders()
+        _stop_holders(exiting_thread=threading.main_thread().ident)
 
-    if running():
+    if _working_threads():
         # The main thread must continue, because it still has to stop the threads of executors.
-        threading.Thread(target=finish, name="holdfast-exit", daemon=False).start()
+        with contextlib.suppress(RuntimeError):  # Without a new thread, the leases expire.
+            threading.Thread(target=finish, name="holdfast-exit", daemon=False).start()
     else:
-        finish()
+        _stop_holders()

@@ -17,7 +17,8 @@ import holdfast
 RECIPES = (Path(__file__).parents[3] / "docs/leases/python-recipes.md").read_text()
 FASTAPI, GUNICORN, PERIODIC, UNIT_TEST = re.findall("```python\n(.*?)```", RECIPES, re.DOTALL)
 WSGI = "import holdfast\ndef app(request, respond):\n    respond('200 OK', [])\n    return []"
-UWSGI = "uwsgi_python3 --master --die-on-term --need-app --socket web --module website:app"
+UWSGI = "uwsgi_python3 --master --die-on-term --need-app --http-socket web --module website:app"
+CURL = ["curl", "-s", "--noproxy", "*", "--unix-socket", "web", "localhost"]
 PATCHES = ["from gevent import monkey; monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"]
 # Starts two leaders, of which only one stops when it is told to.
 HOLDERS = """
@@ -48,7 +49,9 @@ def serve(client, cleanup, tmp_path):
         packages = f"{Path(holdfast.__file__).parents[1]}:{sysconfig.get_path('purelib')}"
         environment = os.environ | {"PYTHONUNBUFFERED": "1", "PYTHONPATH": packages}
         server = subprocess.Popen(command.split(), cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True)
-        cleanup.callback(cleanup.enter_context(server).terminate)
+        cleanup.callback(cleanup.enter_context(server).kill)
+        cleanup.callback(server.wait, 60)
+        cleanup.callback(server.terminate)
         return server
 
     return start
@@ -61,7 +64,7 @@ def test_one_worker_leads_and_releases_the_lease_when_it_ends(cluster, client, s
     server = serve(f"{command} --workers=2 website:app", FASTAPI if kind == "uvicorn" else WSGI)
     tokens = (int(match[1]) for line in server.stdout if (match := re.search(r"token (\d+)", line)))
     first = next(tokens)
-    subprocess.run(["curl", "-s", "--noproxy", "*", "--unix-socket", "web", "localhost"], cwd=tmp_path, check=True)
+    subprocess.run(CURL, cwd=tmp_path, check=True)
     cluster.admin("lease", "revoke", "scheduler", "--force")
     second = next(token for token in tokens if token > first)
     os.kill(int(client.status("scheduler").holder.split("-")[-1]), signal.SIGTERM)
@@ -117,22 +120,26 @@ def test_an_exit_releases_only_the_leases_whose_work_has_ended(client, serve, na
 
 
 @pytest.mark.parametrize("method", ["fork", "forkserver", "spawn"])
-@pytest.mark.parametrize("has_threads", [False, True])
-def test_a_multiprocessing_worker_stops_its_holders_after_its_threads(client, serve, name, method, has_threads):
+@pytest.mark.parametrize("threads", ["none", "holding", "late"])
+def test_a_multiprocessing_worker_stops_its_holders_after_its_threads(client, serve, name, method, threads):
     code = f"""
         import concurrent.futures, holders, holdfast, multiprocessing, threading
         holdfast.Client().elect("{name}import", repr)
         pool = concurrent.futures.ThreadPoolExecutor()
 
+        def after_main_thread(function):
+            threading.Thread(target=lambda: threading.main_thread().join() or function()).start()
+
         def work():
-            if not {has_threads}:
+            if "{threads}" == "none":
                 return holders.start("{name}")
+            if "{threads}" == "late":
+                return after_main_thread(lambda: holders.start("{name}"))
             pool.submit(holdfast.Client().elect, "{name}pool", repr).result()
             lock = holdfast.Client().lease("{name}thread")
             lock.acquire()
             holders.start("{name}")
-            finish = lambda: threading.main_thread().join() or lock.lease.check() or lock.release()
-            threading.Thread(target=finish).start()
+            after_main_thread(lambda: lock.lease.check() or lock.release())
 
         if __name__ == "__main__":
             (worker := multiprocessing.get_context("{method}").Process(target=work)).start()
@@ -160,10 +167,11 @@ def test_a_celery_worker_stops_its_holders_when_it_ends(client, serve, name, poo
 
 
 @pytest.mark.parametrize("options", ["--enable-threads", "--threads 2", "--enable-threads --lazy-apps"])
-def test_a_uwsgi_worker_stops_its_holders_when_it_ends(client, serve, name, options):
+def test_a_uwsgi_worker_stops_its_holders_when_it_ends(client, serve, tmp_path, name, options):
     when = "" if "lazy" in options else "uwsgi.post_fork_hook = lambda: "
     server = serve(f"{UWSGI} {options}", f"{WSGI}\nimport holders, uwsgi\n{when}holders.start('{name}')")
     assert server.stdout.readline() == "started\n"
+    subprocess.run(CURL, cwd=tmp_path, check=True)
     server.terminate()
     assert server.stdout.read() == "told\n"
     assert list(client.list(name)) == [f"{name}continues", f"{name}open"]
