@@ -47,7 +47,7 @@ final class LeaseWaiters: Sendable {
         cancellation: CancellationToken?,
         _ completion: @escaping WaitQueue.Completion
     ) -> UInt64? {
-        let deadline = timeout.map { Self.deadline(after: $0, now: self.timers.clock.now) }
+        let deadline = timeout.map { self.timers.clock.now + max($0, .zero) }
         var rejection = Rejection(.overloaded, retryAfterMilliseconds: 5_000)
         let number = self.state.withLock { state -> UInt64? in
             guard !state.isClosed else {
@@ -64,15 +64,6 @@ final class LeaseWaiters: Sendable {
         }
         if number == nil { completion(.failure(LeaseServiceError(rejection))) } else { self.armTimer() }
         return number
-    }
-
-    /// Returns the time at which a wait ends. If the time-out is at least 10 s, this time is rounded up to a multiple of 250 ms.
-    /// Many waits then end together, so they need only one timer and their responses are sent together.
-    static func deadline(after timeout: Duration, now: Uptime) -> Uptime {
-        let exact = now + max(timeout, .zero)
-        guard timeout >= .seconds(10) else { return exact }
-        let rounded = Duration.milliseconds(exact.wholeMilliseconds / 250 * 250)
-        return rounded == exact ? exact : rounded + .milliseconds(250)
     }
 
     /// Wakes clients after a lookup of their leases. Nil means that a lease is free.

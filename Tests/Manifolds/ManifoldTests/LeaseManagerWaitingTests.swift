@@ -226,13 +226,13 @@ import Utilities
         try await test.stop()
     }
 
-    @Test("each wait ends at its own timeout")
-    func timeout() async throws {
+    @Test("each wait ends at its own timeout", arguments: [Duration.seconds(1), .milliseconds(10_010)])
+    func timeout(step: Duration) async throws {
         let test = try await self.withHeldLease()
         let ends = Ends()
-        for (number, seconds) in [3, 1, 2].enumerated() { self.wait(test, number, timeout: .seconds(seconds), ends) }
+        for (number, steps) in [3, 1, 2].enumerated() { self.wait(test, number, timeout: step * steps, ends) }
         for expected in [[1], [1, 2], [1, 2, 0]] {
-            try await test.advanceClock(by: .seconds(1))
+            try await test.advanceClock(by: step)
             try await eventually { ends.numbers == expected }
         }
         #expect(ends.all == [false, false, false] && test.manager.waiters.count == 0)
@@ -332,13 +332,5 @@ import Utilities
         #expect(queue.expire(now: .seconds(1)).count == 1)
         token.cancel()
         #expect(queue.removeAbandoned(limit: 1).isEmpty && !queue.isSearching)
-    }
-
-    @Test(
-        "only long waits end later than requested, by less than a quarter of a second",
-        arguments: [(9_999, 10_009), (10_000, 10_250), (10_240, 10_250), (10_241, 10_500)]
-    )
-    func roundedDeadline(timeout: Int, expected: Int) {
-        #expect(LeaseWaiters.deadline(after: .milliseconds(timeout), now: .milliseconds(10)) == .milliseconds(expected))
     }
 }
