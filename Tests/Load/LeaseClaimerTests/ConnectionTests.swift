@@ -81,6 +81,12 @@ struct ConnectionTests {
         #expect(item["lease"]?.string == "p-c12")
     }
 
+    @Test("a long wait leaves the controller at least a second for its answer")
+    func waitMargin() throws {
+        let wait = try self.request(self.call(.wait, timeout: .seconds(30)))
+        #expect(try #require(wait["params"]?["timeout-ms"]?.int) <= 29_000)
+    }
+
     @Test("a candidate claims with a priority, and waits with its name")
     func candidate() throws {
         let claim = try self.request(self.call(.claim), areCandidates: true)

@@ -90,7 +90,9 @@ struct LeaseRequestWriter: Sendable {
         // Give the controller slightly less time than the call has. So if the controller cannot complete the call in
         // time, its response usually still arrives before the call's deadline.
         let timeout = call.deadline - call.sent
-        buffer.writeDecimal(max(max(timeout - .milliseconds(100), timeout * 0.5).wholeMilliseconds, 1))
+        // A wait usually lasts until its time-out, so its margin must also cover the delays of a loaded controller.
+        let margin = max(call.operation == .wait ? timeout * 0.05 : .zero, .milliseconds(100))
+        buffer.writeDecimal(max(max(timeout - margin, timeout * 0.5).wholeMilliseconds, 1))
         buffer.writeStaticString("}}")
     }
 

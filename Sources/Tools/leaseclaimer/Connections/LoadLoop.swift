@@ -161,6 +161,8 @@ final class LoadLoop {
         case .connection: self.connections[Int(timer.index)].timerFired(generation: timer.generation, now: now)
         case .timeouts:
             let connection = self.connections[Int(timer.index)]
+            // Ignore an outdated timer. Another one is already set for the next time-out.
+            guard connection.calls.nextTimeout <= now else { return }
             let calls = connection.calls.removeTimedOut(now: now)
             for call in calls { self.fail(call, CallFailure(reason: "no answer in time"), now: now) }
             // A working controller responds before the deadline of a call, even if it could not complete the call. So
