@@ -1,15 +1,15 @@
 """Stops the holders when the process ends normally."""
 
 import atexit
-import contextlib
 import functools
+import logging
 import multiprocessing.util
 import os
 import sys
 import threading
 
 from ._acquisition import Acquisition
-from ._background import background_loop, now, unfinished_calls
+from ._background import background_loop, log, now, unfinished_calls
 from ._threads import can_wait
 
 # How long `close` and the exit wait for all holders together, in seconds.
@@ -56,14 +56,15 @@ def _stop_holders(exiting_thread: int | None = None, **_: object) -> None:
 def register_worker_hooks() -> None:
     """Registers the exit handler with Celery and `multiprocessing`, whose forked workers skip `atexit`."""
     # A worker discards the hooks that were registered while it imported the main module.
-    _register_once(os.getpid(), is_worker=multiprocessing.parent_process() is not None)
+    is_worker = multiprocessing.parent_process() is not None
+    _register_once(os.getpid(), is_forked_worker=is_worker and multiprocessing.get_start_method(True) != "spawn")
 
 
 @functools.cache
-def _register_once(pid: int, is_worker: bool) -> None:
+def _register_once(pid: int, is_forked_worker: bool) -> None:
     if signal := getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None):
         signal.connect(_stop_holders)
-    if is_worker:
+    if is_forked_worker:
         # With this priority, the hook runs before the worker closes its queues and pools.
         hook = multiprocessing.util.Finalize(None, _stop_holders_after_threads, exitpriority=100)
         if multiprocessing.util.is_exiting() and _working_threads():
@@ -86,7 +87,9 @@ def _stop_holders_after_threads() -> None:
 
     if _working_threads():
         # The main thread must continue, because it still has to stop the threads of executors.
-        with contextlib.suppress(RuntimeError):  # Without a new thread, the leases expire.
+        try:
             threading.Thread(target=finish, name="holdfast-exit", daemon=False).start()
+        except RuntimeError as error:
+            log(logging.WARNING, "cannot stop the holders at the exit, so their leases will expire: %s", error)
     else:
         _stop_holders()

@@ -149,6 +149,21 @@ def test_a_multiprocessing_worker_stops_its_holders_after_its_threads(client, se
     assert list(client.list(name)) == [f"{name}continues", f"{name}open"]
 
 
+def test_an_exit_handler_of_a_spawned_worker_can_still_use_its_lease(serve, name):
+    code = f"""
+        import atexit, holdfast, multiprocessing
+
+        def work():
+            (lock := holdfast.Client().lease("{name}")).acquire()
+            atexit.register(lambda: lock.release() or print("released"))
+
+        if __name__ == "__main__":
+            (worker := multiprocessing.get_context("spawn").Process(target=work)).start()
+            worker.join()
+        """
+    assert serve("python website.py", code).stdout.read() == "released\n"
+
+
 @pytest.mark.parametrize("pool", ["prefork", "prefork --max-tasks-per-child=1", "threads", "gevent"])
 def test_a_celery_worker_stops_its_holders_when_it_ends(client, serve, name, pool):
     code = f"""
