@@ -437,7 +437,12 @@ extension TestCluster {
             try cluster.start(id)
             try await cluster.waitForVoters([1, 2, 3])
         }
-        #expect(try cluster.holdfast("lease", "claim", "more").errors.contains("limits.state-bytes"))
+        // Until a restarted controller has applied its log, it forwards the claim, and the leader refuses it as an overload.
+        try await eventually("the refusal names the limit") {
+            let result = try cluster.holdfast("lease", "claim", "more")
+            #expect(result.status == 4, "\(result.output)\(result.errors)")
+            return result.errors.contains("limits.state-bytes")
+        }
         try cluster.succeed("lease", "extend", claims[0].lease.name, "--holder", "a")
         try cluster.add(4)
         try await cluster.waitForVoters([1, 2, 3, 4])
