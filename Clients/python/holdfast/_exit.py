@@ -38,10 +38,10 @@ def wait_for_all(acquisitions: list[Acquisition]) -> None:
 
 
 @atexit.register
-def _stop_holders(exiting_thread: int | None = None, **_: object) -> None:
+def _stop_holders(**_: object) -> None:
     if os.getpid() in _exiting_threads:
         return
-    _exiting_threads[os.getpid()], limit = exiting_thread or threading.get_ident(), now() + CLOSE_TIMEOUT
+    _exiting_threads[os.getpid()], limit = threading.get_ident(), now() + CLOSE_TIMEOUT
     acquisitions = [each for each in all_acquisitions.copy() if not each.ended.is_set()]
     for each in acquisitions:
         if each.lease:
@@ -55,7 +55,7 @@ def _stop_holders(exiting_thread: int | None = None, **_: object) -> None:
 
 def register_worker_hooks() -> None:
     """Registers the exit handler with Celery and `multiprocessing`, whose forked workers skip `atexit`."""
-    # A worker discards the hooks that were registered while it imported the main module.
+    # This is false while a worker imports the main module, so a later call registers its hook.
     is_worker = multiprocessing.parent_process() is not None
     _register_once(os.getpid(), is_forked_worker=is_worker and multiprocessing.get_start_method(True) != "spawn")
 
@@ -67,6 +67,7 @@ def _register_once(pid: int, is_forked_worker: bool) -> None:
     if is_forked_worker:
         # With this priority, the hook runs before the worker closes its queues and pools.
         hook = multiprocessing.util.Finalize(None, _stop_holders_after_threads, exitpriority=100)
+        # A thread can take the first lease after the worker has already run its hooks.
         if multiprocessing.util.is_exiting() and _working_threads():
             hook()
 
@@ -83,7 +84,7 @@ def _stop_holders_after_threads() -> None:
         threading.main_thread().join()
         while threads := _working_threads():
             threads[0].join()
-        _stop_holders(exiting_thread=threading.main_thread().ident)
+        _stop_holders()
 
     if _working_threads():
         # The main thread must continue, because it still has to stop the threads of executors.

@@ -203,3 +203,12 @@ def test_the_first_call_fails_in_uwsgi_without_threads(serve):
     if (output := serve(UWSGI, code).stdout.read()) == "always\n":
         pytest.skip("this uWSGI always has threads")
     assert "--enable-threads" in output
+
+
+def test_an_exit_waits_only_once_if_two_hooks_run(python):
+    process = python("""
+        from holdfast import _exit
+        _exit.wait_for_all = lambda _: print("waited")
+        _exit._stop_holders()  # `atexit` calls this again.
+        """)
+    assert process.stdout.read() == "waited\n"
