@@ -254,6 +254,10 @@ extension Node {
             var snapshot = Snapshot.empty
             snapshot.index = 1
             self.send(InstallSnapshot(term: append.term, snapshot: snapshot), to: peer, now: now)
+        case .appendEntries(var append) where self.snapshotTransfers.isRunning(to: peer, now: now):
+            // The peer rejects entries until it has the snapshot. Each heartbeat would repeat them, and delay the transfer.
+            append.fill(with: [])
+            self.send(append, to: peer)
         case .appendEntries(let append): self.send(append, to: peer)
         case .installSnapshot(let install): self.send(install, to: peer, now: now)
         case .requestVote(let request): self.send(request, to: peer)

@@ -107,29 +107,31 @@ extension Node {
             self.halt("The consensus core asked for the snapshot at \(install.snapshot.index), which is not stored")
             return
         }
-        let expiry = now + self.options.snapshotTransferTimeout
-        guard self.snapshotTransfers.begin(to: peer, index: snapshot.index, now: now, expiry: expiry) else { return }
+        guard self.snapshotTransfers.begin(to: peer, index: snapshot.index, now: now) else { return }
         var install = install
         install.snapshot = snapshot
         self.actions.append(.send(.installSnapshot(install), to: peer))
     }
 }
 
-/// The snapshots that this node is sending to peers. Each peer receives at most one snapshot at a time, unless a
-/// transfer takes longer than `NodeOptions.snapshotTransferTimeout`.
+/// The snapshots that this node is sending to peers. Each peer receives at most one snapshot at a time. A transfer has no time
+/// limit, because a second copy would only compete with the first one on a slow link.
 ///
 /// A peer rejects heartbeats until it has received the whole snapshot. After each rejection, `RaftCore` asks this node
 /// to send the snapshot again. The node ignores these repeated requests.
 struct SnapshotTransfers {
     /// For each peer, the index of the snapshot that it is receiving. If the peer has not acknowledged the snapshot at
-    /// the time `expiry`, the node can send the snapshot again.
+    /// the time `expiry`, the node can send the snapshot again. The time is `.max` until the driver has sent the last byte.
     private var transfers: [ServerID: (index: LogIndex, expiry: Milliseconds)] = [:]
 
-    /// Records that the node begins to send a snapshot. Returns false if the node must not send it, because this peer
-    /// is still receiving or installing a snapshot.
-    mutating func begin(to peer: ServerID, index: LogIndex, now: Milliseconds, expiry: Milliseconds) -> Bool {
-        if let running = self.transfers[peer], now < running.expiry { return false }
-        self.transfers[peer] = (index, expiry)
+    /// Whether a peer is receiving or installing a snapshot.
+    func isRunning(to peer: ServerID, now: Milliseconds) -> Bool { now < self.transfers[peer]?.expiry ?? 0 }
+
+    /// Records that the node begins to send a snapshot. Returns false if the node must not send it, because another transfer
+    /// to this peer is running.
+    mutating func begin(to peer: ServerID, index: LogIndex, now: Milliseconds) -> Bool {
+        guard !self.isRunning(to: peer, now: now) else { return false }
+        self.transfers[peer] = (index, .max)
         return true
     }
 

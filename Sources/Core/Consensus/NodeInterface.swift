@@ -187,8 +187,7 @@ package struct NodeError: Error, Hashable, Sendable, CustomStringConvertible {
 package struct NodeOptions: Sendable {
     /// The settings of `RaftCore`, which contains the Raft algorithm. The initializer of `NodeOptions` sets
     /// `installSnapshotTimeout` to one second, so that a lost snapshot is sent again soon. This short time is safe even
-    /// for large snapshots, because the node does not send a snapshot again during its transfer; see
-    /// `snapshotTransferTimeout`.
+    /// for large snapshots, because the node does not send a snapshot again during its transfer.
     package var core: RaftCoreOptions
     /// The node takes a snapshot when it has applied this number of entries since the last snapshot. If the last
     /// snapshot was large, the node waits until the new entries have at least a quarter of that snapshot's size.
@@ -211,9 +210,6 @@ package struct NodeOptions: Sendable {
     /// How long the node waits for a peer's acknowledgement after a snapshot was sent completely. After this time, it
     /// can send the snapshot again.
     package var snapshotAnswerTimeout: Milliseconds = 5_000
-    /// How long the driver can take to send a snapshot. After this time, the node can send the snapshot again, even if
-    /// the driver has not passed `snapshotTransferEnded`.
-    package var snapshotTransferTimeout: Milliseconds = 60_000
     /// The node rejects proposals while at least this many entries are not committed yet, or are not on its own disk
     /// yet. The limit keeps the leader fast: after each write, libraft goes through all of these entries, which takes
     /// 0.5 ms for 100,000 entries.

@@ -8,10 +8,13 @@ extension Simulation {
         self.report.totals[.messages] += 1
         try self.check(message, from: controller, to: peer)
         let to = Int(peer.rawValue) - 1
-        // The operator starts a new controller only after its addition is committed.
-        guard to < self.controllers.count else { return }
         var isSnapshot = false
         if case .installSnapshot = message { isSnapshot = true }
+        // The operator starts a new controller only after its addition is committed.
+        guard to < self.controllers.count else {
+            if isSnapshot { self.snapshotEnds(controller, to: to, delivered: false) }
+            return
+        }
         let isBlocked = self.faults.blocked[controller.index][to]
         guard !isBlocked, !self.random.chance(permille: self.faults.loss) else {
             if isSnapshot { self.snapshotEnds(controller, to: to, delivered: self.random.chance(permille: 300)) }

@@ -224,8 +224,7 @@ package final class Simulation {
             }
         case .snapshotEnded(let index, let startCount, let peer, let delivered):
             if let controller = self.running(index, startCount) {
-                let id = self.controllers[peer].server.id
-                try self.drive(controller, .snapshotTransferEnded(to: id, delivered: delivered))
+                try self.drive(controller, .snapshotTransferEnded(to: ServerID(UInt64(peer + 1)), delivered: delivered))
             }
         case .tick(let index, let startCount):
             if let controller = self.running(index, startCount) { try self.tick(controller) }

@@ -278,17 +278,45 @@ import Testing
     func transfers() {
         var transfers = SnapshotTransfers()
         let peer = ServerID(2)
-        self.expect(transfers.begin(to: peer, index: 10, now: 0, expiry: 100), true)
-        self.expect(transfers.begin(to: peer, index: 10, now: 50, expiry: 150), false)
-        self.expect(transfers.begin(to: ServerID(3), index: 10, now: 50, expiry: 150), true)
+        self.expect(transfers.begin(to: peer, index: 10, now: 0), true)
+        self.expect(transfers.begin(to: peer, index: 10, now: 3_600_000), false)
+        self.expect(transfers.begin(to: ServerID(3), index: 10, now: 50), true)
         transfers.acknowledged(by: peer, upTo: 9)
-        self.expect(transfers.begin(to: peer, index: 10, now: 60, expiry: 160), false)
+        self.expect(transfers.begin(to: peer, index: 10, now: 60), false)
         transfers.ended(to: peer, answerBy: nil)
-        self.expect(transfers.begin(to: peer, index: 10, now: 61, expiry: 161), true)
+        self.expect(transfers.begin(to: peer, index: 10, now: 61), true)
         transfers.ended(to: peer, answerBy: 70)
-        self.expect(transfers.begin(to: peer, index: 10, now: 70, expiry: 170), true)
+        self.expect(transfers.begin(to: peer, index: 10, now: 70), true)
         transfers.acknowledged(by: peer, upTo: 10)
-        self.expect(transfers.begin(to: peer, index: 12, now: 71, expiry: 171), true)
+        self.expect(transfers.begin(to: peer, index: 12, now: 71), true)
+    }
+
+    @Test("while a peer receives a snapshot, the leader sends it neither entries nor another copy")
+    func slowTransfer() throws {
+        let cluster = try NodeTestCluster(3) {
+            $0.snapshotThreshold = 10
+            $0.core.snapshotTrailing = 3
+        }
+        let leader = cluster.elect()
+        let peer = UInt64(leader % 3 + 1)
+        cluster.isCut = { $0 == peer || $1 == peer }
+        for tag in 1...25 as ClosedRange<UInt64> {
+            cluster.handle(leader, .propose([1], tag: tag))
+            cluster.settle()
+        }
+        // The snapshot does not arrive. The peer receives a heartbeat instead, and rejects it.
+        cluster.change = {
+            guard case .installSnapshot(let install) = $0 else { return $0 }
+            return .appendEntries(
+                AppendEntries(term: install.term, previousIndex: 20, previousTerm: install.term, leaderCommit: 0)
+            )
+        }
+        cluster.isCut = { _, _ in false }
+        cluster.advance(70_000)
+        let sent = cluster.sent.filter { $0.to == peer }.map(\.message)
+        let later = sent.drop { if case .installSnapshot = $0 { false } else { true } }.dropFirst()
+        #expect(later.count > 100)
+        #expect(later.allSatisfy { if case .appendEntries(let append) = $0 { append.entries.isEmpty } else { false } })
     }
 
     private func expect(_ began: Bool, _ expected: Bool, sourceLocation: SourceLocation = #_sourceLocation) {
