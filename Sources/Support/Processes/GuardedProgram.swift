@@ -33,7 +33,7 @@ package struct GuardedProgram {
     }
 
     /// `poll` does not count the time while the machine is suspended, so it must not wait longer than this for a deadline.
-    package static let longestPause = Duration.milliseconds(500)
+    private static let longestPause = Duration.milliseconds(500)
 
     package let firstProcess: pid_t
     package var outcome = ProgramOutcome()
@@ -42,6 +42,13 @@ package struct GuardedProgram {
     private var hasSupervisor = true
     private let notifications: NotifySocket?
     private let childEvents = holdfast_child_events()
+    /// Nil if the program has no deadlines. The guard then searches only when it must send signals.
+    private var known: KnownProcesses?
+    private var hasKilledKnown = false
+    /// The process group in which the guard has started. In a terminal, `lease run` and its command share this group.
+    package let supervisorGroup = getpgrp()
+    /// All processes of the program, if the latest call of `next` has completed a periodic search.
+    package private(set) var searchResult: [Descendant]?
 
     /// Starts the program. If that fails or is too late, reports the outcome and returns nil.
     ///
@@ -70,15 +77,20 @@ package struct GuardedProgram {
         }
         (self.firstProcess, self.supervisor, self.notifications) = (first, supervisor, notifications)
         self.rules = StopRules(launch.stopping, firstProcess: first, deadlines: launch.deadlines)
+        self.known = launch.deadlines == nil ? nil : KnownProcesses()
         supervisor.send(GuardReport.started(first, notifySocket: notifications?.path))
     }
 
     package mutating func handle(_ event: StopRules.Event) { self.rules.handle(event, now: .sinceBoot()) }
 
-    /// Sends the signals that are due, and then waits for an event, but at most for `limit`. Returns the supervisor's new requests.
+    /// A search for the program's processes that ends when they must be killed.
+    package var processes: ProcessTree { ProcessTree(until: self.rules.isKilling ? nil : self.rules.killTime) }
+
+    /// Sends the signals that are due, and then waits for an event. Returns the supervisor's new requests.
     ///
     /// When the last process has ended, reports the outcome and returns nil.
-    package mutating func next<Request: Decodable>(_: Request.Type, within limit: Duration? = nil) -> [Request]? {
+    package mutating func next<Request: Decodable>(_: Request.Type) -> [Request]? {
+        self.searchResult = nil
         guard self.reap() else {
             // The last messages can explain a failure.
             for _ in 0..<16 where self.canReport { self.forwardNotification() }
@@ -86,12 +98,16 @@ package struct GuardedProgram {
             self.supervisor.send(GuardReport.ended(self.outcome))
             return nil
         }
-        for (process, signal) in self.rules.signals(for: ProcessTree.descendants(), now: .sinceBoot()) {
-            kill(process, signal)
+        // A request can postpone a deadline that has passed while the guard was busy.
+        if self.hasSupervisor, self.isSupervisor(readyFor: POLLIN) { return self.receive(Request.self) }
+        self.sendSignals()
+        if self.rules.isLate, !exchange(&self.outcome.isLate, with: true) {
+            if self.canReport { self.supervisor.send(GuardReport.late) }
+            // Find the newest processes before they must be killed.
+            self.known?.requestSearch()
         }
-        if self.rules.isLate, !exchange(&self.outcome.isLate, with: true), self.canReport {
-            self.supervisor.send(GuardReport.late)
-        }
+        let isSearching = self.known.map { $0.nextSearch <= .sinceBoot() } ?? false
+        if isSearching { self.searchResult = self.known?.continueSearch() }
 
         // While the supervisor does not read, notifications stay in their socket.
         let canReport = self.canReport
@@ -104,15 +120,56 @@ package struct GuardedProgram {
                 revents: 0
             ),
         ]
-        let pause: Duration? = [limit, self.rules.pause(now: .sinceBoot())].compactMap(\.self).min()
-        poll(&events, 3, pause.map { Int32(min($0, Self.longestPause).wholeMilliseconds + 1) } ?? -1)
+        let untilSearch = self.known.map { max($0.nextSearch - .sinceBoot(), .zero) }
+        let pause: Duration? = [untilSearch, self.rules.pause(now: .sinceBoot())].compactMap(\.self).min()
+        poll(&events, 3, isSearching ? 0 : pause.map { Int32(min($0, Self.longestPause).wholeMilliseconds + 1) } ?? -1)
         if events[0].revents != 0 { _ = readBytes(from: self.childEvents) }
         if events[1].revents != 0 { self.forwardNotification() }
-        guard Int32(events[2].revents) & ~POLLOUT != 0 else { return [] }
+        return []
+    }
+
+    private mutating func receive<Request: Decodable>(_: Request.Type) -> [Request] {
         if let requests = self.supervisor.receive(Request.self) { return requests }
         self.hasSupervisor = false
         self.handle(.kill)
         return []
+    }
+
+    private mutating func sendSignals() {
+        self.rules.advance(to: .sinceBoot())
+        guard self.rules.isKilling else {
+            for (process, signal) in self.rules.stopSignals(for: self.processes, now: .sinceBoot()) {
+                kill(process, signal)
+            }
+            return
+        }
+        // Kill the known processes before the search, which is slow while they compete with the guard for the processor.
+        var killedGroups: Set<pid_t> = []
+        if !exchange(&self.hasKilledKnown, with: true) {
+            if self.outcome.termination == nil { self.killWithGroup(self.firstProcess, &killedGroups) }
+            if let known = self.known { self.killAll(known.existing, &killedGroups) }
+            // Search soon, to notice processes of other users, which the guard cannot kill.
+            self.known?.requestSearch()
+        }
+        self.killAll(ProcessTree(), &killedGroups)
+    }
+
+    private func killAll(_ processes: some Sequence<Descendant>, _ killedGroups: inout Set<pid_t>) {
+        for process in processes {
+            if self.rules.spares(process, now: .sinceBoot()) {
+                kill(process.id, SIGCONT)
+            } else {
+                self.killWithGroup(process.id, &killedGroups)
+            }
+        }
+    }
+
+    /// Kills a process, and its process group unless the supervisor belongs to that.
+    private func killWithGroup(_ process: pid_t, _ killedGroups: inout Set<pid_t>) {
+        let group = getpgid(process)
+        // For `killpg`, 0 means the caller's group, and 1 means all processes.
+        if group > 1, group != self.supervisorGroup, killedGroups.insert(group).inserted { killpg(group, SIGKILL) }
+        kill(process, SIGKILL)
     }
 
     /// Reaps the children that have ended. Returns whether any are left.
@@ -121,19 +178,23 @@ package struct GuardedProgram {
         if let termination, self.outcome.termination == nil {
             self.outcome.termination = termination
             self.handle(.firstEnded(termination))
+            self.known?.requestSearch()
         }
         return hasChildren
     }
 
     /// Whether a report can be sent without blocking.
-    private var canReport: Bool {
-        var event = pollfd(fd: self.supervisor.descriptor, events: Int16(POLLOUT), revents: 0)
-        return poll(&event, 1, 0) > 0
+    private var canReport: Bool { self.isSupervisor(readyFor: POLLOUT) }
+
+    /// Whether the socket has this event of `poll`, or is closed.
+    private func isSupervisor(readyFor event: Int32) -> Bool {
+        var request = pollfd(fd: self.supervisor.descriptor, events: Int16(event), revents: 0)
+        return poll(&request, 1, 0) > 0
     }
 
     private mutating func forwardNotification() {
         let firstProcess = self.outcome.termination == nil ? self.firstProcess : nil
-        guard let text = self.notifications?.receive(firstProcess: firstProcess) else { return }
+        guard let text = self.notifications?.receive(firstProcess: firstProcess, others: self.processes) else { return }
         for case .extendTimeout(let time) in ServiceMessage.parse(text) { self.handle(.extend(time)) }
         self.supervisor.send(GuardReport.notification(text))
     }

@@ -73,24 +73,27 @@ package struct NotifySocket {
     }
 
     /// Reads one message. Returns nil if it is too large, or its sender does not belong to the program.
-    func receive(firstProcess: pid_t?) -> String? {
+    func receive(firstProcess: pid_t?, others: some Sequence<Descendant>) -> String? {
         var (bytes, sender) = ([UInt8](repeating: 0, count: Self.largestMessage), holdfast_attachments())
         let count = holdfast_receive_message(self.descriptor, &bytes, Self.largestMessage, &sender)
         // `systemd-notify` waits until the descriptor of its barrier is closed.
         for descriptor in [sender.descriptors.0, sender.descriptors.1, sender.descriptors.2] where descriptor >= 0 {
             close(descriptor)
         }
-        guard (1...Self.largestMessage).contains(count), sender.process == firstProcess || Self.belongsToProgram(sender)
+        guard (1...Self.largestMessage).contains(count), sender.process == firstProcess || Self.isAmong(others, sender)
         else { return nil }
         return String(decoding: bytes[..<count].prefix { $0 != 0 }, as: UTF8.self)
     }
 
-    private static func belongsToProgram(_ sender: holdfast_attachments) -> Bool {
-        let processes = ProcessTree.descendants()
+    private static func isAmong(_ processes: some Sequence<Descendant>, _ sender: holdfast_attachments) -> Bool {
         // As root, `systemd-notify` sends the id of its parent, which can be the guard.
-        if sender.process == getpid() || processes.contains(where: { $0.id == sender.process }) { return true }
+        if sender.process == getpid() { return true }
+        var users: Set<uid_t?> = [getuid()]
+        for process in processes {
+            if process.id == sender.process { return true }
+            users.insert(process.user)
+        }
         // If the sender has ended, only its user is known. A user of the program could also control it with signals.
-        let hasEnded = sender.process > 0 && kill(sender.process, 0) < 0 && errno == ESRCH
-        return hasEnded && (sender.user == getuid() || processes.contains { $0.user == sender.user })
+        return sender.process > 0 && kill(sender.process, 0) < 0 && errno == ESRCH && users.contains(sender.user)
     }
 }

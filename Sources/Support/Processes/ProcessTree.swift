@@ -1,5 +1,6 @@
 import FoundationEssentials
 package import Glibc
+package import Utilities
 
 /// A process that this process has started, directly or indirectly.
 package struct Descendant: CustomStringConvertible {
@@ -23,9 +24,11 @@ package struct Descendant: CustomStringConvertible {
     package var description: String { "\(self.name) (\(self.id))" }
 }
 
-/// Finds the descendants of this process in `/proc`. Call `holdfast_adopt_orphans` first, so that daemons remain
-/// descendants.
-package enum ProcessTree {
+/// Finds the descendants of this process in `/proc`, one at a time and direct children first. Call `holdfast_adopt_orphans`
+/// before, so that daemons remain descendants.
+///
+/// Processes can be missing if others begin or end during the search. To kill all of them, repeat the search until it finds none.
+package struct ProcessTree: Sequence, IteratorProtocol {
     /// The name of the process that guards the command of `lease run`.
     package static let leaseGuard = "lease-guard"
 
@@ -33,43 +36,93 @@ package enum ProcessTree {
 
     /// `/proc` can belong to an outer PID namespace. It then lists several ids for each process. This is the position of
     /// the id that this process must use.
-    private static let namespaceIndex = (Self.status(of: "self")["NSpid"]?.count ?? 1) - 1
+    private static let namespaceIndex = Swift.max(ProcessStatus(of: "self")["NSpid"].count - 1, 0)
 
-    /// Returns all descendants, parents before their children.
+    private let excluded: Set<pid_t>
+    private let deadline: Uptime?
+    /// The folders in `/proc` of the processes that the search has found, beginning with that of this process.
+    private var folders: [String] = []
+    private var foundFolders: Set<String> = []
+    /// The index in `folders` of the next process to read.
+    private var position = 0
+    /// The process whose children are being listed, with the threads that are not read yet. Each thread has its own children.
+    private var current: (process: Descendant?, folder: String, threads: [String])?
+
+    package enum Step {
+        case found(Descendant)
+        case working
+        case ended
+    }
+
+    /// Creates a search, which reads no file before the first call of `next`.
     ///
-    /// Processes can be missing if others begin or end during the call. To kill all of them, repeat the call until it
-    /// returns none.
-    ///
-    /// - Parameter excluded: processes to leave out, together with their descendants.
-    package static func descendants(except excluded: Set<pid_t> = []) -> [Descendant] {
-        var found: [Descendant] = []
-        var parents = ["self"]
-        while let parent = parents.popLast() {
-            let threads = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(parent)/task")) ?? []
-            for child in threads.flatMap({ Self.text(of: "/proc/\(parent)/task/\($0)/children").split(separator: " ") })
-            {
-                let status = Self.status(of: String(child))
-                func number(_ key: Substring) -> pid_t? {
-                    status[key]?.dropFirst(Self.namespaceIndex).first.flatMap { pid_t($0) }
-                }
-                guard let id = Self.namespaceIndex == 0 ? pid_t(child) : number("NSpid"), id > 0, !excluded.contains(id)
-                else { continue }
-                found.append(
-                    Descendant(
-                        id: id,
-                        name: String(status["Name"]?.first ?? "process"),
-                        group: number("NSpgid"),
-                        user: status["Uid"]?.first.flatMap { uid_t($0) },
-                        isChild: parent == "self",
-                        isZombie: status["State"]?.first?.first == "Z",
-                        isGuard: status["Name"] == [Self.leaseGuard[...]]
-                            && Self.program(of: String(child)) == Self.program(of: "thread-self")
-                    )
-                )
-                parents.append(String(child))
+    /// - Parameters:
+    ///   - excluded: processes to leave out, together with their descendants.
+    ///   - deadline: when the search ends, even if it is incomplete.
+    package init(except excluded: Set<pid_t> = [], until deadline: Uptime? = nil) {
+        self.excluded = excluded
+        self.deadline = deadline
+    }
+
+    /// Returns the next descendant. Its children have been read already, so the caller can kill it.
+    package mutating func next() -> Descendant? {
+        while self.deadline.map({ Uptime.sinceBoot() < $0 }) ?? true {
+            switch self.step() {
+            case .found(let process): return process
+            case .working: continue
+            case .ended: return nil
             }
         }
-        return found
+        return nil
+    }
+
+    /// Reads one or two files.
+    package mutating func step() -> Step {
+        if self.folders.isEmpty { self.add(ProcessStatus(of: "self")["Pid"]) }
+        guard var current = self.current.take() else {
+            guard self.position < self.folders.count else { return .ended }
+            self.read(self.folders[self.position], isOwn: self.position == 0)
+            self.position += 1
+            return .working
+        }
+        guard let thread = current.threads.popLast() else { return current.process.map(Step.found) ?? .working }
+        let children = contents(ofProcFile: "\(current.folder)/task/\(thread)/children").split(
+            separator: UInt8(ascii: " ")
+        )
+        self.add(children.map { String(decoding: $0, as: UTF8.self) })
+        self.current = current
+        return .working
+    }
+
+    private mutating func add(_ folders: [String]) {
+        self.folders += folders.filter { self.foundFolders.insert($0).inserted }
+    }
+
+    private mutating func read(_ folder: String, isOwn: Bool) {
+        let status = ProcessStatus(of: folder)
+        func number(_ key: String) -> pid_t? { status[key].dropFirst(Self.namespaceIndex).first.flatMap { pid_t($0) } }
+        var process: Descendant?
+        if !isOwn {
+            // Check the parent, because the process may have ended since it was listed, and another one may have its id.
+            guard let id = Self.namespaceIndex == 0 ? pid_t(folder) : number("NSpid"), id > 0,
+                !self.excluded.contains(id),
+                let parent = status["PPid"].first, self.foundFolders.contains(parent)
+            else { return }
+            let name = status["Name"].first ?? "process"
+            process = Descendant(
+                id: id,
+                name: name,
+                group: number("NSpgid"),
+                user: status["Uid"].first.flatMap { uid_t($0) },
+                isChild: parent == self.folders[0],
+                isZombie: status["State"].first?.first == "Z",
+                isGuard: name == Self.leaseGuard && Self.program(of: folder) == Self.program(of: "thread-self")
+            )
+        }
+        let threads =
+            status["Threads"] == ["1"]
+            ? [folder] : try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(folder)/task")
+        self.current = (process, folder, threads ?? [])
     }
 
     /// Reaps the children that have ended. Returns whether any are left, and how `process` has ended if it was one of them.
@@ -82,13 +135,22 @@ package enum ProcessTree {
         }
     }
 
+    /// Kills the descendants that one search finds. Returns whether there were any.
+    package static func kill(except excluded: Set<pid_t>) -> Bool {
+        var hasFound = false
+        for process in ProcessTree(except: excluded) {
+            process.forceEnd()
+            hasFound = true
+        }
+        return hasFound
+    }
+
     /// Kills all descendants, and blocks until they have ended.
-    package static func killAll(except excluded: Set<pid_t> = []) {
+    package static func killAll(except excluded: Set<pid_t>) {
         var pause: UInt32 = 1_000
-        while case let rest = Self.descendants(except: excluded), !rest.isEmpty {
-            for process in rest { process.forceEnd() }
+        while Self.kill(except: excluded) {
             usleep(pause)
-            pause = min(2 * pause, 500_000)
+            pause = Swift.min(2 * pause, 500_000)
             while waitpid(-1, nil, WNOHANG) > 0 {}
         }
     }
@@ -96,24 +158,35 @@ package enum ProcessTree {
     private static func program(of process: String) -> String? {
         try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(process)/exe")
     }
+}
 
-    /// Returns the values of each line in a process's file `status`.
-    private static func status(of process: String) -> [Substring: ArraySlice<Substring>] {
-        Self.text(of: "/proc/\(process)/status").split(separator: "\n").reduce(into: [:]) { status, line in
-            let fields = line.split(separator: "\t")
-            if let key = fields.first { status[key.dropLast()] = fields.dropFirst() }
+/// The file `status` of a process. It is empty if the process has ended.
+private struct ProcessStatus {
+    private let bytes: [UInt8]
+
+    init(of process: String) { self.bytes = [UInt8(ascii: "\n")] + contents(ofProcFile: "\(process)/status") + [0] }
+
+    /// Returns the values in the line with this key.
+    subscript(key: String) -> [String] {
+        self.bytes.withUnsafeBytes { bytes in
+            guard let text = bytes.bindMemory(to: CChar.self).baseAddress, let line = strstr(text, "\n\(key):\t") else {
+                return []
+            }
+            let values = line + key.utf8.count + 3
+            return UnsafeRawBufferPointer(start: values, count: Int(strcspn(values, "\n")))
+                .split(separator: UInt8(ascii: "\t")).map { String(decoding: $0, as: UTF8.self) }
         }
     }
+}
 
-    /// Returns the contents of a file, or an empty text if its process has ended.
-    private static func text(of path: String) -> String {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return "" }
-        defer { close(descriptor) }
-        var bytes: [UInt8] = []
-        while let more = readBytes(from: descriptor) { bytes += more }
-        return String(decoding: bytes, as: UTF8.self)
-    }
+/// Returns the contents of a file below `/proc`, or nothing if its process has ended.
+private func contents(ofProcFile path: String) -> [UInt8] {
+    let descriptor = open("/proc/\(path)", O_RDONLY | O_CLOEXEC)
+    guard descriptor >= 0 else { return [] }
+    defer { close(descriptor) }
+    var bytes: [UInt8] = []
+    while let more = readBytes(from: descriptor) { bytes += more }
+    return bytes
 }
 
 /// Blocks until some bytes can be read, and returns them. Returns `nil` at the end of the file and after an error.

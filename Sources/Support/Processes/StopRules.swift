@@ -79,28 +79,35 @@ package struct StopRules {
         if self.isInterrupted, self.firstEndedAt != nil { self.beginStop(within: self.options.timeLimit, now: now) }
     }
 
-    /// Returns the signals that are due. Call this after each event, and when `pause(now:)` has passed.
-    package mutating func signals(for processes: @autoclosure () -> [Descendant], now: Uptime) -> [(
-        process: pid_t, signal: Int32
-    )] {
+    /// Applies the deadlines and time limits that have passed. Call this after each event, and when `pause(now:)` has passed.
+    package mutating func advance(to now: Uptime) {
         if let deadlines = self.deadlines, now >= deadlines.stop {
             self.isLate = true
             self.handle(.stop, now: now)
         }
         if let time = self.killTime, now >= time { self.handle(.kill, now: now) }
-        if let since = self.killingSince {
-            let sparesGuards = self.deadlines == nil && now < since + Self.revokeTime
-            return processes().map {
-                ($0.id, $0.isGuard || sparesGuards && $0.name == ProcessTree.leaseGuard ? SIGCONT : SIGKILL)
-            }
-        }
+    }
+
+    /// Whether all processes must be killed now, except those for which `spares` returns true.
+    package var isKilling: Bool { self.killingSince != nil }
+
+    /// Whether a process is the guard of a nested `lease run`, which must get the time to revoke its leases.
+    package func spares(_ process: Descendant, now: Uptime) -> Bool {
+        let hasTime = self.deadlines == nil && now < (self.killingSince ?? now) + Self.revokeTime
+        return process.isGuard || hasTime && process.name == ProcessTree.leaseGuard
+    }
+
+    /// Returns the stop signals that are due. Reads only as many of `processes` as necessary, which must begin with the direct children.
+    package mutating func stopSignals(for processes: some Sequence<Descendant>, now: Uptime) -> [(
+        process: pid_t, signal: Int32
+    )] {
         guard self.isStopping else { return [] }
         let targets: [pid_t] =
             if self.options.signalsAll, self.signalled.isEmpty {
-                processes().map(\.id)
+                processes.map(\.id)
             } else if let end = self.firstEndedAt {
                 // Signal only orphans, because a server usually stops its own processes in a certain order.
-                now < end + Self.signalDelay ? [] : processes().filter(\.isChild).map(\.id)
+                now < end + Self.signalDelay ? [] : processes.prefix(while: \.isChild).map(\.id)
             } else {
                 [self.firstProcess]
             }
@@ -119,7 +126,8 @@ package struct StopRules {
         return times.compactMap(\.self).min().map { max($0 - now, .zero) }
     }
 
-    private var killTime: Uptime? {
+    /// When the processes must be killed, unless an event changes this. Nil if there is no such time.
+    package var killTime: Uptime? {
         let times: [Uptime?] = [self.deadlines?.kill, self.stopTimeEnd.map { max($0, self.extendedUntil) }]
         return times.compactMap(\.self).min()
     }

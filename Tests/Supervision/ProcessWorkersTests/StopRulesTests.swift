@@ -52,11 +52,13 @@ import Utilities
                     isGuard: false
                 )
             }
-            let signals = rules.signals(for: processes, now: .seconds(second))
+            rules.advance(to: .seconds(second))
+            if rules.isKilling {
+                seen.append("\(second): kill")
+                break
+            }
+            let signals = rules.stopSignals(for: processes, now: .seconds(second))
             seen += signals.filter { $0.signal == SIGINT }.map { "\(second): stop \($0.process)" }
-            guard signals.filter({ $0.signal == SIGKILL }).map(\.process) == ids else { continue }
-            seen.append("\(second): kill")
-            break
         }
         #expect(seen.joined(separator: ", ") == expected)
     }
@@ -78,6 +80,6 @@ import Utilities
                 socklen_t($0.count)
             )
         }
-        #expect(socket.receive(firstProcess: getpid())?.count == (size == 4_096 ? size : nil))
+        #expect(socket.receive(firstProcess: getpid(), others: [Descendant]())?.count == (size == 4_096 ? size : nil))
     }
 }

@@ -20,8 +20,6 @@ struct CommandGuard {
 
     private let job: GuardMessage.Job
     private var program: GuardedProgram
-    /// The process group of `lease run`.
-    private let processGroup: pid_t
     /// Extends the leases while the command has processes that the guard cannot kill.
     private var extensions: Task<Void, any Error>?
     private var hasReportedJobs = false
@@ -48,7 +46,7 @@ struct CommandGuard {
 
     /// Starts the command. Returns nil if that is not possible, or too late.
     private init?(_ job: GuardMessage.Job, _ socket: MessageSocket) {
-        (self.job, self.processGroup) = (job, getpgrp())
+        self.job = job
         // The watchdog of `lease run` applies to the command.
         if getenv("WATCHDOG_PID").map({ atoi($0) }) == getppid() { unsetenv("WATCHDOG_PID") }
         // A shell starts background jobs with SIGINT and SIGQUIT ignored.
@@ -65,12 +63,10 @@ struct CommandGuard {
 
     /// Returns when the last process of the command has ended.
     private mutating func watch(after earlier: [GuardMessage]) {
-        // Look for processes of other users often at first, because most commands start them early.
-        var checks = ExponentialBackoff(first: .milliseconds(20), longest: GuardedProgram.longestPause)
         for message in earlier { self.handle(message) }
-        while let messages = self.program.next(GuardMessage.self, within: checks.next()) {
+        while let messages = self.program.next(GuardMessage.self) {
             for message in messages { self.handle(message) }
-            self.checkProcesses()
+            if let processes = self.program.searchResult { self.check(processes) }
         }
         self.extensions?.cancel()
     }
@@ -94,7 +90,8 @@ struct CommandGuard {
         let isInterrupt = [SIGINT, SIGQUIT, SIGABRT].contains(number)
         let isForAll = isInterrupt && (isForGroup || self.job.launch.stopping.signalsAll)
         let hasFirstEnded = self.program.outcome.termination != nil
-        for process in ProcessTree.descendants() where !(isForGroup && process.group == self.processGroup) {
+        let processes = Array(self.program.processes.prefix { isForAll || $0.isChild })
+        for process in processes where !(isForGroup && process.group == self.program.supervisorGroup) {
             if isForAll || (hasFirstEnded ? process.isChild : process.id == self.program.firstProcess) {
                 kill(process.id, number)
             }
@@ -104,8 +101,7 @@ struct CommandGuard {
     }
 
     /// Tells the user about background jobs, and extends the leases for processes that the guard cannot kill.
-    private mutating func checkProcesses() {
-        let processes = ProcessTree.descendants()
+    private mutating func check(_ processes: [Descendant]) {
         if case .exited = self.program.outcome.termination, !self.program.rules.isStopping,
             let rest = processes.first(where: { !$0.isZombie }),
             !exchange(&self.hasReportedJobs, with: true), isatty(STDERR_FILENO) == 1

@@ -15,6 +15,7 @@
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 static int signal_descriptor = -1;
@@ -159,6 +160,10 @@ pid_t holdfast_start_command(char *const arguments[], bool shares_group, const c
     close(ready[1]);
     return child;
 }
+
+int holdfast_open_process(pid_t process) { return syscall(SYS_pidfd_open, process, 0); }
+
+bool holdfast_process_exists(int descriptor) { return syscall(SYS_pidfd_send_signal, descriptor, 0, NULL, 0) == 0 || errno == EPERM; }
 
 pid_t holdfast_fork(void) { return fork(); }
 

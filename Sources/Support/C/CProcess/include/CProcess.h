@@ -42,6 +42,12 @@ int holdfast_child_events(void);
  */
 int holdfast_start_command(char *const arguments[], bool shares_group, const char *user, int *error);
 
+/* Calls pidfd_open. Returns a descriptor, or -1 and errno. */
+int holdfast_open_process(int process);
+
+/* Returns whether the process of such a descriptor has not been reaped yet, so that its id still refers to it. */
+bool holdfast_process_exists(int descriptor);
+
 /* Calls fork. The caller must have only one thread. */
 int holdfast_fork(void);
 

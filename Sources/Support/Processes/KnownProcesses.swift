@@ -1,0 +1,90 @@
+import CProcess
+import Glibc
+import Utilities
+
+/// The processes that a guard has found in its latest search, so that it can kill them at a deadline without searching.
+///
+/// A search takes time in proportion to the number of processes, and the guard competes with these processes for the processor.
+struct KnownProcesses {
+    /// The pause after a search is this many times as long as the processor time of the search.
+    private static let pauseFactor = 300
+    /// The guard handles its events at least this often during a search.
+    private static let longestStep = Duration.milliseconds(2)
+
+    /// A descriptor refers to its process even after the process has ended and its id is in use again; see pidfd_open(2).
+    private var processes: [pid_t: (process: Descendant, descriptor: Int32)] = [:]
+    private var search: (tree: ProcessTree, found: [Descendant], processorTime: Duration)?
+    /// Most programs start their processes early, so the first searches are more frequent.
+    private var pauses = ExponentialBackoff(first: .milliseconds(20), longest: .milliseconds(500))
+    /// When the caller should call `continueSearch`.
+    private(set) var nextSearch = Uptime.sinceBoot() + .milliseconds(10)
+    private var isSearchRequested = false
+
+    /// Call this after the start of the program, which must not inherit the higher limit of open files.
+    init() {
+        var files = rlimit()
+        getrlimit(Int32(RLIMIT_NOFILE.rawValue), &files)
+        files.rlim_cur = files.rlim_max
+        setrlimit(Int32(RLIMIT_NOFILE.rawValue), &files)
+    }
+
+    /// Makes the next search begin without a pause, also if another one is in progress.
+    mutating func requestSearch() {
+        self.isSearchRequested = true
+        self.nextSearch = .zero
+    }
+
+    /// Searches for a moment. Returns all processes if the search is now complete.
+    mutating func continueSearch() -> [Descendant]? {
+        if self.search == nil { self.isSearchRequested = false }
+        var search = self.search.take() ?? (ProcessTree(), [], .zero)
+        let (start, end) = (Self.processorTime, Uptime.sinceBoot() + Self.longestStep)
+        steps: while true {
+            switch search.tree.step() {
+            case .found(let process):
+                search.found.append(process)
+                self.remember(process)
+            case .working: break
+            case .ended: break steps
+            }
+            guard .sinceBoot() >= end else { continue }
+            search.processorTime += Self.processorTime - start
+            self.search = search
+            return nil
+        }
+        let found = Set(search.found.map(\.id))
+        for (id, known) in self.processes where !found.contains(id) && !Self.exists(known.descriptor) {
+            close(known.descriptor)
+            self.processes[id] = nil
+        }
+        let cost = search.processorTime + Self.processorTime - start
+        if !self.isSearchRequested {
+            self.nextSearch = .sinceBoot() + max(self.pauses.next(random: 1), cost * Self.pauseFactor)
+        }
+        return search.found
+    }
+
+    /// The known processes that still exist. Each one is checked just before it is returned.
+    var existing: some Sequence<Descendant> {
+        self.processes.values.lazy.filter { Self.exists($0.descriptor) }.map(\.process)
+    }
+
+    private mutating func remember(_ process: Descendant) {
+        if let known = self.processes.removeValue(forKey: process.id) {
+            if Self.exists(known.descriptor) { return self.processes[process.id] = (process, known.descriptor) }
+            close(known.descriptor)
+        }
+        // Leave descriptors for searches. A process without a descriptor is killed with its group, or when a search finds it.
+        guard self.processes.count < sysconf(Int32(_SC_OPEN_MAX)) / 2 else { return }
+        let descriptor = holdfast_open_process(process.id)
+        if descriptor >= 0 { self.processes[process.id] = (process, descriptor) }
+    }
+
+    private static func exists(_ descriptor: Int32) -> Bool { holdfast_process_exists(descriptor) }
+
+    private static var processorTime: Duration {
+        var time = timespec()
+        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
+        return .seconds(time.tv_sec) + .nanoseconds(time.tv_nsec)
+    }
+}
