@@ -662,6 +662,7 @@ components:
         problem: {type: string}
         last-id: {$ref: "#/components/schemas/Number"}
         caught-up: {type: boolean}
+        stable: {type: boolean}
         standbys: {type: array, items: {$ref: "#/components/schemas/Number"}}
         links: {type: array, items: {$ref: "#/components/schemas/Link"}}
         reports:
@@ -674,6 +675,7 @@ components:
                 properties:
                   reachable: {type: boolean}
                   caught-up: {type: [boolean, "null"]}
+                  stable: {type: [boolean, "null"]}
                   links: {type: [array, "null"], items: {$ref: "#/components/schemas/Link"}}
                   role: {type: [string, "null"]}
                   term: {type: [integer, "null"], format: int64}

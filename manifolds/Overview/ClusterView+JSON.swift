@@ -43,6 +43,7 @@ extension ClusterView {
                     "reachable": .bool(report != nil),
                     "role": .text(report?.role), "term": .number(report?.term), "version": .text(report?.version),
                     "problem": .text(problem), "caught-up": report?.isCaughtUp.map(JSONValue.bool) ?? .null,
+                    "stable": report?.isStable.map(JSONValue.bool) ?? .null,
                     "links": report?.links.map { .array($0.map(\.json)) } ?? .null,
                 ]
             }

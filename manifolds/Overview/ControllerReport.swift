@@ -30,6 +30,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var health: String?
     /// Release 0.5 sends neither this nor `links`.
     var isCaughtUp: Bool?
+    var isStable: Bool?
     var links: [LinkStatus]?
     var digest: StateDigest?
     var availableBytes: UInt64?
@@ -49,6 +50,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
         self.statePercent = raft.stateBytes * 100 / max(raft.stateLimitBytes, 1)
         (self.lags, self.clockLag) = (raft.peerLag, raft.clockLagSeconds)
         self.isCaughtUp = raft.status.isCaughtUp
+        self.isStable = raft.status.isStable
         (self.health, self.digest) = (raft.status.health.rawValue, raft.digest)
     }
 

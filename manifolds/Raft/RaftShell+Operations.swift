@@ -189,6 +189,9 @@ extension RaftShell {
         }
         if self.node.health != self.health { self.healthChanged() }
         if exchange(&self.isCaughtUp, with: self.node.isCaughtUp) != self.node.isCaughtUp { self.isPublished = false }
+        let wasStable = self.stability.isStable
+        self.stability.observe(isStalled: self.health == .diskStalled, now: .sinceBoot())
+        if self.stability.isStable != wasStable { self.isPublished = false }
         let (commitIndex, appliedIndex) = (self.node.status.commitIndex, self.node.status.appliedIndex)
         guard
             !self.isPublished || commitIndex != self.visibleStatus.commitIndex
@@ -202,6 +205,7 @@ extension RaftShell {
             status.role = .standby
         }
         (status.health, status.isCaughtUp) = (self.health, self.isCaughtUp)
+        status.isStable = self.stability.isStable
         status.standbys = self.node.configuration.servers.filter { !$0.isVoter }.map(\.id.rawValue)
         status.cursorBase = self.node.machine.replica.cursorBase
         status.accountsVersion = self.node.machine.replica.accountsVersion.load(ordering: .acquiring)

@@ -67,6 +67,7 @@ final class RaftShell {
     var isPublished = false
     /// The last published value of `Node.isCaughtUp`.
     var isCaughtUp = false
+    var stability = Stability(previousStart: nil, now: .sinceBoot())
     // The values that were last passed to `RaftMeter`. They are compared with the values in `node` to notice changes.
     var rejectedEvents: UInt64 = 0
     var workaroundCounts = WorkaroundCounts()
@@ -364,5 +365,5 @@ final class RaftShell {
     /// The minimum delay of the timer, in milliseconds. Without it, the event loop would be busy all the time if the
     /// node returned a deadline in the past.
     private static let shortestDelay: Milliseconds = 1
-    private static let longestDelay: Milliseconds = 60_000
+    private static let longestDelay = Milliseconds(Stability.observationInterval.wholeMilliseconds)
 }

@@ -25,6 +25,7 @@ package struct RaftWorker: ReportingWorker {
     private let options: RaftOptions
     private let threads: RaftThreads
     private let store: any LogStore
+    private let marker: RunMarker?
     /// The contents of the log when it was opened. `start` removes them, so that they do not stay in memory.
     private let durable: Locked<DurableState>
     private let mailbox: RaftMailbox
@@ -53,7 +54,8 @@ package struct RaftWorker: ReportingWorker {
                 options: options,
                 threads: threads,
                 store: store,
-                durable: durable
+                durable: durable,
+                marker: RunMarker(in: directory)
             )
         } catch {
             await threads.shutDown()
@@ -69,8 +71,10 @@ package struct RaftWorker: ReportingWorker {
         options: RaftOptions,
         threads: RaftThreads,
         store: any LogStore,
-        durable: DurableState
+        durable: DurableState,
+        marker: RunMarker? = nil
     ) {
+        self.marker = marker
         self.identity = identity
         self.operations = operations
         self.links = peerLinks
@@ -127,6 +131,7 @@ package struct RaftWorker: ReportingWorker {
         self.mailbox.close()
         self.status.finish()
         self.events.finish()
+        if case .success = outcome { try? await self.threads.disk.runIfActive { self.marker?.remove() } }
         await self.threads.shutDown()
         try outcome.get()
     }
@@ -199,6 +204,7 @@ package struct RaftWorker: ReportingWorker {
         let network = RaftNetwork(links: self.links, logger: logger) { [mailbox] peer, isSent in
             mailbox.post { $0.handle(.snapshotTransferEnded(to: peer, delivered: isSent)) }
         }
+        let previousStart = try await self.threads.disk.runIfActive { self.marker?.create() }
         try await loop.submit {
             let now = Milliseconds(clamping: Uptime.sinceBoot().wholeMilliseconds)
             let local = Server(id: ServerID(self.identity.id), address: self.identity.address)
@@ -230,6 +236,7 @@ package struct RaftWorker: ReportingWorker {
                     isConnected: { self.links.isConnected(to: $0.rawValue) }
                 )
             )
+            shell.stability = Stability(previousStart: previousStart, now: .sinceBoot())
             self.mailbox.open(NIOLoopBound(shell, eventLoop: loop))
             shell.start()
         }.get()

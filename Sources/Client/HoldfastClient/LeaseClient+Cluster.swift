@@ -41,6 +41,8 @@ public struct ControllerStatus: Sendable, Hashable {
     package var canFinishUpgrade = false
     /// Whether the controller has applied the leader's log and can serve. Release 0.5 does not report this.
     var isCaughtUp: Bool?
+    /// False for some time after the controller has crashed or stalled.
+    var isStable = true
     /// The addresses of the members to which the controller has no link, by id. `nil` if it does not report its links.
     var missingLinks: [UInt64: String]?
     /// The members that do not vote.
@@ -81,6 +83,7 @@ public struct ControllerStatus: Sendable, Hashable {
         self.canFinishUpgrade = response["can-finish-upgrade"] == true
         self.problem = response["problem"]?.string
         self.isCaughtUp = response["caught-up"]?.bool
+        self.isStable = response["stable"] != false
         self.standbys = response["standbys"]?.array?.compactMap(number) ?? []
         self.missingLinks = response["links"]?.array?.filter { $0["connected"] == false }.reduce(
             into: [UInt64: String]()

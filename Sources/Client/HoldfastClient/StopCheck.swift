@@ -1,3 +1,5 @@
+package import Utilities
+
 /// Whether the cluster keeps working if one controller stops.
 package enum StopCheck: Equatable {
     case safe
@@ -5,7 +7,7 @@ package enum StopCheck: Equatable {
     /// Waiting does not help.
     case impossible(String)
 
-    /// A controller can stop if there is a leader, and a majority of the voters remains that has caught up and is fully connected.
+    /// A controller can stop if there is a leader, and a majority of the voters remains that has caught up, is stable and is fully connected.
     package init(stopping id: UInt64, in statuses: [ControllerStatus]) {
         let answered = statuses.filter { !$0.memberIDs.isEmpty }
         guard let newest = answered.leader ?? answered.max(by: { $0.appliedIndex ?? 0 < $1.appliedIndex ?? 0 }) else {
@@ -32,7 +34,9 @@ package enum StopCheck: Equatable {
             self = .impossible(
                 "controllers of release 0.5 do not report their links: use 'holdfast status' until more are upgraded"
             )
-        } else if statuses.leader != nil, Self.hasConnectedGroup(of: majority, in: others.filter(\.isReady)) {
+        } else if statuses.leader != nil,
+            Self.hasConnectedGroup(of: majority, in: others.filter { $0.isReady && $0.isStable })
+        {
             self = .safe
         } else {
             let problems = statuses.filter { $0.id != id }.compactMap { status in
@@ -64,6 +68,7 @@ extension ControllerStatus {
         if !self.isReady {
             return self.role == "standby" ? "it does not vote yet" : "it has not caught up with a leader"
         }
+        if !self.isStable { return "it has recently crashed or stalled" }
         return self.missingLinks == nil ? "it does not report its links" : nil
     }
 
@@ -71,5 +76,27 @@ extension ControllerStatus {
     fileprivate func hasLink(to other: ControllerStatus) -> Bool {
         (self.missingLinks ?? other.missingLinks) != nil && self.missingLinks?[other.id ?? 0] == nil
             && other.missingLinks?[self.id ?? 0] == nil
+    }
+}
+
+/// Follows the results of repeated `StopCheck`s, and decides when they have been safe for long enough.
+package struct SafePeriod {
+    /// A controller needs this long to notice that a link drops all packets.
+    private static let detectionTime = Duration.seconds(6)
+    /// What controllers report about others can be this old.
+    private static let reportDelay = Duration.milliseconds(4_500)
+
+    /// When the first result of the unbroken safe period has arrived.
+    private var start: Uptime?
+
+    package init() {}
+
+    /// Records a result, and returns whether the controller can stop.
+    ///
+    /// - Parameter isIndirect: whether some controllers are known only from the reports of others.
+    package mutating func isComplete(after check: StopCheck, isIndirect: Bool, requested: Uptime, now: Uptime) -> Bool {
+        self.start = check == .safe ? self.start ?? now : nil
+        return self.start.map { requested >= $0 + Self.detectionTime + (isIndirect ? Self.reportDelay : .zero) }
+            ?? false
     }
 }

@@ -29,6 +29,8 @@ package struct RaftStatus: Sendable, Hashable {
     package var health = NodeHealth.healthy
     /// See `Node.isCaughtUp`.
     package var isCaughtUp = false
+    /// False for some time after this controller has crashed or stalled.
+    package var isStable = true
     /// The members that do not vote.
     package var standbys: [UInt64] = []
 

@@ -5,6 +5,7 @@ import Glibc
 import HoldfastClient
 import JSON
 import RPC
+import Utilities
 
 struct ClusterGroup: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -216,23 +217,19 @@ struct CanStop: ClusterCommand {
         commandName: "can-stop",
         abstract: "Wait until a controller can stop without an outage.",
         discussion: """
-            This is so when the other controllers include a majority that has caught up and is fully connected. The command reserves \
-            nothing, so stop only one controller at a time. It takes at least 6 s to succeed, because a link may just have failed.
+            This is so when the other controllers include a majority that has caught up and has been fully connected for 6 s without \
+            a break. A controller that keeps crashing or stalling does not count. The command reserves nothing, so stop only one \
+            controller at a time.
 
             Exit status: 0 if it can stop, 3 if it cannot after --timeout, and 1 if waiting would not help.
             """
     )
 
-    /// A controller needs this long to notice that a link drops all packets.
-    private static let detectionTime = Duration.seconds(6)
-    /// What controllers report about others can be this old.
-    private static let reportDelay = Duration.milliseconds(4_500)
-
     @Argument(help: "The id of the controller.")
     var id: UInt64
 
     @Option(help: "The longest time to wait.")
-    var timeout = DurationArgument(milliseconds: 60_000)
+    var timeout = DurationArgument(milliseconds: 90_000)
 
     @OptionGroup var output: OutputOptions
 
@@ -247,27 +244,27 @@ struct CanStop: ClusterCommand {
 
     private func wait(_ client: LeaseClient) async throws -> (status: Int32, reason: String?) {
         let deadline = ContinuousClock.now + self.timeout.duration
-        let earliest = ContinuousClock.now + Self.detectionTime
-        var (lastUnsafe, printed) = (ContinuousClock.now, "")
+        var period = SafePeriod()
+        var printed = ""
         while true {
-            let start = ContinuousClock.now
+            let start = Uptime.sinceBoot()
             let statuses = await client.controllerStatuses()
             if !statuses.contains(where: \.isReachable) {
                 // Fail at once if the token or the certificate is wrong.
                 do { _ = try await client.connection() } catch let error as LeaseClientError where error.isTransient {}
             }
-            switch StopCheck(stopping: self.id, in: statuses) {
+            let check = StopCheck(stopping: self.id, in: statuses)
+            // Only a controller that has answered itself has an applied index.
+            let isIndirect = statuses.contains { $0.isReachable && $0.appliedIndex == nil }
+            if period.isComplete(after: check, isIndirect: isIndirect, requested: start, now: .sinceBoot()) {
+                return (ExitStatus.success, nil)
+            }
+            switch check {
             case .impossible(let reason): return (ExitStatus.failure, reason)
             case .notYet(let reason):
                 guard .now < deadline else { return (ExitStatus.held, reason) }
                 if exchange(&printed, with: reason) != reason { Terminal.printError("waiting: \(reason)") }
-                lastUnsafe = .now
-            case .safe:
-                // Only a controller that has answered itself has an applied index.
-                let isCurrent = statuses.allSatisfy { !$0.isReachable || $0.appliedIndex != nil }
-                if start >= (isCurrent ? earliest : max(earliest, lastUnsafe) + Self.reportDelay) {
-                    return (ExitStatus.success, nil)
-                }
+            case .safe: break
             }
             try await Task.sleep(for: .milliseconds(250))
         }

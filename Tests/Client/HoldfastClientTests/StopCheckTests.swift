@@ -24,6 +24,21 @@ import Testing
         #expect(self.check(size: 3) { $0[0].role = "follower" } == "notYet")
     }
 
+    @Test("a controller that has recently crashed or stalled does not count")
+    func unstable() {
+        #expect([3, 5].map { self.check(size: $0) { $0[1].isStable = false } } == ["notYet", "safe"])
+    }
+
+    @Test("the checks must be safe for 6 s without a break")
+    func unbrokenPeriod() {
+        var period = SafePeriod()
+        let first = (0...60).first {
+            let check = $0 <= 30 && $0 % 6 == 0 ? StopCheck.notYet("") : .safe
+            return period.isComplete(after: check, isIndirect: false, requested: .seconds($0), now: .seconds($0))
+        }
+        #expect(first == 37)
+    }
+
     @Test("a link is broken if either end misses it, and the majority needs all of its links")
     func links() {
         #expect(self.check(size: 3) { $0[1].missingLinks = [3: ""] } == "notYet")

@@ -80,6 +80,7 @@ extension APIServices {
         ]
         answer["problem"] = status?.health.problem.map(JSONValue.string)
         answer["caught-up"] = .bool(status?.isCaughtUp == true)
+        answer["stable"] = .bool(status?.isStable == true)
         answer["standbys"] = status.map { .array($0.standbys.compactMap(JSONValue.number)) }
         answer["links"] = self.overview?.current.map { .array($0.linkStatuses.map(\.json)) }
         answer["reports"] = self.overview?.current.flatMap { try? JSONValue.parse($0.statuses) }

@@ -1,0 +1,64 @@
+import FoundationEssentials
+import Glibc
+import HoldfastResources
+import Utilities
+
+/// Decides whether a controller has worked long enough since its last crash or stall.
+struct Stability {
+    /// The longest time between two calls of `observe`, unless the controller stalls.
+    static let observationInterval = Duration.milliseconds(250)
+    private static let shortestStall = Duration.seconds(1)
+    /// How long a controller must work after an interruption.
+    private static let recovery = Duration.seconds(6)
+    /// Two interruptions within this time count as a loop. The controller must then work for longer than it did between them.
+    private static let longestLoop = Duration.seconds(60)
+
+    private var lastObservation: Uptime
+    /// When the latest interruption has ended, and the time between the two latest ones, or zero if they are not a loop.
+    private var interruption: (end: Uptime, loop: Duration)?
+    private var wasStalled = false
+
+    /// - Parameter previousStart: when the previous run began, if it has not ended normally.
+    init(previousStart: Uptime?, now: Uptime) {
+        self.lastObservation = now
+        guard let previousStart else { return }
+        self.interruption = (previousStart, .zero)
+        self.interrupted(now: now)
+    }
+
+    var isStable: Bool { self.interruption.map { self.lastObservation >= $0.end + $0.loop + Self.recovery } ?? true }
+
+    /// - Parameter isStalled: whether the controller runs, but cannot serve because of its disk.
+    mutating func observe(isStalled: Bool, now: Uptime) {
+        if now - self.lastObservation >= Self.shortestStall || isStalled && !self.wasStalled {
+            self.interrupted(now: now)
+        }
+        if isStalled { self.interruption?.end = now }
+        self.lastObservation = now
+        self.wasStalled = isStalled
+    }
+
+    private mutating func interrupted(now: Uptime) {
+        let distance = self.interruption.map { max(now - $0.end, .zero) } ?? .zero
+        // An interruption soon after another one must not shorten the time that the controller still has to work.
+        let earlierLoop = self.isStable ? .zero : self.interruption?.loop ?? .zero
+        self.interruption = (now, max(distance <= Self.longestLoop ? distance : .zero, earlierLoop))
+    }
+}
+
+/// A file that exists while Raft runs. If it exists at a start, the previous run has crashed. The methods block.
+struct RunMarker {
+    private let path: String
+
+    init(in directory: DataDirectory) { self.path = directory.file("raft.running") }
+
+    /// Creates the file. Returns when the previous one was created, if it still exists.
+    func create() -> Uptime? {
+        let previous = (try? FileManager.default.attributesOfItem(atPath: self.path))?[.modificationDate] as? Date
+        self.remove()
+        close(open(self.path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600))
+        return previous.map { .sinceBoot() - .seconds(Date().timeIntervalSince($0)) }
+    }
+
+    func remove() { unlink(self.path) }
+}
