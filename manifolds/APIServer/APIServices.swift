@@ -81,7 +81,7 @@ extension APIServices {
     /// the operations if it has not started before the time-out of the call.
     func perform(_ call: LeaseCall) {
         if let leases = self.leases.current { return leases.perform(call) }
-        Task {
+        Task(executorPreference: Engine.threads) {
             let start = ContinuousClock.now
             var call = call
             if let leases = try? await self.leases.value(timeout: call.timeout) {
@@ -108,11 +108,11 @@ extension APIServices {
     ) {
         let retry = { @Sendable (rejection: Rejection) -> Void in
             if cancellation.isCancelled { return completion(.failure(.cancelled)) }
-            Task {
+            Task(executorPreference: Engine.threads) {
                 var backoff = backoff
                 let pause = max(backoff.next(), .milliseconds(rejection.retryAfterMilliseconds ?? 0))
                 let next = ContinuousClock.now + pause
-                try? await Task.sleep(until: min(next, deadline ?? next), clock: .continuous)
+                try? await EngineClock.real.sleep(for: min(next, deadline ?? next) - .now)
                 if let deadline, deadline <= .now { return completion(.failure(.tryAgain(rejection))) }
                 self.whenFree(
                     key,

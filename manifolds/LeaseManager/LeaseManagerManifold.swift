@@ -98,7 +98,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
             await following?.value
             self.routingChanged()
             guard let raft else { continue }
-            following = Task(name: "lease manager: raft") {
+            following = Task(name: "lease manager: raft", executorPreference: Engine.threads) {
                 await withTaskGroup(of: Void.self) { group in
                     group.addTask {
                         for await _ in raft.statusChanges() {

@@ -115,7 +115,11 @@ extension LeaseManagerWorker {
             guard isApplied else { return self.reads.keep(remaining) }
             let complete = { @Sendable in for read in remaining.reads { read.completion(.success(raft)) } }
             // This closure can run on Raft's event loop, which thousands of reads would delay.
-            if remaining.reads.count > 256 { Task { complete() } } else { complete() }
+            if remaining.reads.count > 256 {
+                Task(executorPreference: Engine.threads) { complete() }
+            } else {
+                complete()
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import math
 import os
 import select
 import selectors
@@ -32,11 +33,55 @@ def now() -> float:
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
+class SwitchInterval:
+    """Shortens the interpreter's switch interval when other threads delay the client's, until they are no longer busy.
+
+    A thread that waits for the interpreter lock demands it only after a whole interval in which it was never released.
+    So threads that compute between short system calls can keep the lock among themselves for seconds.
+    """
+
+    SHORT = 0.0002
+    LONGEST_DELAY = 0.1
+    CHECK_PERIOD = 30.0
+
+    def __init__(self) -> None:
+        self._original: float | None = None
+        self._next_check = self._processor_time = 0.0
+        os.register_at_fork(after_in_child=self._restore)
+
+    def update(self, delay: float) -> float:
+        """Records how late the client's thread is. Returns the seconds until the next call is needed."""
+        if self._original is None:
+            if delay <= self.LONGEST_DELAY or sys.getswitchinterval() <= self.SHORT:
+                return math.inf
+            self._original = sys.getswitchinterval()
+            sys.setswitchinterval(self.SHORT)
+        elif now() < self._next_check:
+            return self._next_check - now()
+        elif time.process_time() - self._processor_time < self.CHECK_PERIOD / 4:
+            self._restore()
+            return math.inf
+        self._next_check, self._processor_time = now() + self.CHECK_PERIOD, time.process_time()
+        return self.CHECK_PERIOD
+
+    def _restore(self) -> None:
+        # The program may have chosen another interval in the meantime.
+        if self._original is not None and math.isclose(sys.getswitchinterval(), self.SHORT, rel_tol=0.1):
+            sys.setswitchinterval(self._original)
+        self._original = None
+
+
+_switch_interval = SwitchInterval()
+
+
 class Selector(selectors.SelectSelector):
     """Uses the real `poll`, which gevent and eventlet replace. A forked child would share an epoll instance."""
 
-    def __init__(self) -> None:
+    def __init__(self, has_deadlines: bool) -> None:
         super().__init__()
+        self._has_deadlines = has_deadlines
+        # When the last poll should have returned at the latest, without the time for which this thread has computed.
+        self._expected = math.inf
         self._new_poll = original("select", "poll")
         self._next_poll = 0.0
 
@@ -45,6 +90,8 @@ class Selector(selectors.SelectSelector):
         if timeout == 0 and time.thread_time() < self._next_poll:
             return []
         self._next_poll = time.thread_time() + 0.002
+        if self._has_deadlines:
+            timeout = self._watch_delay(timeout)
         poll, keys = self._new_poll(), self.get_map()
         kinds = [(selectors.EVENT_READ, select.POLLIN), (selectors.EVENT_WRITE, select.POLLOUT)]
         for key in keys.values():
@@ -54,6 +101,13 @@ class Selector(selectors.SelectSelector):
             (keys[descriptor], keys[descriptor].events & sum(event for event, bit in kinds if found & (bit | errors)))
             for descriptor, found in poll.poll(None if timeout is None else max(timeout, 0) * 1000)
         ]
+
+    def _watch_delay(self, timeout: float | None) -> float | None:
+        """Reports the time that this thread has lost since its last poll. Returns the time-out for the next one."""
+        waited = now() - time.thread_time()
+        limit = min(_switch_interval.update(waited - self._expected), math.inf if timeout is None else max(timeout, 0))
+        self._expected = waited + limit
+        return None if limit == math.inf else limit
 
 
 def background_loop() -> ClientLoop:
@@ -75,7 +129,7 @@ def background_loop() -> ClientLoop:
 def _loop(name: str) -> ClientLoop:
     key = (os.getpid(), name)
     if key not in _loops:
-        loop = ClientLoop(Selector())
+        loop = ClientLoop(Selector(has_deadlines=name == "holdfast"))
         loop.set_debug(False)
         try:
             # If two threads get here together, only one loop runs.

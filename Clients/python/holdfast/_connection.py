@@ -274,7 +274,7 @@ class Controllers:
                 # Keep making attempts while one hangs, because the other controllers may come back first.
                 is_rejected = any(isinstance(each, LoginError) for each in errors)
                 if len(attempts) + len(errors) < count or (len(attempts) < count and not is_rejected and now() < limit):
-                    self._turn = (self._turn + 1) % len(addresses)
+                    self._turn = self._next_turn(addresses, [each.address for each in attempts])
                     attempts.append(
                         Connection(addresses[self._turn], self.configuration, self._resolver, self._found_last_id)
                     )
@@ -302,6 +302,11 @@ class Controllers:
         finally:
             for attempt in attempts:
                 attempt.stop_using()
+
+    def _next_turn(self, addresses: list[str], in_progress: list[str]) -> int:
+        """Returns the next address with the fewest attempts, so that one that hangs cannot displace the others."""
+        turns = [(self._turn + step + 1) % len(addresses) for step in range(len(addresses))]
+        return min(turns, key=lambda turn: in_progress.count(addresses[turn]))
 
     def _found_last_id(self, connection: Connection, last_id: int) -> None:
         if last_id > self._last_id:

@@ -33,7 +33,7 @@ class Terms:
         # A claim can be applied after its sender has given up, and then blocks the lease for this long.
         self.longest_claim = min(duration, 30)
         self.grace = min(duration / 10, 5) if grace is None else grace
-        self.renew_after = duration / 3 if duration < 10 else duration / 2
+        self.renew_after = duration / 3
         # Four attempts to extend the lease fit into the time until the program must stop.
         self.attempt_interval = min(max((safe_time(duration) - self.grace - self.renew_after) / 4, 0.1), 2)
 
@@ -248,14 +248,15 @@ class Holding:
         return [Hold(self.token, self.safe_until)]
 
     def _pause(self, requested: float, now: float) -> None:
-        """Delays the next attempt. Shortens `requested` if the lease could end before several more attempts."""
-        if self.phase == "holding":
-            requested = min(requested, (self.safe_until - self.terms.grace - now) / 4)
-        elif self.phase != "claiming":
-            requested = min(requested, INTERVAL)
+        """Delays the next attempt. Shortens the pause if the lease could end before several more attempts."""
         backoff = min(0.05 * 2 ** min(self.failures, 20), self.terms.attempt_interval, INTERVAL)
         self.failures += 1
-        self.next_attempt = now + max(requested, backoff * (1 + self.random()) / 2)
+        pause, remaining = max(requested, backoff * (1 + self.random()) / 2), self.safe_until - self.terms.grace - now
+        if self.phase == "holding" and remaining > 0:
+            pause = min(pause, max(remaining / 4, 0.1))
+        elif self.phase != "claiming":
+            pause = min(pause, INTERVAL)
+        self.next_attempt = now + pause
 
     def _time_limit(self) -> float:
         """When the client stops waiting for the lease, or stops trying to revoke it."""

@@ -8,7 +8,15 @@ from typing import cast
 
 from ._background import log, now, random, spawn
 from ._connection import JSON, Connection
-from ._errors import HoldfastError, LeaseHeldError, RequestError, TryAgainError, UnavailableError
+from ._errors import (
+    HoldfastError,
+    LeaseHeldError,
+    LoginError,
+    NotTrustedError,
+    RequestError,
+    TryAgainError,
+    UnavailableError,
+)
 from ._holding import Action, Answer, Attempt, Event, Hold, Holding, Terms, Wait, WaitEnded
 from ._lease import Lease, LeaseOptions
 from ._sender import Operation, Sender
@@ -211,9 +219,12 @@ class Runner:
                 answer = Answer(attempt, "unknown")
         else:
             # A holder repeats the attempt after any error, because its configuration file may get a new token.
-            self._resolve(result)
+            # A waiting program does so too, if an earlier log-in has worked.
+            awaits_token = isinstance(result, (LoginError, NotTrustedError)) and self.controllers.current
+            if not awaits_token:
+                self._resolve(result)
             self._report(result)
-            answer = Answer(attempt, "refused")
+            answer = Answer(attempt, "refused", retry_after=1 if awaits_token else 0)
         self.handle(answer)
 
     def _answer(self, attempt: Attempt, result: JSON) -> Answer:

@@ -1,6 +1,7 @@
 import asyncio
 import contextlib
 import json
+import logging
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
@@ -87,6 +88,21 @@ def test_a_holder_reads_its_new_token(cluster, name, tmp_path):
         cluster.admin("account", "rotate", "rotated", "--save", tmp_path / "file")
         wait_for("the client reconnects", lambda: client._state.controllers.current is not old)
     assert client.status(name).holder is None
+
+
+def test_a_waiting_lock_continues_while_its_token_is_replaced(cluster, name, tmp_path, caplog):
+    caplog.set_level(logging.INFO)
+    cluster.admin("account", "add", "standby", "--role", "user", "--save", tmp_path / "file")
+    lock = holdfast.Client(tmp_path / "file").lease(name)
+    with ThreadPoolExecutor() as pool:
+        with holdfast.Client(cluster.user_file).lease(name):
+            waiting = pool.submit(lock.acquire, timeout=60)
+            wait_for("the lock waits", lambda: "is held by" in caplog.text)
+            cluster.admin("account", "rotate", "standby", "--save", tmp_path / "new")
+            wait_for("a log-in fails", lambda: "check the account, the token" in caplog.text)
+            (tmp_path / "new").replace(tmp_path / "file")
+        assert waiting.result()
+    lock.release()
 
 
 def test_the_client_reconnects_while_dns_fails(cluster, name, monkeypatch):

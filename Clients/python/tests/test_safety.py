@@ -101,6 +101,18 @@ def test_a_holder_that_keeps_the_interpreter_busy_keeps_its_lease(client, name):
             lease.check()
 
 
+def test_the_switch_interval_is_short_from_a_delay_until_the_program_is_quiet(python):
+    process = python("""
+        import holdfast._background as background, sys, time
+        interval, clock = background.SwitchInterval(), 0
+        background.now, time.process_time = lambda: clock, lambda: min(clock, 30)
+        for clock, delay in [(0, 0.05), (1, 0.5), (31, 0), (61, 0)]:
+            interval.update(delay)
+            print(sys.getswitchinterval() < 0.001)
+        """)
+    assert process.stdout.read().split() == ["False", "True", "True", "False"]
+
+
 @pytest.mark.parametrize("mode", ["silent", "reset"])
 def test_a_time_out_raises_an_error_of_this_package(network, name, mode):
     network.set(mode)

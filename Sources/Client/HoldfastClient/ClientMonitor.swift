@@ -1,4 +1,5 @@
 import CoreMetrics
+import Dispatch
 import Logging
 import Utilities
 
@@ -7,7 +8,14 @@ final class ClientMonitor: Sendable {
     /// Discards everything.
     static let none = ClientMonitor(logger: nil, metrics: NOOPMetricsHandler.instance)
 
-    let logger: Logger?
+    /// Further lines are dropped while this many wait for the log handler.
+    private static let mostQueuedLines = 10_000
+
+    private let logger: Logger?
+    /// A log handler can block, for example on a full pipe. It runs on this queue, so that it cannot delay extensions.
+    private let logQueue = DispatchQueue(label: "holdfast log")
+    private let queuedLines = Locked(0)
+    private let logInWarnings = Locked(TokenBucket(capacity: 1, interval: .seconds(10)))
     /// The latest result of `withdrawalFailed`.
     let lastFailedWithdrawal = Locked<String?>(nil)
     private let held: Meter
@@ -30,16 +38,16 @@ final class ClientMonitor: Sendable {
     func acquired(_ held: HeldLease) {
         self.held.increment()
         self.tenures.increment()
-        self.logger?.debug("lease acquired", metadata: ["lease": "\(held.lease)", "token": "\(held.token)"])
+        self.log(.debug, "lease acquired", metadata: ["lease": "\(held.lease)", "token": "\(held.token)"])
     }
 
     func ended(_ held: HeldLease, lossReason: String?) {
         self.held.decrement()
         if let lossReason {
             self.losses.increment()
-            self.logger?.warning("lease lost", metadata: ["lease": "\(held.lease)", "reason": "\(lossReason)"])
+            self.log(.warning, "lease lost", metadata: ["lease": "\(held.lease)", "reason": "\(lossReason)"])
         } else {
-            self.logger?.debug("lease released", metadata: ["lease": "\(held.lease)"])
+            self.log(.debug, "lease released", metadata: ["lease": "\(held.lease)"])
         }
     }
 
@@ -47,20 +55,49 @@ final class ClientMonitor: Sendable {
 
     func attemptFailed(for lease: Lease, _ reason: String) {
         self.failedAttempts.increment()
-        self.logger?.debug("attempt failed", metadata: ["lease": "\(lease)", "reason": "\(reason)"])
+        self.log(.debug, "attempt failed", metadata: ["lease": "\(lease)", "reason": "\(reason)"])
     }
 
     /// Logs a warning, and returns it.
     func withdrawalFailed(for lease: Lease) -> String {
         let warning =
             "could not withdraw the claim of the lease \(lease); if it is granted, the lease stays held until it expires"
-        self.logger?.warning("\(warning)")
+        self.log(.warning, "\(warning)")
         self.lastFailedWithdrawal.withLock { $0 = warning }
         return warning
     }
 
+    func logInFailed(_ error: LeaseClientError) {
+        guard self.logInWarnings.withLock({ $0.take(now: .sinceBoot()) }) else { return }
+        self.log(.error, "cannot log in", metadata: ["error": "\(error)"])
+    }
+
     func stoppedUsing(_ address: String) {
         self.controllerChanges.increment()
-        self.logger?.info("trying another controller", metadata: ["previous": "\(address)"])
+        self.log(.info, "trying another controller", metadata: ["previous": "\(address)"])
+    }
+
+    /// Waits until the log handler has received all lines, but at most for a second.
+    func flush(on loop: ClientLoop) async {
+        guard self.queuedLines.withLock({ $0 }) > 0 else { return }
+        let end = FirstResult<Void>()
+        self.logQueue.async { end.complete(.success(())) }
+        loop.schedule(after: .seconds(1)) { end.complete(.success(())) }
+        try? await end.value()
+    }
+
+    private func log(
+        _ level: Logger.Level,
+        _ message: Logger.Message,
+        metadata: @autoclosure () -> Logger.Metadata = [:]
+    ) {
+        guard let logger = self.logger, logger.logLevel <= level,
+            self.queuedLines.withLock({ $0 }) < Self.mostQueuedLines
+        else { return }
+        self.queuedLines.withLock { $0 += 1 }
+        self.logQueue.async { [metadata = metadata()] in
+            logger.log(level: level, message, metadata: metadata)
+            self.queuedLines.withLock { $0 -= 1 }
+        }
     }
 }

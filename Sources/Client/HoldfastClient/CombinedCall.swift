@@ -71,7 +71,9 @@ extension ControllerConnection: OperationSender {
             return false
         }
         guard isFirst else { return }
-        self.eventLoop.execute { for call in self.unsent.withLock({ exchange(&$0, with: []) }) { self.send(call) } }
+        self.loop.eventLoop.execute {
+            for call in self.unsent.withLock({ exchange(&$0, with: []) }) { self.send(call) }
+        }
     }
 
     private func send(_ call: CombinedCall) {

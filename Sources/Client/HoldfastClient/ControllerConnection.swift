@@ -14,7 +14,7 @@ public final class ControllerConnection: Sendable {
     let isShared: Bool
     private let rpc: RPCClient
     let globalTime: GlobalTimeEstimate
-    let eventLoop: any EventLoop
+    let loop: ClientLoop
     /// The operations of the current turn of the event loop.
     let unsent = Locked<[CombinedCall]>([])
     /// Passes the responses of the facade `Lease` to the connector.
@@ -37,18 +37,20 @@ public final class ControllerConnection: Sendable {
         self.isShared = isShared
         self.rpc = rpc
         self.globalTime = connector.globalTime
-        self.eventLoop = connector.eventLoop
+        self.loop = connector.loop
         self.onResponse = { [weak connector] in connector?.learn(from: $0, on: $1) }
-        self.pings = Task { await Self.sendPings(rpc) }
+        self.pings = connector.loop.start { [loop] in await Self.sendPings(rpc, on: loop) }
     }
 
     deinit { self.pings.cancel() }
 
     /// Connects to a controller and logs in.
     ///
+    /// - Parameter ipAddresses: the addresses of the host. By default, they are looked up.
     /// - Throws: `LeaseClientError`, or `CancellationError`.
     static func connect(
         to address: String,
+        at ipAddresses: [String]? = nil,
         _ connector: ControllerConnector
     ) async throws -> ControllerConnection {
         guard let endpoint = try? HostAndPort(address) else {
@@ -60,11 +62,12 @@ public final class ControllerConnection: Sendable {
             rpc = try await RPCClient.connect(
                 host: endpoint.host,
                 port: endpoint.port,
+                ipAddresses: ipAddresses,
                 path: settings.configuration.apiPath,
                 tls: settings.tls,
                 serverName: settings.trustsOnlyCluster
                     ? "juju-apiserver" : endpoint.host.isIPAddress ? nil : endpoint.host,
-                group: connector.eventLoop,
+                group: connector.loop.eventLoop,
                 timeout: .seconds(5)
             )
         } catch {
@@ -203,7 +206,7 @@ public final class ControllerConnection: Sendable {
     /// Calls a method that waits for an event. If the client changes to another controller in the meantime, the call fails
     /// with a temporary error.
     func poll(_ method: String, _ params: JSONObject, wait: Duration) async throws -> JSONValue {
-        let poll = Task { try await self.callLeases(method, params, wait: wait) }
+        let poll = self.loop.task { try await self.callLeases(method, params, wait: wait) }
         self.polls.withLock { _ = $0.insert(poll) }
         defer { self.polls.withLock { _ = $0.remove(poll) } }
         do {
@@ -250,10 +253,10 @@ public final class ControllerConnection: Sendable {
 
     /// Sends a ping every minute, and closes the connection if there is no answer within 30 s. Controllers disconnect
     /// clients that send no pings, unless the account belongs to a user, such as `user-admin`.
-    private static func sendPings(_ rpc: RPCClient) async {
+    private static func sendPings(_ rpc: RPCClient, on loop: ClientLoop) async {
         while rpc.isOpen {
             do {
-                try await Task.sleep(for: .seconds(60), clock: .continuous)
+                try await loop.sleep(for: .seconds(60))
                 _ = try await rpc.call(facade: "Pinger", version: 1, method: "Ping", timeout: .seconds(30))
             } catch {
                 break

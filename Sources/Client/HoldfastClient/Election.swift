@@ -1,5 +1,3 @@
-import Logging
-
 /// Elects one leader among all programs that use the same lease. Thread-safe.
 ///
 /// ```swift
@@ -57,16 +55,13 @@ public struct Election: Sendable {
         _ lead: @escaping @Sendable (HeldLease) async throws -> Void,
         onEvent: (@Sendable (Event) -> Void)? = nil
     ) async throws {
-        _ = try await self.client.untilAvailable { try await self.client.connection() }
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             if let onEvent {
-                group.addTask {
-                    try await self.untilLoggedIn { try await self.client.follow(self.lease) { onEvent(.leader($0)) } }
-                }
+                group.addTask { try await self.client.follow(self.lease) { onEvent(.leader($0)) } }
             }
             while true {
-                let held = try await self.untilLoggedIn { try await self.hold { _ in } }
+                let held = try await self.hold { _ in }
                 onEvent?(.startedLeading(token: held.token))
                 defer { onEvent?(.stoppedLeading(reason: held.status.endReason ?? "")) }
                 // Errors of `lead` are returned as a value, so that `run` throws only if this lease was lost.
@@ -74,18 +69,6 @@ public struct Election: Sendable {
                     do { return .success(try await lead(held)) } catch { return .failure(error) }
                 }
                 if let result { return try result.get() }
-            }
-        }
-    }
-
-    /// Repeats `call` while the controllers reject the account's token, or the client rejects their certificates.
-    private func untilLoggedIn<Value>(_ call: () async throws -> Value) async throws -> Value {
-        while true {
-            do {
-                return try await call()
-            } catch let error as LeaseClientError where [.unauthorized, .notTrusted].contains(error.code) {
-                self.client.monitor.logger?.error("cannot log in", metadata: ["error": "\(error)"])
-                try await Task.sleep(for: .seconds(2), clock: .continuous)
             }
         }
     }

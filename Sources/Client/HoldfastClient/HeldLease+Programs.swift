@@ -32,7 +32,8 @@ extension HeldLease {
 
     /// Releases the lease. Returns a warning if the next holder may have to wait for it.
     package func releaseOrWarning() async -> String? {
-        await self.release() || self.safeUntil <= .now
-            ? nil : "could not revoke the lease \(self.lease); it becomes free when it expires"
+        await self.release() || self.safeUntil <= .now ? nil : self.releaseWarning
     }
+
+    package var releaseWarning: String { "could not revoke the lease \(self.lease); it becomes free when it expires" }
 }

@@ -33,16 +33,17 @@ public final class HeldLease: Sendable {
     /// If the lease cannot be extended, `untilLost()` returns this long before `safeUntil`.
     public let grace: Duration
     private let state: Locked<State>
-    private let monitor: ClientMonitor
-    private let revoke: @Sendable (HeldLease) async -> Bool
+    private let context: HoldingContext
+    /// Receives the longest time to wait for the revoke.
+    private let revoke: @Sendable (HeldLease, Duration) async -> Bool
 
     init(
         _ claim: ClaimRequest,
         token: UInt64,
         _ status: Status,
         grace: Duration,
-        monitor: ClientMonitor,
-        revoke: @escaping @Sendable (HeldLease) async -> Bool
+        context: HoldingContext,
+        revoke: @escaping @Sendable (HeldLease, Duration) async -> Bool
     ) {
         self.lease = claim.lease
         self.holder = claim.holder
@@ -50,9 +51,9 @@ public final class HeldLease: Sendable {
         self.token = token
         self.grace = grace
         self.state = Locked(State(status: status))
-        self.monitor = monitor
+        self.context = context
         self.revoke = revoke
-        monitor.acquired(self)
+        context.monitor.acquired(self)
     }
 
     package var status: Status { self.state.withLock { $0.status } }
@@ -92,8 +93,14 @@ public final class HeldLease: Sendable {
     /// - Returns: false if no controller has answered in time. The client then keeps trying in the background.
     @discardableResult
     public func release() async -> Bool {
+        // Wait less long for the revoke of a lease that is about to expire.
+        await self.release(within: min(max(self.safeUntil - .now, .seconds(1)), LeaseClient.defaultTimeout))
+    }
+
+    /// Does the same as `release()`, but waits for up to `limit`. Can be called again to continue waiting.
+    package func release(within limit: Duration) async -> Bool {
         self.end(because: "it was released", isLoss: false)
-        return await self.revoke(self)
+        return await self.revoke(self, limit)
     }
 
     /// Why the lease is lost if `safeUntil` passes.
@@ -107,7 +114,11 @@ public final class HeldLease: Sendable {
         -> Value
     {
         self.endWhenUnsafe()
-        let task = Task { try await body(self) }
+        let task = Task {
+            // The timer can be late, for example if the process was stopped.
+            defer { self.endIfUnsafe() }
+            return try await body(self)
+        }
         let observer = self.observe { if self.status.endReason != nil { task.cancel() } }
         let result = await withTaskCancellationHandler {
             await task.result
@@ -133,7 +144,7 @@ public final class HeldLease: Sendable {
     }
 
     /// Calls `observer` now, and whenever `status` has changed. Returns a number for `removeObserver`.
-    private func observe(_ observer: @escaping @Sendable () -> Void) -> Int {
+    func observe(_ observer: @escaping @Sendable () -> Void) -> Int {
         defer { observer() }
         return self.state.withLock { state in
             state.lastObserver += 1
@@ -142,19 +153,21 @@ public final class HeldLease: Sendable {
         }
     }
 
-    private func removeObserver(_ number: Int) { _ = self.state.withLock { $0.observers.removeValue(forKey: number) } }
+    func removeObserver(_ number: Int) { _ = self.state.withLock { $0.observers.removeValue(forKey: number) } }
 
     /// Ends the lease `grace` before `safeUntil`. The timer checks the time again, because an extension may have made it later.
     private func endWhenUnsafe() {
         let isUnsafe = self.state.withLock { state in
-            state.timer.take().map(sharedTimers.cancel)
+            state.timer.take().map(self.context.loop.cancel)
             let timeLeft = state.status.safeUntil - self.grace - .now
             guard state.status.endReason == nil, timeLeft > .zero else { return true }
-            state.timer = sharedTimers.schedule(after: timeLeft) { self.endWhenUnsafe() }
+            state.timer = self.context.loop.schedule(after: timeLeft) { self.endWhenUnsafe() }
             return false
         }
         if isUnsafe { self.end(because: self.expiryReason) }
     }
+
+    private func endIfUnsafe() { if self.safeUntil - self.grace <= .now { self.end(because: self.expiryReason) } }
 
     func markRevoked() { self.change { $0.isRevoked = true } }
 
@@ -172,13 +185,13 @@ public final class HeldLease: Sendable {
             isFirst = status.endReason == nil
             if isFirst { status.endReason = reason }
         }
-        if isFirst { self.monitor.ended(self, lossReason: isLoss ? reason : nil) }
+        if isFirst { self.context.monitor.ended(self, lossReason: isLoss ? reason : nil) }
     }
 
     private func change(_ body: (inout Status) -> Void) {
         let observers = self.state.withLock { state in
             body(&state.status)
-            if state.status.endReason != nil { state.timer.take().map(sharedTimers.cancel) }
+            if state.status.endReason != nil { state.timer.take().map(self.context.loop.cancel) }
             return state.observers.values
         }
         for observer in observers { observer() }

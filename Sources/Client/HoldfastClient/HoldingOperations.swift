@@ -1,6 +1,4 @@
 package import Holding
-import NIOCore
-import NIOPosix
 import Utilities
 
 /// One attempt to get, keep or release a lease.
@@ -53,7 +51,7 @@ extension HoldingOperations {
             terms,
             waiting: waiting,
             self,
-            HoldingContext(monitor: .none),
+            HoldingContext(monitor: .none, loop: .withoutClient),
             onWait: onWait
         )
         .hold()
@@ -64,7 +62,7 @@ extension HoldingOperations {
 struct HoldingContext: Sendable {
     let monitor: ClientMonitor
     /// Runs the leases and the connections.
-    let eventLoop = MultiThreadedEventLoopGroup.singleton.next()
+    let loop: ClientLoop
     /// The times of `latency` and of each `LeaseHolding` are counted from this instant.
     let start = ContinuousClock.now
     let latency = Locked(LatencyEstimate())

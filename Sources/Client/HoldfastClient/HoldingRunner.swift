@@ -18,6 +18,8 @@ actor HoldingRunner {
     private var holding: LeaseHolding
     private var held: HeldLease?
     private var waitReason: WaitReason?
+    /// The error of the latest attempt, if only a new configuration can fix it.
+    private var logInError: LeaseClientError?
     /// How many claims in a row have found a holder whose time has passed. Only a pin keeps a lease in that state.
     private var overdueAnswers = 0
     /// Receives the lease or an error. Nil as soon as `hold` has its result.
@@ -47,7 +49,8 @@ actor HoldingRunner {
         self.claim = claim
         self.terms = terms
         self.operations = operations
-        (self.context, self.executor) = (context, context.eventLoop.executor)
+        self.context = context
+        self.executor = context.loop.eventLoop.executor
         self.onWait = onWait
         self.holding = LeaseHolding(
             terms: terms,
@@ -61,7 +64,7 @@ actor HoldingRunner {
     nonisolated var unownedExecutor: UnownedSerialExecutor { self.executor.asUnownedSerialExecutor() }
 
     private nonisolated func enqueue(_ body: @escaping @Sendable (isolated HoldingRunner) -> Void) {
-        self.context.eventLoop.execute { self.assumeIsolated(body) }
+        self.context.loop.eventLoop.execute { self.assumeIsolated(body) }
     }
 
     /// Waits until the program may use the lease. Call this only once.
@@ -73,11 +76,7 @@ actor HoldingRunner {
             $0.handle(.timer)
         }
         do {
-            let held = try await withTaskCancellationHandler {
-                try await result.value()
-            } onCancel: {
-                result.complete(.failure(CancellationError()))
-            }
+            let held = try await result.valueUnlessCancelled()
             try Task.checkCancellation()
             return held
         } catch {
@@ -119,7 +118,7 @@ actor HoldingRunner {
     private func setTimer(to deadline: Uptime, now: Uptime) {
         if let timer = self.timer, timer.deadline <= deadline { return }
         self.cancelTimer()
-        let id = sharedTimers.schedule(after: deadline - now) {
+        let id = self.context.loop.schedule(after: deadline - now) {
             self.enqueue {
                 $0.cancelTimer()
                 $0.handle(.timer)
@@ -128,21 +127,15 @@ actor HoldingRunner {
         self.timer = (id, deadline)
     }
 
-    private func cancelTimer() { if let timer = self.timer.take() { sharedTimers.cancel(timer.id) } }
+    private func cancelTimer() { if let timer = self.timer.take() { self.context.loop.cancel(timer.id) } }
 
     private func perform(_ action: LeaseHolding.Action) {
         switch action {
         case .send(let attempt): self.send(attempt)
         case .wait(let event):
             self.wait?.cancel()
-            self.wait = Task {
-                let hasHappened = try? await self.operations.wait(
-                    for: event,
-                    orRevoking: self.held?.isRevoked == false,
-                    of: self.claim,
-                    timeout: .seconds(60)
-                )
-                if !Task.isCancelled { self.handle(.waitEnded(event, hasHappened: hasHappened ?? false)) }
+            self.wait = self.context.loop.start { [orRevoking = self.held?.isRevoked == false] in
+                await self.wait(for: event, orRevoking: orRevoking)
             }
         case .hold(let token, let safeUntil, let version):
             let status = HeldLease.Status(safeUntil: self.start + safeUntil, sessionVersion: Int64(clamping: version))
@@ -152,11 +145,8 @@ actor HoldingRunner {
                 token: token,
                 status,
                 grace: self.terms.grace,
-                monitor: self.context.monitor
-            ) {
-                // Wait less long for the revoke of a lease that is about to expire.
-                await self.release(within: min(max($0.safeUntil - .now, .seconds(1)), LeaseClient.defaultTimeout))
-            }
+                context: self.context
+            ) { _, limit in await self.release(within: limit) }
             self.held = held
             self.acquisition.take()?.complete(.success(held))
         case .reportRevoking:
@@ -167,7 +157,7 @@ actor HoldingRunner {
         case .lose(let reason): self.held?.end(because: reason)
         case .giveUp:
             let reason = self.waitReason ?? .unavailable("no controller has answered")
-            self.acquisition.take()?.complete(.failure(reason.error(for: self.claim.lease)))
+            self.acquisition.take()?.complete(.failure(self.logInError ?? reason.error(for: self.claim.lease)))
         case .end(let isFree):
             (self.isFree, self.held) = (isFree, nil)
             self.cancelTimer()
@@ -175,6 +165,16 @@ actor HoldingRunner {
             for release in exchange(&self.releases, with: []) { release.result.complete(.success(isFree)) }
             for attempt in self.attempts.values { attempt.cancel() }
         }
+    }
+
+    private func wait(for event: LeaseHolding.Wait, orRevoking: Bool) async {
+        let hasHappened = try? await self.operations.wait(
+            for: event,
+            orRevoking: orRevoking,
+            of: self.claim,
+            timeout: .seconds(60)
+        )
+        if !Task.isCancelled { self.handle(.waitEnded(event, hasHappened: hasHappened ?? false)) }
     }
 
     // MARK: Attempts
@@ -241,21 +241,26 @@ actor HoldingRunner {
         for attempt: LeaseHolding.Attempt,
         _ body: @escaping @Sendable (isolated HoldingRunner) async throws -> Void
     ) {
-        self.attempts[attempt.number] = Task {
-            defer { self.attempts[attempt.number] = nil }
-            if attempt.needsAnotherController { await self.operations.useAnotherController() }
-            do { try await body(self) } catch { if !Task.isCancelled { self.receive(.failure(error), for: attempt) } }
-        }
+        self.attempts[attempt.number] = self.context.loop.start { await self.carryOut(attempt, body) }
+    }
+
+    private func carryOut(_ attempt: LeaseHolding.Attempt, _ body: (isolated HoldingRunner) async throws -> Void) async
+    {
+        defer { self.attempts[attempt.number] = nil }
+        if attempt.needsAnotherController { await self.operations.useAnotherController() }
+        do { try await body(self) } catch { if !Task.isCancelled { self.receive(.failure(error), for: attempt) } }
     }
 
     private func receive(_ result: Result<LeaseHolding.Answer, any Error>, for attempt: LeaseHolding.Attempt) {
         guard self.isFree == nil else { return }
         let answer: LeaseHolding.Answer
+        self.logInError = nil
         do { answer = try result.get() } catch {
             let failure = error as? LeaseClientError
             // If the program already uses the lease, repeat the attempt after any error. For example, the program can
             // replace a wrong token.
-            if failure?.isTransient != true { self.acquisition.take()?.complete(.failure(error)) }
+            if failure?.mayEndLater != true { self.acquisition.take()?.complete(.failure(error)) }
+            if failure?.needsNewConfiguration == true { self.logInError = failure }
             if failure?.code == .closed {
                 self.held?.end(because: "the client was closed")
                 return self.perform(.end(isFree: false))

@@ -159,8 +159,8 @@ extension LeaseClient {
             guard wait > .zero else { return false }
             do {
                 if try await self.wait(for: expected, timeout: wait) { return true }
-            } catch let error as LeaseClientError where error.isTransient {
-                try await Task.sleep(for: min(error.retryAfter ?? .milliseconds(250), wait), clock: .continuous)
+            } catch let error as LeaseClientError where error.mayEndLater {
+                try await self.loop.sleep(for: min(error.retryAfter ?? .milliseconds(250), wait))
             }
             // A controller without a leader reports no changes. A check fails there, and the client then uses another one.
             if wait == Self.pollInterval { _ = try? await self.check(lease) }

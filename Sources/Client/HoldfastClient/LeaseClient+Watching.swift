@@ -184,10 +184,10 @@ extension LeaseClient {
     {
         try await self.untilAvailable {
             do { return try await call() } catch let error as LeaseClientError
-                where error.isTransient && !error.isOverQuota
+                where error.mayEndLater && !error.isOverQuota
             {
                 // One failed controller is not an outage. A check of any lease tries the others, and needs a leader.
-                do { _ = try await self.check("any") } catch let failure as LeaseClientError where failure.isTransient {
+                do { _ = try await self.check("any") } catch let failure as LeaseClientError where failure.mayEndLater {
                     try onContact(.lost(failure.message))
                     _ = try await self.untilAvailable { try await self.check("any") }
                     try onContact(.regained)
@@ -203,8 +203,8 @@ extension LeaseClient {
     package func untilAvailable<Value>(_ call: () async throws -> Value) async throws -> Value {
         var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(2))
         while true {
-            do { return try await call() } catch let error as LeaseClientError where error.isTransient {
-                try await Task.sleep(for: backoff.next(), clock: .continuous)
+            do { return try await call() } catch let error as LeaseClientError where error.mayEndLater {
+                try await self.loop.sleep(for: max(backoff.next(), error.retryAfter ?? .zero))
             }
         }
     }

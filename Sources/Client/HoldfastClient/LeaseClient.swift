@@ -26,6 +26,7 @@ public final class LeaseClient: Sendable {
     let connector: ControllerConnector
     let context: HoldingContext
     var monitor: ClientMonitor { self.context.monitor }
+    var loop: ClientLoop { self.context.loop }
     let retries = RetryBudget()
     /// The number of calls of `watch` in progress.
     let watchCount = Locked(0)
@@ -44,11 +45,11 @@ public final class LeaseClient: Sendable {
         logger: Logger? = nil,
         metrics: any MetricsFactory = MetricsSystem.factory
     ) throws(LeaseClientError) {
-        self.context = HoldingContext(monitor: ClientMonitor(logger: logger, metrics: metrics))
+        self.context = HoldingContext(monitor: ClientMonitor(logger: logger, metrics: metrics), loop: .next())
         self.connector = ControllerConnector(
             try ConnectionSettings(configuration),
             monitor: self.context.monitor,
-            eventLoop: self.context.eventLoop
+            loop: self.context.loop
         )
     }
 
@@ -68,7 +69,15 @@ public final class LeaseClient: Sendable {
     }
 
     /// Closes the connections. All current and later calls for leases fail. Leases that you have not released expire.
-    public func close() async { await self.connector.close() }
+    public func close() async {
+        await self.connector.close()
+        await self.monitor.flush(on: self.loop)
+    }
+
+    /// Waits until the name of a controller has an IP address, or until all look-ups have failed.
+    package func waitForNames() async {
+        await HostResolver.shared.waitForAny(of: self.configuration.controllers, on: self.loop.eventLoop)
+    }
 
     /// Returns the current connection, or opens one.
     ///
@@ -131,7 +140,7 @@ public final class LeaseClient: Sendable {
                 guard ContinuousClock.now + pause < deadline - reserve, used == nil || self.retries.spend() else {
                     throw error
                 }
-                try await Task.sleep(for: pause, clock: .continuous)
+                try await self.loop.sleep(for: pause)
             }
         }
     }

@@ -40,6 +40,8 @@ public struct LeaseClientError: Error, Sendable, CustomStringConvertible {
     public var cause: (any Error)?
     /// The time to wait before another attempt.
     var retryAfter: Duration?
+    /// Whether the log-in has failed although an earlier one has worked. A new token or certificate can fix that.
+    var needsNewConfiguration = false
 
     /// Creates an error.
     public init(_ code: Code, _ message: String, protocolCode: String? = nil, cause: (any Error)? = nil) {
@@ -70,6 +72,8 @@ extension LeaseClientError {
         self.init(isUntrusted ? .notTrusted : .unreachable, error.message, cause: error)
     }
 
+    static let clientClosed = LeaseClientError(.closed, "the client is closed")
+
     static func unknownReply(_ problem: String) -> LeaseClientError {
         LeaseClientError(.unknownReply, "unexpected response from the controller: \(problem)")
     }
@@ -85,6 +89,9 @@ extension LeaseClientError {
         default: false
         }
     }
+
+    /// Whether a call that waits for a lease or for changes continues after this error.
+    var mayEndLater: Bool { self.isTransient || self.needsNewConfiguration }
 
     /// Whether a controller answered that it rejects the whole call, so that none of its operations was applied. After
     /// any other error, some operations may have been applied.

@@ -94,8 +94,10 @@ public final class LeaseSession: Sendable {
                 var (reason, pause) = (WaitReason.unavailable(""), backoff.next())
                 do {
                     // Wait for the result even if the current task is cancelled, so that the revoke follows the claim.
-                    let result = try await Task { [request] in try await self.client.claim([request])[0].validated() }
-                        .value
+                    let result = try await self.client.loop.task { [request] in
+                        try await self.client.claim([request])[0].validated()
+                    }
+                    .value
                     isUnknown = !result.isFinal
                     try Task.checkCancellation()
                     if let held = self.add(request, result) { return held }
@@ -103,7 +105,7 @@ public final class LeaseSession: Sendable {
                         result.outcome == .held
                         ? .held(by: result.holder ?? "", token: result.token ?? 0) : .unavailable(result.explanation)
                     pause = max(pause, result.retryAfter ?? .zero)
-                } catch let error as LeaseClientError where error.isTransient {
+                } catch let error as LeaseClientError where error.mayEndLater {
                     reason = .unavailable(error.message)
                 }
                 let remaining = deadline.map { $0 - .now } ?? self.duration
@@ -118,7 +120,7 @@ public final class LeaseSession: Sendable {
                         continue
                     }
                 }
-                try await Task.sleep(for: min(pause, remaining), clock: .continuous)
+                try await self.client.loop.sleep(for: min(pause, remaining))
             }
         } catch {
             self.state.withLock { $0.leases.abandonClaim(request, isUnknown: isUnknown) }
@@ -139,7 +141,7 @@ public final class LeaseSession: Sendable {
                 throw WaitReason.unavailable("the previous claim is not revoked yet").error(for: lease)
             }
             try self.checkIsOpen()
-            try await Task.sleep(for: .milliseconds(100), clock: .continuous)
+            try await self.client.loop.sleep(for: .milliseconds(100))
         }
     }
 
@@ -184,7 +186,9 @@ public final class LeaseSession: Sendable {
             let requests = open.prefix(Self.leasesPerCall).map(self.request)
             // Wait for the results even if the current task is cancelled. Otherwise, the session could hold leases without a
             // user.
-            let claims = Task { try await self.client.claim(requests, timeout: max(deadline - .now, .milliseconds(1))) }
+            let claims = self.client.loop.task {
+                try await self.client.claim(requests, timeout: max(deadline - .now, .milliseconds(1)))
+            }
             let results = try await claims.value
             open.removeFirst(requests.count)
             var pause = Duration.zero
@@ -208,7 +212,7 @@ public final class LeaseSession: Sendable {
             if open.isEmpty { break }
             pause = pause > .zero ? max(pause, backoff.next()) : .zero
             if ContinuousClock.now + pause >= deadline { break }
-            try await Task.sleep(for: pause, clock: .continuous)
+            try await self.client.loop.sleep(for: pause)
         }
     }
 
@@ -222,8 +226,8 @@ public final class LeaseSession: Sendable {
     private func add(_ request: ClaimRequest, _ result: LeaseResult) -> HeldLease? {
         guard let token = result.token, let safeUntil = result.safeUntil else { return nil }
         let status = HeldLease.Status(safeUntil: safeUntil, sessionVersion: result.sessionVersion)
-        let held = HeldLease(request, token: token, status, grace: self.own.grace, monitor: self.client.monitor) {
-            [weak self] in await self?.revoke([$0]) ?? true
+        let held = HeldLease(request, token: token, status, grace: self.own.grace, context: self.client.context) {
+            [weak self] held, _ in await self?.revoke([held]) ?? true
         }
         self.state.withLock { $0.leases.granted(held) }
         // The session may have been extended or lost since the claim was sent.
@@ -247,7 +251,7 @@ public final class LeaseSession: Sendable {
     /// Revokes the leases that are no longer used.
     private func sendRevocations() async {
         // This task is not cancelled with the current one, so that the leases become free.
-        await Task {
+        await self.client.loop.start {
             await self.revokeUnused()
             if await self.resolveClaims() { await self.revokeUnused() }
         }.value
@@ -284,8 +288,8 @@ public final class LeaseSession: Sendable {
                 && !exchange(&$0.isRepeatingRevocations, with: true)
         }
         guard isNeeded, self.own.status.endReason == nil else { return }
-        Task {
-            try? await Task.sleep(for: .seconds(1), clock: .continuous)
+        self.client.loop.start {
+            try? await self.client.loop.sleep(for: .seconds(1))
             self.state.withLock { $0.isRepeatingRevocations = false }
             await self.sendRevocations()
         }
@@ -295,10 +299,9 @@ public final class LeaseSession: Sendable {
 
     /// Runs `body`, and passes each change of the session on to the leases in it. Ends these leases when `body` returns.
     fileprivate func run<Value>(_ body: (LeaseSession) async throws -> Value) async rethrows -> Value {
-        // This task is not cancelled with the current one, because `body` can still use the leases after that.
-        let updates = Task { for await _ in self.own.changes() { self.update(self.held) } }
+        let observer = self.own.observe { self.update(self.held) }
         defer {
-            updates.cancel()
+            self.own.removeObserver(observer)
             let isLoss = self.own.status.endReason != nil
             for held in self.held { held.end(because: "the session has ended", isLoss: isLoss) }
         }
@@ -320,7 +323,7 @@ public final class LeaseSession: Sendable {
             }
         }
         guard !unconfirmed.isEmpty else { return }
-        Task { [unconfirmed] in
+        self.client.loop.start { [unconfirmed] in
             await self.confirm(unconfirmed, until: session.safeUntil, version: session.sessionVersion)
         }
     }
@@ -340,7 +343,7 @@ public final class LeaseSession: Sendable {
                 CheckRequest($0.lease, holder: $0.holder, instance: $0.instance, token: $0.token)
             }
             guard let statuses = try? await self.client.check(requests) else {
-                do { try await Task.sleep(for: backoff.next(), clock: .continuous) } catch { return }
+                do { try await self.client.loop.sleep(for: backoff.next()) } catch { return }
                 continue
             }
             open = open.dropFirst(Self.leasesPerCall)

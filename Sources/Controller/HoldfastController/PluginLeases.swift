@@ -1,6 +1,7 @@
 import APIServerManifold
 import ClusterIdentity
 import ControllerServices
+import DependencyEngine
 import EngineAgent
 import HoldfastClient
 import HoldfastLeadership
@@ -121,7 +122,7 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
         self.service.perform(
             LeaseCall(operations: [operation], timeout: timeout) { _, outcomes in
                 // This closure can run on Raft's event loop, which must not be delayed.
-                Task {
+                Task(executorPreference: Engine.threads) {
                     // Convert the outcome to JSON and back, so that plugins get the same results as clients.
                     var json = ByteBuffer()
                     json.writeJSON { $0.writeOutcome(outcomes[0], of: operation) }

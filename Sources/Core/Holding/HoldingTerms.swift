@@ -21,7 +21,7 @@ package struct HoldingTerms: Sendable, Hashable {
     package var expectsOtherHolder = false
     /// If the lease cannot be extended, the program is asked to stop this long before the end of the safe time.
     package let grace: Duration
-    /// The time from one extension to the next.
+    /// The time from one extension to the next. The rest of the duration is available for outages.
     package let renewAfter: Duration
 
     package init(duration: Duration, grace: Duration? = nil, renewAfter: Duration? = nil) {
@@ -29,8 +29,7 @@ package struct HoldingTerms: Sendable, Hashable {
         self.claimDuration = min(duration, .seconds(4))
         self.longestClaim = min(duration, .seconds(30))
         self.grace = grace ?? min(duration / 10, .seconds(5))
-        // Extend short leases earlier, so that there is time for an election and for attempts at other controllers.
-        self.renewAfter = renewAfter ?? (duration < .seconds(10) ? duration / 3 : duration / 2)
+        self.renewAfter = renewAfter ?? duration / 3
     }
 
     /// How long the client waits for the answer to an extension before it also asks another controller. Four attempts fit

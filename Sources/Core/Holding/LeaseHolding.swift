@@ -324,16 +324,17 @@ package struct LeaseHolding: Sendable {
         return [.hold(token: token, safeUntil: self.safeUntil, sessionVersion: self.sessionVersion)]
     }
 
-    /// Chooses the time of the next attempt after a failure. Shortens `retryAfter` if the lease could end before several
+    /// Chooses the time of the next attempt after a failure. Shortens the pause if the lease could end before several
     /// more attempts were made.
     private mutating func pause(_ retryAfter: Duration?, now: Uptime) {
-        var requested = retryAfter ?? .zero
+        var pause = max(retryAfter ?? .zero, self.backoff.next(random: Double(self.random.next() % 1_000) / 1_000))
         switch self.phase {
         case .claiming, .ended: break
-        case .holding: requested = min(requested, (self.safeUntil - self.terms.grace - now) / 4)
-        case .granted, .releasing: requested = min(requested, Self.interval)
+        case .holding where now < self.safeUntil - self.terms.grace:
+            pause = min(pause, max((self.safeUntil - self.terms.grace - now) / 4, .milliseconds(100)))
+        case .holding, .granted, .releasing: pause = min(pause, Self.interval)
         }
-        self.nextAttempt = now + max(requested, self.backoff.next(random: Double(self.random.next() % 1_000) / 1_000))
+        self.nextAttempt = now + pause
     }
 
     // MARK: Ending

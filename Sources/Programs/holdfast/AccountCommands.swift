@@ -197,8 +197,9 @@ private func callAccounts(
 )
     async throws -> JSONValue
 {
-    await HostResolver.shared.waitForAny(of: configuration.controllers)
-    return try await LeaseClient(configuration).call(
+    let client = try LeaseClient(configuration)
+    await client.waitForNames()
+    return try await client.call(
         facade: facade,
         version: 1,
         method: method,

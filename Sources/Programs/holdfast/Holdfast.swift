@@ -94,7 +94,7 @@ extension OutputOptions {
 func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) async throws -> Value {
     let client = try LeaseClient(.loadFromEnvironment())
     // Slow DNS must not use up the time limit of the first call.
-    await HostResolver.shared.waitForAny(of: client.configuration.controllers)
+    await client.waitForNames()
     let updates = Task {
         while true {
             try await Task.sleep(for: .seconds(2), clock: .continuous)

@@ -129,7 +129,7 @@ struct Watch: ClusterCommand {
                 status.value,
                 cursor: cursor ?? Self.incompleteState
             )
-            tokens[Lease(status.lease.name, namespace: status.lease.namespace)] = status.token
+            tokens[Lease(status.lease.name, namespace: status.lease.namespace, model: self.model)] = status.token
         }
         return (state.cursor, tokens)
     }

@@ -1,3 +1,4 @@
+import DependencyEngine
 import FoundationEssentials
 import Glibc
 import JSON
@@ -44,7 +45,7 @@ struct EngineSocket: Sendable {
             }
         defer { unlink(self.path) }
         async let _: Void = {
-            while access(self.path, F_OK) == 0 { try await Task.sleep(for: .seconds(1)) }
+            while access(self.path, F_OK) == 0 { try await EngineClock.real.sleep(for: .seconds(1)) }
             try await listener.channel.close()
         }()
         chmod(self.path, 0o600)
@@ -123,6 +124,6 @@ func keepServing(_ what: String, logger: Logger, _ serve: () async throws -> Voi
         do { try await serve() } catch {
             if !Task.isCancelled, !exchange(&hasWarned, with: true) { logger.warning("cannot serve \(what): \(error)") }
         }
-        try? await Task.sleep(for: .seconds(1))
+        try? await EngineClock.real.sleep(for: .seconds(1))
     }
 }

@@ -1,3 +1,4 @@
+import DependencyEngine
 import Glibc
 import Utilities
 
@@ -17,7 +18,9 @@ package enum ProcessLock {
 
     /// Locks the file at `path`, or a new one if it was deleted. Waits briefly, because a killed process takes time to end.
     static func acquire(_ path: String, for resource: String) async throws {
-        for _ in 0..<20 where try Self.otherOwner(of: path) != nil { try await Task.sleep(for: .milliseconds(50)) }
+        for _ in 0..<20 where try Self.otherOwner(of: path) != nil {
+            try await EngineClock.real.sleep(for: .milliseconds(50))
+        }
         guard let owner = try Self.otherOwner(of: path) else { return }
         let process = owner > 0 ? "process \(owner)" : "in another container"
         throw StartError(

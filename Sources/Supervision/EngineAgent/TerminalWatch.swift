@@ -1,4 +1,5 @@
 import CAgent
+import DependencyEngine
 import Glibc
 import Utilities
 
@@ -22,9 +23,9 @@ struct TerminalWatch: Sendable {
         var lastSeen = ContinuousClock.now
         while Self.hasTerminal {
             lastSeen = .now
-            try await Task.sleep(for: .milliseconds(500))
+            try await EngineClock.real.sleep(for: .milliseconds(500))
         }
-        try await Task.sleep(for: .seconds(1))
+        try await EngineClock.real.sleep(for: .seconds(1))
         return self.lastSignal.withLock { $0 }.map { $0 > lastSeen - .seconds(2) } ?? false
     }
 }

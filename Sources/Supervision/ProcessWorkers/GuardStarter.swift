@@ -110,9 +110,8 @@ struct GuardStarter {
     }
 
     private mutating func killOrphans() {
-        let orphans = ProcessTree.descendants(except: Set(self.guards.keys))
-        for process in orphans { process.forceEnd() }
-        if orphans.isEmpty { for socket in exchange(&self.socketsOfKilledGuards, with: []) { close(socket) } }
+        guard !ProcessTree.kill(except: Set(self.guards.keys)) else { return }
+        for socket in exchange(&self.socketsOfKilledGuards, with: []) { close(socket) }
     }
 }
 

@@ -1,3 +1,4 @@
+import DependencyEngine
 import Glibc
 import NIOCore
 import NIOPosix
@@ -30,7 +31,7 @@ struct LineReader: Sendable {
                     guard byte == UInt8(ascii: "\n") || line.count == limit else { continue }
                     if !line.isEmpty { body(exchange(&line, with: [])) }
                     let pause = rate.reserve(1, now: .sinceBoot())
-                    if pause > .milliseconds(10) { try await Task.sleep(for: pause) }
+                    if pause > .milliseconds(10) { try await EngineClock.real.sleep(for: pause) }
                 }
             }
         }

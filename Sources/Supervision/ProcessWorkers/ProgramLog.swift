@@ -1,3 +1,4 @@
+import DependencyEngine
 import DequeModule
 import Logging
 import Utilities
@@ -70,7 +71,7 @@ struct ProgramLog: Sendable {
         let backlogs = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         async let _: Void = {
             for await _ in backlogs.stream {
-                repeat { try await Task.sleep(for: .milliseconds(100)) } while self.flush()
+                repeat { try await EngineClock.real.sleep(for: .milliseconds(100)) } while self.flush()
             }
         }()
         await output.forEachLine(splittingAt: 8_192) { bytes in

@@ -9,18 +9,3 @@ package protocol UptimeClock: Sendable {
     /// - Throws: `CancellationError` if the task is cancelled.
     func sleep(until instant: Uptime) async throws
 }
-
-/// The machine's own clock. It also counts time during which the machine is suspended.
-package struct SystemUptimeClock: UptimeClock {
-    package init() {}
-
-    package var now: Uptime { .sinceBoot() }
-
-    package func sleep(until instant: Uptime) async throws {
-        try await Task.sleep(for: max(instant - self.now, Duration.zero), clock: .continuous)
-    }
-}
-
-extension UptimeClock where Self == SystemUptimeClock {
-    package static var system: SystemUptimeClock { SystemUptimeClock() }
-}

@@ -40,4 +40,13 @@ package final class FirstResult<Value: Sendable>: Sendable {
             if let result { continuation.resume(with: result) }
         }
     }
+
+    /// Waits for the result, or throws `CancellationError` if the task is cancelled first. Call this only once.
+    package func valueUnlessCancelled() async throws -> Value {
+        try await withTaskCancellationHandler {
+            try await self.value()
+        } onCancel: {
+            self.complete(.failure(CancellationError()))
+        }
+    }
 }

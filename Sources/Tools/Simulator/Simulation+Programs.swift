@@ -5,13 +5,14 @@ import Utilities
 
 /// One run of a program that holds a lease with the client library.
 ///
-/// It uses the same `LeaseHolding` as the library, and uses the lease for exactly as long as that type allows. When it ends, a
+/// It uses the library's `LeaseHolding` and `ControllerSearch`, and uses the lease for exactly as long as they allow. When it ends, a
 /// new run with the same holder name begins.
 final class SimulatedProgram {
     enum Event {
         case timer(number: Int)
         case reply(OperationID, Simulation.Reply)
         case input(LeaseHolding.Event)
+        case search(ControllerSearch.Event)
     }
 
     /// The lease that is held for longer than a claim may ask for.
@@ -30,8 +31,14 @@ final class SimulatedProgram {
     var operations: [Int: LeaseOperation] = [:]
     var wait: LeaseHolding.Wait?
     var timerNumber = 0
-    /// The index of the controller that the program uses.
-    var controller: Int
+    /// The address of each controller is its index.
+    var search: ControllerSearch
+    /// The time that a TLS handshake and a log-in take in addition to the delays of the network, in milliseconds.
+    let handshakeTime: UInt64
+    /// The attempts that wait for a connection.
+    var unsent: [LeaseHolding.Attempt] = []
+    /// The connection of the latest attempt.
+    var latestConnection: ControllerSearch.Dial?
     /// A controller that does not answer this program.
     var lostController: Int?
     var frozenUntil: UInt64 = 0
@@ -65,8 +72,12 @@ final class SimulatedProgram {
             seed: random.next(),
             now: .milliseconds(self.clock.reading(at: now))
         )
-        self.controller = random.below(controllers)
+        self.search = ControllerSearch(addresses: (0..<controllers).map { "\($0)" }, seed: random.next())
+        self.handshakeTime = terms.duration >= .seconds(8) && random.chance(permille: 300) ? 1_200 : 0
     }
+
+    /// The index of the controller that the program uses.
+    var controller: Int? { self.search.current.flatMap { Int($0.address) } }
 
     /// Converts a time on the program's clock to virtual time, rounded up.
     func virtualTime(_ time: Uptime) -> UInt64 { self.clock.time(of: UInt64(time.wholeMilliseconds) + 1) }
@@ -110,6 +121,10 @@ extension Simulation {
         switch event {
         case .timer(let number):
             guard number == program.timerNumber else { return }
+            self.search(program, .timer)
+            try self.drive(program, .timer)
+        case .search(let event):
+            self.search(program, event)
             try self.drive(program, .timer)
         case .reply(let id, let reply):
             if case .granted = reply.answer { program.hasSeenGrant = true }
@@ -150,7 +165,15 @@ extension Simulation {
     private func drive(_ program: SimulatedProgram, _ event: LeaseHolding.Event) throws(Violation) {
         for action in program.holding.handle(event, now: .milliseconds(program.clock.reading(at: self.now))) {
             switch action {
-            case .send(let attempt): self.send(attempt, of: program)
+            case .send(let attempt):
+                if attempt.needsAnotherController, self.options.sabotage != .keepController,
+                    let connection = program.latestConnection.take()
+                {
+                    self.search(program, .leave(connection))
+                }
+                if case .resolve(let number) = attempt.request { program.unsent.removeAll { $0.number == number } }
+                program.unsent.append(attempt)
+                self.search(program, .needed)
             case .wait(let wait): program.wait = wait
             case .hold(let token, let safeUntil, _): try self.use(token, until: program.virtualTime(safeUntil), program)
             case .lose:
@@ -164,19 +187,41 @@ extension Simulation {
         program.timerNumber += 1
         self.queue.schedule(
             .program(program.index, .timer(number: program.timerNumber)),
-            at: program.virtualTime(deadline)
+            at: program.virtualTime(min(deadline, program.search.deadline ?? deadline))
         )
     }
 
-    private func send(_ attempt: LeaseHolding.Attempt, of program: SimulatedProgram) {
-        if attempt.needsAnotherController, self.options.sabotage != .keepController {
-            program.controller = (program.controller + 1) % self.controllers.count
+    private func search(_ program: SimulatedProgram, _ event: ControllerSearch.Event) {
+        func schedule(_ event: SimulatedProgram.Event, after delay: UInt64 = 0) {
+            self.queue.schedule(.program(program.index, event), at: self.arrival() + delay)
         }
+        for action in program.search.handle(event, now: .milliseconds(program.clock.reading(at: self.now))) {
+            switch action {
+            case .dial(let dial) where Int(dial.address) == program.lostController:
+                schedule(.search(.failed(dial, isPermanent: false)), after: 5_000)
+            case .dial(let dial) where self.controllers[Int(dial.address) ?? 0].node == nil:
+                schedule(.search(.failed(dial, isPermanent: false)))
+            case .dial(let dial): schedule(.search(.connected(dial, isShared: false)), after: program.handshakeTime)
+            case .use(let dial):
+                for attempt in exchange(&program.unsent, with: []) {
+                    program.latestConnection = dial
+                    self.send(attempt, of: program, to: Int(dial.address) ?? 0)
+                }
+            case .giveUp:
+                for attempt in exchange(&program.unsent, with: []) {
+                    schedule(.input(.answered(attempt, .failed("no controller answers", mayBeApplied: false))))
+                }
+            case .lookUp, .stopUsing, .drop: break
+            }
+        }
+    }
+
+    private func send(_ attempt: LeaseHolding.Attempt, of program: SimulatedProgram, to controller: Int) {
         let client = self.clients.count + program.index
         let id = OperationID(high: UInt64(client), low: UInt64(program.attempts.count))
         program.attempts.append(attempt)
-        guard program.controller != program.lostController,
-            let globalTime = self.controllers[program.controller].node?.machine.state.globalTime
+        guard controller != program.lostController,
+            let globalTime = self.controllers[controller].node?.machine.state.globalTime
         else { return }
         let (key, holder) = (program.key, self.holder(of: program))
         let command: LeaseCommand
@@ -213,7 +258,7 @@ extension Simulation {
         )
         program.operations[attempt.number] = operation
         self.queue.schedule(
-            .request(program.controller, .init(client: client, operation: operation)),
+            .request(controller, .init(client: client, operation: operation)),
             at: self.arrival()
         )
     }

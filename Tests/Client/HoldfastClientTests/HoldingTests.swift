@@ -1,5 +1,7 @@
+import Dispatch
 import Holding
 import JSON
+import Logging
 import MetricsTestKit
 import NIOCore
 import RPC
@@ -112,6 +114,46 @@ struct HoldingTests {
             }
             let rest = try #require(left.withLock { $0 })
             #expect(rest > .zero && rest <= .seconds(57))
+        }
+    }
+
+    @Test("guarantee 2: a body that returns after the safe time fails, even if no timer has fired")
+    func lateReturn() async throws {
+        // Block the client's loop, as if its thread got no processor time. This loop is not shared with other tests.
+        let (context, gate) = (HoldingContext(monitor: .none, loop: ClientLoop()), DispatchSemaphore(value: 0))
+        context.loop.eventLoop.execute { gate.wait() }
+        defer { gate.signal() }
+        let status = HeldLease.Status(safeUntil: .now + .milliseconds(200), sessionVersion: 0)
+        let held = HeldLease(Self.claim, token: 1, status, grace: .zero, context: context) { _, _ in true }
+        let error = await #expect(throws: LeaseClientError.self) {
+            try await held.run { held in try await eventually { !held.isSafe } }
+        }
+        #expect(error?.code == .leaseLost)
+    }
+
+    @Test("a log handler that blocks does not delay extensions")
+    func blockedLog() async throws {
+        struct Blocking: LogHandler {
+            let gate: DispatchSemaphore
+            var logLevel = Logger.Level.debug
+            var metadata: Logger.Metadata = [:]
+
+            subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+                get { nil }
+                set {}
+            }
+
+            func log(event: LogEvent) { self.gate.wait() }
+        }
+        try await self.with(FakeLeases()) { _, controller in
+            let gate = DispatchSemaphore(value: 0)
+            let client = try LeaseClient(
+                .test([controller.address]),
+                logger: Logger(label: "") { _ in Blocking(gate: gate) }
+            )
+            await Self.nextExtension(of: try await client.hold(Self.claim, terms: Self.quick, waiting: nil))
+            for _ in 0..<100 { gate.signal() }
+            await client.close()
         }
     }
 
@@ -240,7 +282,7 @@ struct HoldingTests {
         let client = try LeaseClient(.test([controller.address]))
         let (connection, outcomes) = (try await client.connection(), Locked<[String: Bool]>([:]))
         let names = [bad] + (1...50).map { "\($0)" + String(repeating: "\"", count: 100) }
-        connection.eventLoop.execute {
+        connection.loop.eventLoop.execute {
             for name in names {
                 connection.send(
                     .claim(ClaimRequest(Lease(name), holder: "a", for: .seconds(60))),

@@ -66,7 +66,7 @@ struct LeaseHoldingTests {
                 )
             }
         }
-        #expect(sent.count == 4 && sent[2] - sent[1] > .seconds(1))
+        #expect(sent.count == 5 && sent[2] - sent[1] > .seconds(1))
     }
 
     @Test("only an extension with enough time left may wait for others", arguments: [(3, false), (10, true)])

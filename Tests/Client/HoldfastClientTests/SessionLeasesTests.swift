@@ -9,7 +9,13 @@ struct SessionLeasesTests {
 
     private func granted(token: UInt64) -> HeldLease {
         let status = HeldLease.Status(safeUntil: self.now + .seconds(30), sessionVersion: 0)
-        return HeldLease(self.claim, token: token, status, grace: .zero, monitor: .none) { _ in true }
+        return HeldLease(
+            self.claim,
+            token: token,
+            status,
+            grace: .zero,
+            context: HoldingContext(monitor: .none, loop: .withoutClient)
+        ) { _, _ in true }
     }
 
     private func answer(_ outcome: LeaseOutcome, _ reason: String? = nil, to request: RevokeRequest) -> LeaseResult {

@@ -67,7 +67,7 @@ import Utilities
 
     @Test("the system clock sleeps until a time, and does not sleep if that has passed")
     func systemClock() async throws {
-        let clock = SystemUptimeClock()
+        let clock = SystemUptimeClock.system
         let start = clock.now
         try await clock.sleep(until: start - .seconds(1))
         try await clock.sleep(until: start + .milliseconds(5))

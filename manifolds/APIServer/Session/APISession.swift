@@ -375,7 +375,7 @@ extension FacadeCall {
         let isInTime =
             delay.wholeMilliseconds <= self.parameters["timeout-ms"]?.int ?? LeaseCallLimits.defaultTimeoutMilliseconds
         if delay == .zero || isInTime { _ = budget?.charge(ReadExecutor.startBytes) }
-        if delay > .zero, isInTime { try? await Task.sleep(for: delay) }
+        if delay > .zero, isInTime { try? await EngineClock.real.sleep(for: delay) }
         guard Task.isCancelled || delay > .zero && !isInTime else { return }
         throw Task.isCancelled
             ? .cancelled : .tryAgain("the account reads too much", retryAfter: Int(delay.wholeMilliseconds))

@@ -17,6 +17,9 @@ public struct EngineClock: Clock {
         public static func < (left: Instant, right: Instant) -> Bool { left.offset < right.offset }
     }
 
+    /// A clock with the real time, for code that has no `WorkerContext`.
+    package static let real = EngineClock(ContinuousClock())
+
     /// Whether this clock shows real time. If not, it is the clock of a test.
     let isReal: Bool
     private let readTime: @Sendable () -> Duration

@@ -40,7 +40,7 @@ struct GuardConnection: Sendable {
                 "cannot find the processes of a command: mount /proc, and use a kernel with CONFIG_PROC_CHILDREN"
             )
         }
-        self.otherChildren = Set(ProcessTree.descendants().map(\.id))
+        self.otherChildren = Set(ProcessTree().map(\.id))
         holdfast_adopt_orphans()
         signal(SIGCHLD, SIG_DFL)
         guard let (own, other) = socketPair() else { throw CommandError("cannot create a socket", errno: errno) }

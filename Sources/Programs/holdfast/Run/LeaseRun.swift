@@ -131,8 +131,8 @@ struct LeaseRun: ClusterCommand {
         /// The run waits for a claim or a revoke. A signal ends the run.
         case waiting
         case interrupted(by: Int32)
-        /// Signals are passed to the command.
-        case running
+        /// Signals are passed to the command. `isStopping` is true if one of them has asked the run to end.
+        case running(isStopping: Bool)
     }
 
     func execute() async throws -> Int32 {
@@ -169,10 +169,12 @@ struct LeaseRun: ClusterCommand {
             Task {
                 for await (number, isForGroup) in signals {
                     let current = stage.withLock { stage in
-                        if case .running = stage { commandGuard.send(.signal(number, isForGroup: isForGroup)) }
-                        if case .waiting = stage, self.endsWait(number, isForGroup: isForGroup) {
-                            stage = .interrupted(by: number)
+                        let endsWait = self.endsWait(number, isForGroup: isForGroup)
+                        if case .running(let isStopping) = stage {
+                            commandGuard.send(.signal(number, isForGroup: isForGroup))
+                            stage = .running(isStopping: isStopping || endsWait && number != SIGHUP)
                         }
+                        if case .waiting = stage, endsWait { stage = .interrupted(by: number) }
                         return stage
                     }
                     if case .interrupted = current { run.cancel() }
@@ -278,7 +280,7 @@ struct LeaseRun: ClusterCommand {
         let terminal = TerminalState()
         let hasStarted = stage.withLock { stage in
             guard case .waiting = stage else { return false }
-            stage = .running
+            stage = .running(isStopping: false)
             commandGuard.send(.start(job))
             return true
         }
@@ -288,7 +290,7 @@ struct LeaseRun: ClusterCommand {
         }
         let warning = Task { [status] in try await self.reportSurvivors(of: held, status) }
         let outcome = await Self.sendDeadlines(of: held, to: commandGuard, unit)
-        stage.withLock { $0 = .waiting }
+        let lastStage = stage.withLock { exchange(&$0, with: .waiting) }
         warning.cancel()
         _ = await warning.result
 
@@ -304,7 +306,11 @@ struct LeaseRun: ClusterCommand {
         }
         terminal?.restore(includingModes: status.state != .released)
         self.report(status)
-        await held.release()
+        if status.state == .lost, case .running(isStopping: false) = lastStage {
+            await held.releaseAfterLoss(within: contender.duration + .seconds(60))
+        } else {
+            await held.release()
+        }
         return termination
     }
 

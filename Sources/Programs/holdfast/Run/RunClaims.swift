@@ -1,3 +1,4 @@
+import CommandLineSupport
 import FoundationEssentials
 import HoldfastClient
 import Utilities
@@ -111,6 +112,25 @@ extension [HeldLease] {
         await withDiscardingTaskGroup { group in
             for held in self {
                 group.addTask { await held.releaseOrWarning().map(Notices.print) }
+            }
+        }
+    }
+
+    /// Releases all leases, and waits until the cluster has confirmed this, `limit` has passed or the task is cancelled.
+    ///
+    /// No lease expires during an outage of the cluster. Without a release, a lost lease would keep the service from starting again.
+    func releaseAfterLoss(within limit: Duration) async {
+        await withDiscardingTaskGroup { group in
+            for held in self {
+                group.addTask {
+                    if await held.release(within: .seconds(1)) { return }
+                    Notices.print(
+                        "trying for up to \(seconds(limit)) to release the lease \(held.lease), so that the next run can start sooner"
+                    )
+                    let isReleased = FirstResult<Bool>()
+                    Task { isReleased.complete(.success(await held.release(within: limit))) }
+                    if (try? await isReleased.valueUnlessCancelled()) != true { Notices.print(held.releaseWarning) }
+                }
             }
         }
     }

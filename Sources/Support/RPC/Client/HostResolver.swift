@@ -38,11 +38,11 @@ package final class HostResolver: Sendable {
     }
 
     /// Looks up all of these `host:port` texts. Returns as soon as one has an address, all have failed, or the task is cancelled.
-    package func waitForAny(of addresses: [String]) async {
+    package func waitForAny(of addresses: [String], on loop: any EventLoop) async {
         let (results, continuation) = AsyncStream.makeStream(of: Bool.self)
         let names = addresses.compactMap { try? HostAndPort($0).host }
         for name in names {
-            self.addresses(of: name, on: MultiThreadedEventLoopGroup.singleton.any(), takesTurn: false).whenSuccess {
+            self.addresses(of: name, on: loop, takesTurn: false).whenSuccess {
                 continuation.yield(!$0.isEmpty)
             }
         }
@@ -57,7 +57,7 @@ package final class HostResolver: Sendable {
         let answered = loop.makePromise(of: Void.self)
         let host = self.hosts.withLock { hosts in
             var host = hosts[name] ?? Host()
-            host.lookup = host.lookup ?? self.lookUp(name)
+            host.lookup = host.lookup ?? self.lookUp(name, on: loop)
             host.turn += takesTurn ? 1 : 0
             hosts[name] = host
             return host
@@ -75,8 +75,19 @@ package final class HostResolver: Sendable {
         }
     }
 
-    private func lookUp(_ name: String) -> EventLoopFuture<Void> {
-        DispatchQueue(label: "DNS").asyncWithFuture(eventLoop: MultiThreadedEventLoopGroup.singleton.any()) {
+    /// Waits for the next answer of the name server, however long it takes. Returns the known IP addresses if the look-up fails.
+    package func newAnswer(for name: String, on loop: any EventLoop) -> EventLoopFuture<[String]> {
+        guard !name.isIPAddress else { return loop.makeSucceededFuture([name]) }
+        let lookup = self.hosts.withLock { hosts in
+            let lookup = hosts[name]?.lookup ?? self.lookUp(name, on: loop)
+            hosts[name, default: Host()].lookup = lookup
+            return lookup
+        }
+        return lookup.hop(to: loop).map { self.hosts.withLock { $0[name]?.addresses ?? [] } }
+    }
+
+    private func lookUp(_ name: String, on loop: any EventLoop) -> EventLoopFuture<Void> {
+        DispatchQueue(label: "DNS").asyncWithFuture(eventLoop: loop) {
             let addresses = self.ask(name)
             self.hosts.withLock { hosts in
                 hosts[name]?.lookup = nil

@@ -43,6 +43,7 @@ package final class RPCClient: Sendable {
     /// Connects to a controller.
     ///
     /// - Parameters:
+    ///   - ipAddresses: the addresses of `host`. By default, they are looked up.
     ///   - serverName: the name that the controller's certificate must contain. The certificates of all controllers
     ///     contain the default name. With `nil`, the certificate must contain the controller's IP address. `tls` can
     ///     switch off this check.
@@ -51,6 +52,7 @@ package final class RPCClient: Sendable {
     package static func connect(
         host: String,
         port: Int,
+        ipAddresses: [String]? = nil,
         path: String = "/api",
         tls: NIOSSLContext,
         serverName: String? = "juju-apiserver",
@@ -62,6 +64,7 @@ package final class RPCClient: Sendable {
         UpgradeClient.connect(
             host: host,
             port: port,
+            ipAddresses: ipAddresses,
             path: path,
             protocolName: "websocket",
             tls: tls,

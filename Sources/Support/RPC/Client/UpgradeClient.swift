@@ -14,6 +14,7 @@ package enum UpgradeClient {
     /// more. If the future fails, its error is an `RPCConnectError`.
     ///
     /// - Parameters:
+    ///   - ipAddresses: the addresses of `host`. By default, they are looked up.
     ///   - protocolName: the new protocol, as in the HTTP header `upgrade`. For `websocket`, the new handlers receive
     ///     the bytes of WebSocket frames, which they can read with `WebSocket`.
     ///   - serverName: the name that the server's certificate must contain. With `nil`, the certificate must contain
@@ -24,6 +25,7 @@ package enum UpgradeClient {
     package static func connect(
         host: String,
         port: Int,
+        ipAddresses: [String]? = nil,
         path: String,
         protocolName: String,
         tls: NIOSSLContext,
@@ -45,7 +47,9 @@ package enum UpgradeClient {
         let eventLoop = group.next()
         let promise = eventLoop.makePromise(of: (any Channel).self)
         let limit = TimeAmount(timeout)
-        HostResolver.shared.addresses(of: host, on: eventLoop).flatMap {
+        let lookup =
+            ipAddresses.map(eventLoop.makeSucceededFuture) ?? HostResolver.shared.addresses(of: host, on: eventLoop)
+        lookup.flatMap {
             [head, webSocket] addresses -> EventLoopFuture<any Channel> in
             let deadline = NIODeadline.now() + limit
             return ClientBootstrap(group: eventLoop)

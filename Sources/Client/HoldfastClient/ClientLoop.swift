@@ -1,0 +1,83 @@
+import NIOCore
+import NIOPosix
+import Timing
+import Utilities
+
+/// The thread on which a client extends leases, connects to controllers and cancels work. Thread-safe.
+///
+/// A program can occupy all of Swift's threads and SwiftNIO's shared event loops, for example with long computations. The client must
+/// still meet its deadlines, so it uses neither. `Task.sleep` also needs Swift's threads; see `findings/task-sleep-needs-global-pool.sh`.
+final class ClientLoop: TaskExecutor {
+    private static let all = Locked<(loops: [ClientLoop], turn: Int)>(([], 0))
+    /// The loop for leases that are held without a `LeaseClient`, as those of a controller's plugins are.
+    static let withoutClient = ClientLoop()
+
+    let eventLoop: any EventLoop
+    /// Most timers are cancelled long before their time. SwiftNIO would search all of its timers for each of them.
+    private let timers: Timers
+
+    /// Returns the loop for a new client. Clients share loops if there are more clients than cores. The threads never end.
+    static func next() -> ClientLoop {
+        Self.all.withLock { all in
+            if all.loops.count < System.coreCount { all.loops.append(ClientLoop()) }
+            defer { all.turn += 1 }
+            return all.loops[all.turn % all.loops.count]
+        }
+    }
+
+    init() {
+        self.eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
+        self.timers = Timers(clock: EventLoopClock(eventLoop: self.eventLoop))
+        self.start { await self.timers.run() }
+    }
+
+    func enqueue(_ job: consuming ExecutorJob) {
+        let job = UnownedJob(job)
+        self.eventLoop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+    }
+
+    /// Starts a task on this loop. It must not run code of the program.
+    @discardableResult
+    func start(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
+        Task.detached(executorPreference: self) { await body() }
+    }
+
+    /// Starts a task on this loop, like `start`, that can return a value or throw an error.
+    func task<Value: Sendable>(_ body: @escaping @Sendable () async throws -> Value) -> Task<Value, any Error> {
+        Task.detached(executorPreference: self) { try await body() }
+    }
+
+    /// Calls `action` on this loop when `delay` has passed.
+    @discardableResult
+    func schedule(after delay: Duration, _ action: @escaping @Sendable () -> Void) -> Timers.ID {
+        self.timers.schedule(at: .sinceBoot() + delay, action)
+    }
+
+    func cancel(_ timer: Timers.ID) { self.timers.cancel(timer) }
+
+    /// Suspends the current task, which can run on any executor. Throws `CancellationError`.
+    func sleep(for duration: Duration) async throws {
+        let end = FirstResult<Void>()
+        let timer = self.schedule(after: duration) { end.complete(.success(())) }
+        defer { self.cancel(timer) }
+        try await end.valueUnlessCancelled()
+    }
+}
+
+private struct EventLoopClock: UptimeClock {
+    let eventLoop: any EventLoop
+
+    var now: Uptime { .sinceBoot() }
+
+    func sleep(until instant: Uptime) async throws {
+        // SwiftNIO's clock stops while the machine is suspended, so compare the time again each second.
+        while self.now < instant {
+            let end = FirstResult<Void>()
+            let timer = self.eventLoop.scheduleTask(in: TimeAmount(min(instant - self.now, .seconds(1)))) {
+                _ = end.complete(.success(()))
+            }
+            defer { timer.cancel() }
+            try await end.valueUnlessCancelled()
+        }
+    }
+}

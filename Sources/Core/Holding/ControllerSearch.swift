@@ -1,0 +1,283 @@
+package import Utilities
+
+/// Decides which controller a client uses, and when it opens connections.
+///
+/// This type has no side effects. The client library carries out the actions that it returns.
+///
+/// A search begins when a caller needs a connection and there is none in use. It tries the addresses in order, and gives each one
+/// a short time before it also tries the next. A handshake is never cancelled because another connection was chosen. Its connection
+/// is kept for the next search, so a client with a slow link does not start again from the beginning after each failure.
+package struct ControllerSearch: Sendable {
+    /// An attempt to connect and log in. It also identifies the resulting connection.
+    package struct Dial: Sendable, Hashable {
+        package let address: String
+        package let number: Int
+    }
+
+    package enum Event: Sendable {
+        /// A caller waits for a connection.
+        case needed
+        /// Pass this event whenever `deadline` has passed.
+        case timer
+        /// `isShared` is true if the address can lead to several controllers, as that of a load balancer does.
+        case connected(Dial, isShared: Bool)
+        /// `isPermanent` is true if another attempt would fail too, for example because the token is wrong.
+        case failed(Dial, isPermanent: Bool)
+        /// The answer to `Action.lookUp`. `hasNewAddress` is true if the name now has an IP address that the dial does not use.
+        case lookedUp(Dial, hasNewAddress: Bool)
+        /// The connection cannot be used any more.
+        case broken(Dial)
+        /// The controller has failed a call, or its answer is overdue. The connection stays open.
+        case leave(Dial)
+        /// Connect to this address while calls continue on the current connection, and then use the new one.
+        case prefer(String)
+        /// The configuration has changed. Dials in progress are dropped, because they may use an outdated token.
+        case configured([String], keepsConnections: Bool)
+        /// The cluster has reported the addresses of its members.
+        case members([String])
+    }
+
+    package enum Action: Sendable, Hashable {
+        case dial(Dial)
+        /// Ask the name server for the host of a dial in progress.
+        case lookUp(Dial)
+        /// Use this connection for all new calls, including those that wait.
+        case use(Dial)
+        /// Use this connection for no new calls. `hasFailed` is false if the client only prefers another one.
+        case stopUsing(Dial, hasFailed: Bool)
+        /// Release the connection or ignore the result of the dial. Calls in progress continue.
+        case drop(Dial)
+        /// Every address has failed. Report this to the callers that wait.
+        case giveUp
+    }
+
+    private struct Handshake {
+        let dial: Dial
+        let start: Uptime
+        /// Whether the current search may give up before this handshake has ended, because the address has already failed.
+        var isOptional: Bool
+        /// Whether the name server has returned other IP addresses since the start.
+        var isOutdated = false
+        /// Nil while a look-up is in progress, and when the handshake is outdated.
+        var nextLookUp: Uptime?
+    }
+
+    /// How long an address is tried alone. Also the pause after a failure, and between two look-ups for a dial.
+    private static let delay = Duration.milliseconds(500)
+    /// The largest number of handshakes in progress at one address.
+    package static let mostHandshakes = 6
+
+    private var configured: [String]
+    private var members: [String] = []
+    /// The addresses in the order in which a search tries them.
+    private var addresses: [String] = []
+    private var handshakes: [Handshake] = []
+    /// The open connections that are not in use, at most one for each address. The oldest one is first.
+    private var spares: [(dial: Dial, hasFailed: Bool)] = []
+    /// During a search, the addresses that have failed and when they may be tried again. Nil if no search is in progress.
+    private var retryTimes: [String: Uptime?]?
+    private var preferred: Dial?
+    private var lastNumber = 0
+    private var random: SeededGenerator
+    /// Limits how often a working connection to a shared address is replaced.
+    private var replacements = TokenBucket(capacity: 4, interval: .seconds(2))
+    private var nextDial: Uptime?
+
+    /// The connection in use.
+    package private(set) var current: Dial?
+    /// Whether the latest connection was made through a shared address. Nil before the first one.
+    package private(set) var isShared: Bool?
+
+    /// Creates the state before the first connection.
+    ///
+    /// - Parameter seed: determines the order of the addresses, so that clients are spread over the controllers.
+    package init(addresses: [String], isShared: Bool? = nil, seed: UInt64) {
+        self.configured = addresses
+        self.isShared = isShared
+        self.random = SeededGenerator(seed: seed)
+        _ = self.updateAddresses()
+    }
+
+    /// When the caller must pass the next `Event.timer`. Nil if no timer is needed.
+    package var deadline: Uptime? { (self.handshakes.map(\.nextLookUp) + [self.nextDial]).compactMap { $0 }.min() }
+
+    package mutating func handle(_ event: Event, now: Uptime) -> [Action] {
+        var actions = self.apply(event, now: now)
+        self.nextDial = nil
+        if self.retryTimes != nil { actions += self.continueSearch(now: now) }
+        for index in self.handshakes.indices {
+            guard let due = self.handshakes[index].nextLookUp, due <= now else { continue }
+            self.handshakes[index].nextLookUp = nil
+            actions.append(.lookUp(self.handshakes[index].dial))
+        }
+        return actions
+    }
+
+    // MARK: Events
+
+    private mutating func apply(_ event: Event, now: Uptime) -> [Action] {
+        switch event {
+        case .timer: return []
+        case .needed:
+            if let current = self.current { return [.use(current)] }
+            self.retryTimes = self.retryTimes ?? [:]
+            return []
+        case .connected(let dial, let isShared):
+            guard self.endHandshake(dial) else { return [.drop(dial)] }
+            var actions = self.keep(dial, hasFailed: false)
+            if exchange(&self.isShared, with: isShared) != isShared { actions += self.updateAddresses() }
+            return dial == self.preferred ? actions + self.move(to: dial) : actions
+        case .failed(let dial, let isPermanent):
+            guard self.endHandshake(dial) else { return [] }
+            self.retryTimes?.updateValue(isPermanent ? nil : now + Self.delay, forKey: dial.address)
+            return []
+        case .lookedUp(let dial, let hasNewAddress):
+            guard let index = self.handshakes.firstIndex(where: { $0.dial == dial }) else { return [] }
+            self.handshakes[index].isOutdated = hasNewAddress
+            self.handshakes[index].nextLookUp = hasNewAddress ? nil : now + Self.delay
+            return []
+        case .broken(let dial):
+            self.spares.removeAll { $0.dial == dial }
+            return (dial == self.current ? self.leave(dial) : []) + [.drop(dial)]
+        case .leave(let dial):
+            guard dial == self.current else { return [] }
+            // A spare connection to a shared address can lead to the same controller. A new one succeeds only at one that answers.
+            if self.isShared == true, self.replacements.take(now: now) {
+                return self.leave(dial) + [.drop(dial)] + self.dropConnections { _ in true }
+            }
+            guard self.addresses.count > 1 else { return [] }
+            return self.leave(dial) + self.keep(dial, hasFailed: true)
+        case .prefer(let address):
+            guard self.isShared == false, self.addresses.contains(address), let current = self.current,
+                current.address != address, !self.handshakes.contains(where: { $0.dial.address == address })
+            else { return [] }
+            // A spare connection may be broken without any sign of it, so open a new one.
+            let dial = self.beginHandshake(address, now: now)
+            self.preferred = dial
+            return [.dial(dial)]
+        case .configured(let addresses, let keepsConnections):
+            self.configured = addresses
+            self.retryTimes?.removeAll()
+            let dropped = exchange(&self.handshakes, with: []).map { Action.drop($0.dial) }
+            return dropped + self.dropConnections { _ in !keepsConnections } + self.updateAddresses()
+        case .members(let addresses):
+            self.members = addresses
+            return self.updateAddresses()
+        }
+    }
+
+    /// Stops using the current connection, and makes its address the last one to try.
+    private mutating func leave(_ dial: Dial) -> [Action] {
+        (self.current, self.preferred) = (nil, nil)
+        if let index = self.addresses.firstIndex(of: dial.address) {
+            self.addresses.append(self.addresses.remove(at: index))
+        }
+        return [.stopUsing(dial, hasFailed: true)]
+    }
+
+    /// Changes to a preferred connection. The previous one is the first choice if the new one fails.
+    private mutating func move(to dial: Dial) -> [Action] {
+        guard let previous = self.current else { return [] }
+        self.addresses = [previous.address] + self.addresses.filter { $0 != previous.address }
+        return [.stopUsing(previous, hasFailed: false)] + self.keep(previous, hasFailed: false) + self.use(dial)
+    }
+
+    /// Adds a spare connection. If its address has two, keeps the one that has not failed, or else the newer one.
+    private mutating func keep(_ dial: Dial, hasFailed: Bool) -> [Action] {
+        var actions: [Action] = []
+        if let index = self.spares.firstIndex(where: { $0.dial.address == dial.address }) {
+            if hasFailed, !self.spares[index].hasFailed { return [.drop(dial)] }
+            actions = [.drop(self.spares.remove(at: index).dial)]
+        }
+        self.spares.append((dial, hasFailed))
+        return actions
+    }
+
+    private mutating func updateAddresses() -> [Action] {
+        let all = Set(self.configured + (self.isShared == true ? [] : self.members))
+        self.addresses =
+            self.addresses.filter(all.contains) + all.subtracting(self.addresses).sorted().shuffled(using: &self.random)
+        return self.dropConnections { !all.contains($0.address) }
+    }
+
+    private mutating func dropConnections(where isDropped: (Dial) -> Bool) -> [Action] {
+        var actions = self.spares.map(\.dial).filter(isDropped).map(Action.drop)
+        self.spares.removeAll { isDropped($0.dial) }
+        if let current = self.current, isDropped(current) {
+            self.current = nil
+            actions += [.stopUsing(current, hasFailed: false), .drop(current)]
+        }
+        return actions
+    }
+
+    // MARK: Searching
+
+    private mutating func continueSearch(now: Uptime) -> [Action] {
+        if let spare = self.spares.first(where: { !$0.hasFailed }) { return self.use(spare.dial) }
+        var addresses = self.addresses
+        // Clients behind a load balancer often cannot reach the members directly, so they try them last.
+        if self.haveFailed(addresses) { addresses += self.members.filter { !addresses.contains($0) } }
+        if self.haveFailed(addresses), self.spares.isEmpty {
+            self.retryTimes = nil
+            for index in self.handshakes.indices { self.handshakes[index].isOptional = false }
+            return [.giveUp]
+        }
+        var actions: [Action] = []
+        for address in addresses {
+            if let spare = self.spares.first(where: { $0.dial.address == address }) {
+                return actions + self.use(spare.dial)
+            }
+            if let time = self.timeOfNextDial(to: address), time <= now {
+                actions.append(.dial(self.beginHandshake(address, now: now)))
+            }
+            self.wake(at: self.timeOfNextDial(to: address))
+            // Wait a moment for the first handshake at this address, before the next address is tried too.
+            guard let first = self.handshakes.first(where: { $0.dial.address == address }), !first.isOptional,
+                !first.isOutdated, now < first.start + Self.delay
+            else { continue }
+            self.wake(at: first.start + Self.delay)
+            return actions
+        }
+        return self.spares.first.map { actions + self.use($0.dial) } ?? actions
+    }
+
+    /// Whether each address has failed in this search, and only retries are in progress there.
+    private func haveFailed(_ addresses: [String]) -> Bool {
+        addresses.allSatisfy { self.retryTimes?.keys.contains($0) == true }
+            && !self.handshakes.contains { !$0.isOptional && addresses.contains($0.dial.address) }
+    }
+
+    /// When the search may begin another handshake at an address. Nil if it must first receive an event.
+    private func timeOfNextDial(to address: String) -> Uptime? {
+        guard let earliest = self.retryTimes?[address, default: .zero] else { return nil }
+        let all = self.handshakes.filter { $0.dial.address == address }
+        guard all.count < Self.mostHandshakes else { return nil }
+        guard let latest = all.last, !latest.isOutdated else { return earliest }
+        // A second handshake at the same address helps only if it can reach another controller.
+        if self.isShared == true { return max(earliest, latest.start + Self.delay / 2) }
+        let mayBeShared = self.isShared == nil && self.addresses.count == 1
+        return mayBeShared && all.count == 1 ? max(earliest, latest.start + .seconds(2)) : nil
+    }
+
+    private mutating func wake(at time: Uptime?) { self.nextDial = [self.nextDial, time].compactMap { $0 }.min() }
+
+    private mutating func use(_ dial: Dial) -> [Action] {
+        self.spares.removeAll { $0.dial == dial }
+        (self.current, self.retryTimes, self.nextDial) = (dial, nil, nil)
+        for index in self.handshakes.indices { self.handshakes[index].isOptional = false }
+        return [.use(dial)]
+    }
+
+    private mutating func beginHandshake(_ address: String, now: Uptime) -> Dial {
+        self.lastNumber += 1
+        let dial = Dial(address: address, number: self.lastNumber)
+        let isOptional = self.retryTimes?.keys.contains(address) == true
+        self.handshakes.append(Handshake(dial: dial, start: now, isOptional: isOptional, nextLookUp: now))
+        return dial
+    }
+
+    /// Returns false if the dial was dropped.
+    private mutating func endHandshake(_ dial: Dial) -> Bool {
+        self.handshakes.firstIndex { $0.dial == dial }.map { self.handshakes.remove(at: $0) } != nil
+    }
+}
