@@ -86,11 +86,11 @@ import Testing
     }
 
     @Test("a rejection contains the error of the dynamic loader")
-    func notLoaded() throws {
+    func notLoaded() async throws {
         let folder = try PluginFolder()
         // Both files pass the inspection, but the dynamic loader cannot load them.
         try folder.write("a.so", ElfMaker.plugin().bytes())
-        try folder.compile("b.so", Self.source(entry: "return missing(request);"))
+        try await folder.compile("b.so", Self.source(entry: "return missing(request);"))
         let outcome = try Self.load(folder)
         #expect(outcome.plugins.isEmpty && outcome.rejections.count == 2)
         guard case .notLoaded(let why)? = outcome.rejections.last?.reason else {
@@ -101,15 +101,15 @@ import Testing
     }
 
     @Test("a compiled shared object can be inspected")
-    func inspected() throws {
+    func inspected() async throws {
         let folder = try PluginFolder()
         var stamp = ElfMaker.host.stamp
         stamp.build = "0123"
-        try folder.compile("a.so", Self.source(stamp: stamp, entry: "return 0;"))
-        try folder.compile("b.so", "int nothing(void) { return 0; }")
-        try folder.compile("c.so", Self.source(entry: "return 0;"), ["-Wl,--hash-style=sysv"])
+        try await folder.compile("a.so", Self.source(stamp: stamp, entry: "return 0;"))
+        try await folder.compile("b.so", "int nothing(void) { return 0; }")
+        try await folder.compile("c.so", Self.source(entry: "return 0;"), ["-Wl,--hash-style=sysv"])
         let engine = "const char engine[] __asm__(\"\(EngineSymbols.engineDescriptor)\") = \"engine\";"
-        try folder.compile("d.so", Self.source(entry: "return 0;") + engine)
+        try await folder.compile("d.so", Self.source(entry: "return 0;") + engine)
         let rejections = try Self.load(folder).rejections
         #expect(
             rejections.map(\.reason) == [

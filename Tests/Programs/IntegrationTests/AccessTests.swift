@@ -48,7 +48,7 @@ import Testing
                 await '[ $(grep -l user-admin ?/data/accounts.json | wc -l) = 3 ]'
                 """
             )
-            for controller in shell.cluster.controllers { shell.cluster.kill9(controller.id) }
+            for controller in shell.cluster.controllers { try await shell.cluster.kill9(controller.id) }
             try shell.cluster.start(1)
             let address = shell.cluster.controllers[0].address
             try await shell.expect(
@@ -159,7 +159,7 @@ import Testing
                 PATH=$PATH:\(Self.tools)/usr/bin promtool check metrics <page
                 """
             )
-            shell.cluster.kill9(1)
+            try await shell.cluster.kill9(1)
             try shell.cluster.configure(1, ["metrics-listen": own, "metrics-public": true])
             try shell.cluster.start(1)
             try await shell.expect("await \(get) https://\(own)/metrics; fails \(get) https://\(main)/metrics")
@@ -191,11 +191,11 @@ import Testing
             }
             let leader = try await shell.cluster.leader()
             try await step("connected") {
-                shell.cluster.kill9(leader)
+                try await shell.cluster.kill9(leader)
                 try await eventually { try await shell.cluster.leader() != leader }
             }
             try await step("new leader") {
-                for controller in shell.cluster.controllers { shell.cluster.kill9(controller.id) }
+                for controller in shell.cluster.controllers { try await shell.cluster.kill9(controller.id) }
                 for controller in shell.cluster.controllers { try shell.cluster.start(controller.id) }
             }
             for client in clients { #expect(try await client.status() == 0, "\(shell.text("output"))") }

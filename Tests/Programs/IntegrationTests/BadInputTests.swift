@@ -7,9 +7,9 @@ import Testing
 
 @Suite(.serialized) struct BadInputTests {
     /// Starts controller 1 and waits until it ends. Returns its exit status and its log.
-    private func end(of cluster: TestCluster) throws -> (status: Int32, log: String) {
+    private func end(of cluster: TestCluster) async throws -> (status: Int32, log: String) {
         try cluster.start(1)
-        return (cluster.waitForEnd(1), cluster.log(1))
+        return (try await cluster.waitForEnd(1), cluster.log(1))
     }
 
     @Test("a second controller with the same data directory fails, and leaves the first one its engine socket")
@@ -25,35 +25,35 @@ import Testing
     }
 
     @Test("an agent with the log of another cluster exits and does not change it")
-    func foreignDirectory() throws {
+    func foreignDirectory() async throws {
         let ours = try TestCluster(size: 1, start: false)
         let theirs = try TestCluster(size: 1, start: false)
         let log = ours.dataDirectory(1) + "/raft.db"
         try FileManager.default.removeItem(atPath: log)
         try FileManager.default.copyItem(atPath: theirs.dataDirectory(1) + "/raft.db", toPath: log)
         let before = try Data(contentsOf: URL(fileURLWithPath: log))
-        let (status, output) = try self.end(of: ours)
+        let (status, output) = try await self.end(of: ours)
         #expect(status == 78)
         #expect(output.contains("belongs to cluster"))
         #expect(try Data(contentsOf: URL(fileURLWithPath: log)) == before)
     }
 
     @Test("an agent without its log exits instead of starting with an empty one")
-    func lostLog() throws {
+    func lostLog() async throws {
         let cluster = try TestCluster(size: 1, start: false)
         try FileManager.default.removeItem(atPath: cluster.dataDirectory(1) + "/raft.db")
-        let (status, output) = try self.end(of: cluster)
+        let (status, output) = try await self.end(of: cluster)
         #expect(status == 78)
         #expect(output.contains("raft.db"))
     }
 
     @Test("an agent with a damaged log exits and does not change it")
-    func corruptLog() throws {
+    func corruptLog() async throws {
         let cluster = try TestCluster(size: 1, start: false)
         let log = cluster.dataDirectory(1) + "/raft.db"
         let garbage = Data(repeating: 0x5A, count: 8_192)
         try garbage.write(to: URL(fileURLWithPath: log))
-        let (status, output) = try self.end(of: cluster)
+        let (status, output) = try await self.end(of: cluster)
         #expect(status == 78)
         #expect(output.contains("raft.db"))
         #expect(try Data(contentsOf: URL(fileURLWithPath: log)) == garbage)
@@ -74,10 +74,12 @@ import Testing
         try await eventually { cluster.log(1).contains("check the clock") }
         // Park the worker, so that it does not read the files while they are replaced.
         let socket = cluster.dataDirectory(1) + "/engine.socket"
-        try await eventually { try cluster.holdfast("engine", "park", "identity", "--socket", socket).status == 0 }
+        try await eventually {
+            try await cluster.holdfast("engine", "park", "identity", "--socket", socket).status == 0
+        }
         try FileManager.default.removeItem(atPath: cluster.dataDirectory(1) + "/identity")
         try FileManager.default.moveItem(atPath: valid, toPath: cluster.dataDirectory(1) + "/identity")
-        #expect(try cluster.holdfast("engine", "resume", "identity", "--socket", socket).status == 0)
+        #expect(try await cluster.holdfast("engine", "resume", "identity", "--socket", socket).status == 0)
         try await cluster.leader()
     }
 
@@ -93,7 +95,7 @@ import Testing
         try await eventually("the log reports the port in use") {
             second.log(1).contains("in use")
         }
-        #expect(first.terminate(1) == 0)
+        #expect(try await first.terminate(1) == 0)
         try await eventually("the agent listens on the free port") {
             second.log(1).contains("apiserver ready")
         }

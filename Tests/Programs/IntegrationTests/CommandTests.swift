@@ -11,20 +11,30 @@ import Testing
     func claim() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.leader()
-        let granted = try cluster.holdfast("lease", "claim", "db", "--holder", "a", "--for", "30s", "--format", "json")
+        let granted = try await cluster.holdfast(
+            "lease",
+            "claim",
+            "db",
+            "--holder",
+            "a",
+            "--for",
+            "30s",
+            "--format",
+            "json"
+        )
         #expect(granted.status == 0)
         let answer = try JSONValue.parse(Array(granted.output.utf8))
         #expect(answer["outcome"] == "applied")
         #expect(answer["holder"] == "a")
         #expect((answer["token"]?.int ?? 0) > 0)
-        let held = try cluster.holdfast("lease", "claim", "db", "--holder", "b")
+        let held = try await cluster.holdfast("lease", "claim", "db", "--holder", "b")
         #expect(held.status == 3)
         #expect(held.output.contains("held by a"))
-        let short = try cluster.holdfast("lease", "claim", "db", "--holder", "b", "--for", "1s")
+        let short = try await cluster.holdfast("lease", "claim", "db", "--holder", "b", "--for", "1s")
         #expect(short.status == 64)
         #expect(short.errors.contains("2s to 24h"))
         // Without --holder, each command is another holder.
-        #expect(try (0..<2).map { _ in try cluster.holdfast("lease", "claim", "other").status } == [0, 3])
+        for status: Int32 in [0, 3] { #expect(try await cluster.holdfast("lease", "claim", "other").status == status) }
     }
 
     @Test("the status lists all controllers, including those that are down")
@@ -32,8 +42,8 @@ import Testing
         let cluster = try TestCluster()
         let leader = try await cluster.leader()
         let down = try #require(cluster.controllers.first { $0.id != leader })
-        cluster.kill9(down.id)
-        let status = try cluster.holdfast("status", "--format", "json")
+        try await cluster.kill9(down.id)
+        let status = try await cluster.holdfast("status", "--format", "json")
         #expect(status.status == 0)
         let controllers = try #require(try JSONValue.parse(Array(status.output.utf8))["controllers"]?.array)
         #expect(controllers.count == 3)
@@ -49,7 +59,7 @@ import Testing
     func run() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.leader()
-        let result = try cluster.holdfast(
+        let result = try await cluster.holdfast(
             "lease",
             "run",
             "db",
@@ -63,8 +73,8 @@ import Testing
         #expect(result.status == 7)
         // The tokens of a new cluster begin with the microseconds since 1970.
         #expect(result.output == "token\n")
-        #expect(try cluster.holdfast("lease", "check", "db").output.contains("free"))
-        let missing = try cluster.holdfast("lease", "run", "db", "--holder", "a", "--", "no-such-command")
+        #expect(try await cluster.holdfast("lease", "check", "db").output.contains("free"))
+        let missing = try await cluster.holdfast("lease", "run", "db", "--holder", "a", "--", "no-such-command")
         #expect(missing.status == 127)
         #expect(missing.errors.contains("no-such-command"))
     }
@@ -73,7 +83,7 @@ import Testing
     func quietCommand() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.leader()
-        let result = try cluster.holdfast(
+        let result = try await cluster.holdfast(
             "lease",
             "run",
             "db",
@@ -94,8 +104,8 @@ import Testing
     func noWait() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.leader()
-        #expect(try cluster.holdfast("lease", "claim", "db", "--holder", "b").status == 0)
-        let result = try cluster.holdfast("lease", "run", "db", "--holder", "a", "--no-wait", "--", "true")
+        #expect(try await cluster.holdfast("lease", "claim", "db", "--holder", "b").status == 0)
+        let result = try await cluster.holdfast("lease", "run", "db", "--holder", "a", "--no-wait", "--", "true")
         #expect(result.status == 3)
         #expect(result.errors.contains("held by b"))
     }
@@ -104,12 +114,12 @@ import Testing
     func history() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.leader()
-        #expect(try cluster.holdfast("lease", "claim", "db", "--holder", "a").status == 0)
-        let wrong = try cluster.holdfast("lease", "revoke", "db", "--holder", "b")
+        #expect(try await cluster.holdfast("lease", "claim", "db", "--holder", "a").status == 0)
+        let wrong = try await cluster.holdfast("lease", "revoke", "db", "--holder", "b")
         #expect(wrong.status == 3)
         #expect(wrong.output.contains("this holder does not have the lease"))
-        #expect(try cluster.holdfast("lease", "revoke", "db", "--holder", "a").status == 0)
-        let history = try cluster.holdfast("lease", "history", "db", "--format", "json")
+        #expect(try await cluster.holdfast("lease", "revoke", "db", "--holder", "a").status == 0)
+        let history = try await cluster.holdfast("lease", "history", "db", "--format", "json")
         #expect(history.status == 0)
         let tenures = try JSONValue.parse(Array(history.output.utf8))["tenures"]?.array
         #expect(tenures?.count == 1)
@@ -159,7 +169,7 @@ import Testing
     func interruptedWait() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.leader()
-        #expect(try cluster.holdfast("lease", "claim", "db", "--holder", "a", "--for", "10m").status == 0)
+        #expect(try await cluster.holdfast("lease", "claim", "db", "--holder", "a", "--for", "10m").status == 0)
         let waiting = Process()
         waiting.executableURL = URL(filePath: "/bin/sh")
         // The process ignores SIGHUP, as after `nohup`.
@@ -167,17 +177,16 @@ import Testing
         waiting.arguments = ["-c", command]
         waiting.environment = ["HOLDFAST_CONFIG": cluster.clientFile]
         try waiting.run()
-        func candidates() throws -> Int64? {
-            let check = try cluster.holdfast("lease", "check", "db", "--format", "json")
+        func candidates() async throws -> Int64? {
+            let check = try await cluster.holdfast("lease", "check", "db", "--format", "json")
             return try JSONValue.parse(Array(check.output.utf8))["candidates"]?.int
         }
-        try await eventually("the command waits") { try candidates() == 1 }
+        try await eventually("the command waits") { try await candidates() == 1 }
         kill(waiting.processIdentifier, SIGHUP)
         kill(waiting.processIdentifier, SIGTERM)
-        waiting.waitUntilExit()
-        #expect(waiting.terminationReason == .uncaughtSignal && waiting.terminationStatus == SIGTERM)
-        #expect(try candidates() == 0)
-        let both = try cluster.holdfast(
+        #expect(try await waiting.status() == -SIGTERM)
+        #expect(try await candidates() == 0)
+        let both = try await cluster.holdfast(
             ["lease", "run", "db", "--holder", "b", "--priority", "1", "--hand-over", "--no-wait", "--", "true"]
         )
         #expect(both.status == 64)
@@ -187,24 +196,24 @@ import Testing
     func pictures() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.leader()
-        let impact = try cluster.holdfast("engine", "impact", "raft")
+        let impact = try await cluster.holdfast("engine", "impact", "raft")
         #expect(impact.status == 0)
         #expect(impact.output.contains("a bounce of raft stops"))
         #expect(impact.output.contains("continue to run, with an empty handle meanwhile: apiserver"))
-        #expect(try cluster.holdfast("engine", "impact", "nobody").errors.contains("nobody"))
+        #expect(try await cluster.holdfast("engine", "impact", "nobody").errors.contains("nobody"))
         let file = "\(cluster.directory)/picture.svg"
         for arguments in [["graph"], ["timeline"], ["timeline", "--window", "30s"], ["timeline", "--window", "last"]] {
-            let picture = try cluster.holdfast(["engine"] + arguments + ["--format", "svg", "--output", file])
+            let picture = try await cluster.holdfast(["engine"] + arguments + ["--format", "svg", "--output", file])
             #expect(picture.status == 0)
             #expect(picture.output.isEmpty)
             let text = try String(contentsOfFile: file, encoding: .utf8)
             #expect(text.hasPrefix("<svg "))
             #expect(text.hasSuffix("</svg>\n"))
         }
-        let timeline = try cluster.holdfast("engine", "timeline", "--window", "whole", "--format", "json")
+        let timeline = try await cluster.holdfast("engine", "timeline", "--window", "whole", "--format", "json")
         let rows = try #require(try JSONValue.parse(Array(timeline.output.utf8))["rows"]?.array)
         #expect(rows.contains { $0["name"] == "raft" && $0["state"] == "ready" })
-        #expect(try cluster.holdfast("engine", "timeline").output.contains("critical chain: "))
-        #expect(try cluster.holdfast("engine", "timeline", "--window", "never").status == 64)
+        #expect(try await cluster.holdfast("engine", "timeline").output.contains("critical chain: "))
+        #expect(try await cluster.holdfast("engine", "timeline", "--window", "never").status == 64)
     }
 }

@@ -82,7 +82,7 @@ import Utilities
             }
             defer { following.cancel() }
             try await eventually { holders.withLock { $0 } == [nil] }
-            #expect(try cluster.holdfast("engine", "park", "raft", "--controller", address).status == 0)
+            #expect(try await cluster.holdfast("engine", "park", "raft", "--controller", address).status == 0)
             let before = held.safeUntil
             try await eventually { held.safeUntil > before }
             _ = try await client.hold("other", as: Contender(holder: "b"))

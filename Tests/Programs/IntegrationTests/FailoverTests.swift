@@ -41,7 +41,7 @@ import Testing
         let before = try await cluster.connectToAny(except: [leader])
         let granted = try await before.claim("db", holder: "a")
         #expect(granted.outcome == "applied")
-        cluster.kill9(leader)
+        try await cluster.kill9(leader)
         // The same connection still works, because its controller finds the new leader.
         let refused = try await eventually("the new leader answers a claim") {
             let reply = try await before.claim("db", holder: "b")
@@ -62,7 +62,7 @@ import Testing
         let before = try await cluster.connectToAny()
         let granted = try await before.claim("db", holder: "a")
         #expect(granted.outcome == "applied")
-        for controller in cluster.controllers { cluster.kill9(controller.id) }
+        for controller in cluster.controllers { try await cluster.kill9(controller.id) }
         for controller in cluster.controllers { try cluster.start(controller.id) }
         try await cluster.leader()
         let after = try await cluster.connectToAny()
@@ -80,7 +80,7 @@ import Testing
         let cluster = try TestCluster()
         let leader = try await cluster.leader()
         let client = try await cluster.connectToAny(except: [leader])
-        #expect(cluster.terminate(leader) == 0)
+        #expect(try await cluster.terminate(leader) == 0)
         let granted = try await eventually("the new leader answers a claim") {
             let reply = try await client.claim("db", holder: "a")
             return reply.outcome == "applied" ? reply : nil
@@ -99,7 +99,7 @@ import Testing
                 \(check) --data 2>&1 | grep 'stop its controller'
                 """
             )
-            shell.cluster.kill9(1)
+            try await shell.cluster.kill9(1)
             try await shell.expect(
                 """
                 \(check) --data | grep 'leases: 2'
@@ -119,7 +119,7 @@ import Testing
                 """
             )
             try shell.cluster.start(1)
-            #expect(shell.cluster.waitForEnd(1) == 78 && shell.cluster.log(1).contains("holdfastd salvage"))
+            #expect(try await shell.cluster.waitForEnd(1) == 78 && shell.cluster.log(1).contains("holdfastd salvage"))
         }
     }
 }

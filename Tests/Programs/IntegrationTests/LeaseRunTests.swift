@@ -73,7 +73,7 @@ import Testing
             let run = try shell.start("exec \(self.run) \(fault == "revoke" ? "" : "--for 6s") -- \(self.daemon)")
             let processes = [try await shell.process("daemon"), try await shell.process("main")]
             switch fault {
-            case "outage": shell.cluster.kill9(1)
+            case "outage": try await shell.cluster.kill9(1)
             case "revoke": _ = try await shell.client.revoke("db", force: true)
             default:
                 kill(run.processIdentifier, SIGSTOP)
@@ -81,8 +81,27 @@ import Testing
                 #expect(!processes.contains(where: self.exists))
                 kill(run.processIdentifier, SIGCONT)
             }
-            #expect(try await run.status() == 75)
+            try await eventually { try self.status(shell)["state"] == "lost" }
             #expect(!processes.contains(where: self.exists))
+            if fault == "outage" {
+                // The lease cannot expire during the outage, so the run waits until it can release the lease.
+                try await shell.waitForOutput("to release the lease db")
+                try shell.cluster.start(1)
+            }
+            #expect(try await run.status() == 75)
+            if fault == "outage" { #expect(try await shell.holder() == nil) }
+        }
+    }
+
+    @Test("a signal ends a run that tries to release a lost lease")
+    func signalAfterLoss() async throws {
+        try await Shell.with { shell throws in
+            let run = try shell.start("exec \(self.run) --for 6s -- work main")
+            try await shell.process("main")
+            try await shell.cluster.kill9(1)
+            try await shell.waitForOutput("to release the lease db")
+            kill(run.processIdentifier, SIGTERM)
+            #expect(try await run.status() == -SIGTERM)
             #expect(try self.status(shell)["state"] == "lost")
         }
     }
@@ -111,7 +130,7 @@ import Testing
 
     @Test(
         "as process 1, lease run passes SIGTERM to all processes",
-        .enabled(if: canCreateNamespaces),
+        .enabled { await canCreateNamespaces() },
         arguments: ["--mount-proc", ""]
     )
     func container(option: String) async throws {
@@ -285,13 +304,32 @@ import Testing
         }
     }
 
+    @Test("a waiting run and a watch continue while their token is replaced")
+    func newToken() async throws {
+        try await Shell.with { shell throws in
+            let held = try await shell.client.hold("db")
+            try await shell.expect("holdfast account add app --role user --save app.json")
+            try shell.start("HOLDFAST_CONFIG=app.json exec holdfast lease run db -- work main")
+            try shell.start("HOLDFAST_CONFIG=app.json exec holdfast lease watch db")
+            try await shell.waitForOutput("waiting for the lease db: held by")
+            try await shell.waitForOutput("lease/db: held by")
+            try await shell.expect("holdfast account rotate app --save new.json")
+            try await shell.waitForOutput("waiting for the lease db: the login as user-app failed")
+            try await shell.waitForOutput("disconnected")
+            try await shell.expect("mv new.json app.json")
+            await held.release()
+            try await shell.process("main")
+            try await shell.waitForOutput("claimed by app/")
+        }
+    }
+
     @Test("a run that cannot withdraw its claim says so")
     func failedWithdrawal() async throws {
         try await Shell.with { shell throws in
             _ = try await shell.client.claim("db", holder: "b", for: .seconds(600))
             let run = try shell.start("exec \(self.run) -- true")
             try await eventually { try await shell.client.check("db", timeout: .seconds(60)).candidates == 1 }
-            shell.cluster.kill9(1)
+            try await shell.cluster.kill9(1)
             kill(run.processIdentifier, SIGTERM)
             try await shell.waitForOutput("could not withdraw the claim of the lease db")
         }
@@ -306,7 +344,7 @@ import Testing
             #expect(try self.status(shell)["state"] == "busy")
             try shell.start("exec \(self.run) -- true")
             try await shell.waitForOutput("waiting for the lease db: held by other since 2")
-            shell.cluster.kill9(1)
+            try await shell.cluster.kill9(1)
             #expect(try await shell.run("\(self.run) --timeout 1s -- true") == 1)
         }
     }
@@ -376,11 +414,6 @@ import Testing
 }
 
 /// Whether this process may create PID and mount namespaces. This is usually false in a container, even for root.
-let canCreateNamespaces: Bool = {
-    let process = try? Process.run(
-        URL(filePath: "/bin/sh"),
-        arguments: ["-c", "unshare -pf --mount-proc true 2>/dev/null"]
-    )
-    process?.waitUntilExit()
-    return process?.terminationStatus == 0
-}()
+func canCreateNamespaces() async -> Bool {
+    (try? await runSuccessfully(["unshare", "--pid", "--fork", "--mount-proc", "true"])) != nil
+}

@@ -12,24 +12,22 @@ import Utilities
 extension TestCluster {
     /// Runs `holdfast`, which must succeed, and returns its output.
     @discardableResult
-    fileprivate func succeed(_ arguments: String...) throws -> String {
-        let result = try self.holdfast(arguments)
+    fileprivate func succeed(_ arguments: String...) async throws -> String {
+        let result = try await self.holdfast(arguments)
         try #require(result.status == 0, "\(arguments): \(result.errors)")
         return result.output.trimmingCharacters(in: .newlines)
     }
 
-    fileprivate func holdfastd(_ arguments: String...) throws -> Int32 {
-        let process = try Process.run(program("holdfastd"), arguments: arguments)
-        process.waitUntilExit()
-        return process.terminationStatus
+    fileprivate func holdfastd(_ arguments: String...) async throws -> Int32 {
+        try await run(program("holdfastd"), arguments).status
     }
 
     /// Adds a controller with a join token and starts it. Returns the token.
     @discardableResult
-    fileprivate func add(_ id: UInt64) throws -> String {
+    fileprivate func add(_ id: UInt64) async throws -> String {
         let addresses = try freePorts(2).map { "127.0.0.1:\($0)" }.joined(separator: ",")
-        let token = try self.succeed("cluster", "add", addresses)
-        try self.succeed("cluster", "join", token, "--directory", "\(self.directory)/\(id)")
+        let token = try await self.succeed("cluster", "add", addresses)
+        try await self.succeed("cluster", "join", token, "--directory", "\(self.directory)/\(id)")
         self.controllers.append(ClusterController(id: id, addresses: addresses[...]))
         try self.useLongTimeouts(id)
         try self.start(id)
@@ -37,15 +35,15 @@ extension TestCluster {
     }
 
     /// Removes a running controller, which must then stop by itself.
-    fileprivate func remove(_ id: UInt64) throws {
-        try self.succeed("cluster", "remove", "\(id)")
-        #expect(self.waitForEnd(id) == EX_CONFIG && self.log(id).contains("not a member"))
+    fileprivate func remove(_ id: UInt64) async throws {
+        try await self.succeed("cluster", "remove", "\(id)")
+        #expect(try await self.waitForEnd(id) == EX_CONFIG && self.log(id).contains("not a member"))
     }
 
     fileprivate func waitForVoters(_ ids: [Int64]) async throws {
         do {
             try await eventually("the voters are \(ids)") {
-                let status = try JSONValue.parse(Array(self.holdfast("status", "--format", "json").output.utf8))
+                let status = try JSONValue.parse(Array(await self.holdfast("status", "--format", "json").output.utf8))
                 let members = status["controllers"]?.array ?? []
                 return members.map { $0["id"]?.int } == ids
                     && members.allSatisfy { $0["role"] == "leader" || $0["role"] == "follower" }
@@ -114,9 +112,11 @@ extension TestCluster {
     fileprivate func restore(_ backup: String) async throws {
         for name in ["1", "client.json"] { try FileManager.default.removeItem(atPath: "\(self.directory)/\(name)") }
         let controller = "1=\(self.controllers[0].address),\(self.controllers[0].peerAddress ?? "")"
-        #expect(try self.holdfastd("restore", backup, "--directory", self.directory, "--controller", controller) == 1)
         #expect(
-            try self.holdfastd(
+            try await self.holdfastd("restore", backup, "--directory", self.directory, "--controller", controller) == 1
+        )
+        #expect(
+            try await self.holdfastd(
                 "restore",
                 self.clientFile,
                 "--yes",
@@ -127,15 +127,33 @@ extension TestCluster {
             ) == 1
         )
         #expect(
-            try self.holdfastd("restore", backup, "--yes", "--directory", self.directory, "--controller", controller)
+            try await self.holdfastd(
+                "restore",
+                backup,
+                "--yes",
+                "--directory",
+                self.directory,
+                "--controller",
+                controller
+            )
                 == 0
         )
         try self.start(1)
         try await self.waitForVoters([1])
     }
 
-    fileprivate func claim(_ lease: String, holder: String) throws -> Int64 {
-        let output = try self.succeed("lease", "claim", lease, "--holder", holder, "--for", "10m", "--format", "json")
+    fileprivate func claim(_ lease: String, holder: String) async throws -> Int64 {
+        let output = try await self.succeed(
+            "lease",
+            "claim",
+            lease,
+            "--holder",
+            holder,
+            "--for",
+            "10m",
+            "--format",
+            "json"
+        )
         return try #require(JSONValue.parse(Array(output.utf8))["token"]?.int)
     }
 }
@@ -147,28 +165,29 @@ extension TestCluster {
     func replaceAndMove() async throws {
         let cluster = try TestCluster()
         try await cluster.whileHolding {
-            #expect(try cluster.holdfast("cluster", "replace", "2").errors.contains("is running"))
-            cluster.kill9(2)
+            #expect(try await cluster.holdfast("cluster", "replace", "2").errors.contains("is running"))
+            try await cluster.kill9(2)
             try FileManager.default.removeItem(atPath: cluster.dataDirectory(2))
             try cluster.start(2)
             try await eventually("the controller names the command") {
                 cluster.log(2).contains("holdfast cluster replace")
             }
-            cluster.kill9(2)
+            try await cluster.kill9(2)
             #expect(
-                try cluster.holdfast("cluster", "replace", "2", "--address", cluster.controllers[0].address).errors
+                try await cluster.holdfast("cluster", "replace", "2", "--address", cluster.controllers[0].address)
+                    .errors
                     .contains("already has")
             )
-            try cluster.succeed("cluster", "replace", "2", "--directory", "\(cluster.directory)/4")
+            try await cluster.succeed("cluster", "replace", "2", "--directory", "\(cluster.directory)/4")
             try cluster.useLongTimeouts(4)
             try cluster.start(4)
             var ids: [Int64] = [1, 3, 4]
             for new in 5...7 as ClosedRange<Int64> {
                 try await cluster.waitForVoters(ids)
-                try cluster.add(UInt64(new))
+                try await cluster.add(UInt64(new))
                 ids.append(new)
                 try await cluster.waitForVoters(ids)
-                try cluster.remove(UInt64(ids.removeFirst()))
+                try await cluster.remove(UInt64(ids.removeFirst()))
             }
         }
     }
@@ -179,30 +198,30 @@ extension TestCluster {
     func growAndShrink() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.whileHolding {
-            let token = try cluster.add(2)
+            let token = try await cluster.add(2)
             #expect(
-                try cluster.holdfast("cluster", "join", token, "--directory", "\(cluster.directory)/again").errors
+                try await cluster.holdfast("cluster", "join", token, "--directory", "\(cluster.directory)/again").errors
                     .contains("already used")
             )
-            try cluster.add(3)
+            try await cluster.add(3)
             try await cluster.waitForVoters([1, 2, 3])
-            for id in [4, 5] as [UInt64] { try cluster.add(id) }
+            for id in [4, 5] as [UInt64] { try await cluster.add(id) }
             try await cluster.waitForVoters([1, 2, 3, 4, 5])
-            #expect(try cluster.succeed("cluster", "transfer", "5") == "controller 5 is the leader")
+            #expect(try await cluster.succeed("cluster", "transfer", "5") == "controller 5 is the leader")
             try await eventually("the leader has metrics for its followers") {
                 String(buffer: try await cluster.get("/metrics", of: 5).body).contains(
                     #"holdfast_raft_peer_lag_entries{peer="4"}"#
                 )
             }
-            try cluster.remove(5)
+            try await cluster.remove(5)
             #expect((1...5).contains { cluster.log($0).contains("user-admin from 127.0.0.1 requested to remove") })
             // This controller learns of its removal only when it tries to connect.
-            _ = cluster.terminate(1)
-            try cluster.succeed("cluster", "remove", "1")
+            _ = try await cluster.terminate(1)
+            try await cluster.succeed("cluster", "remove", "1")
             try cluster.start(1)
-            #expect(cluster.waitForEnd(1) == EX_CONFIG)
-            #expect(try cluster.holdfast("cluster", "remove", "2").errors.contains("--force"))
-            _ = cluster.terminate(2)
+            #expect(try await cluster.waitForEnd(1) == EX_CONFIG)
+            #expect(try await cluster.holdfast("cluster", "remove", "2").errors.contains("--force"))
+            _ = try await cluster.terminate(2)
             try cluster.start(2)
             try await cluster.waitForVoters([2, 3, 4])
         }
@@ -214,16 +233,16 @@ extension TestCluster {
     func copies() async throws {
         let cluster = try TestCluster()
         try await cluster.leader()
-        _ = cluster.terminate(2)
+        _ = try await cluster.terminate(2)
         try cluster.saveDisk(of: 2)
         for isOutdated in [false, true] {
             try cluster.restoreDisk(of: 2)
             try cluster.start(2)
-            #expect(cluster.waitForEnd(2) == EX_CONFIG && cluster.log(2).contains("holdfastd adopt"))
-            #expect(try cluster.holdfastd("adopt", "--config", "\(cluster.directory)/2/holdfastd.json") == 0)
+            #expect(try await cluster.waitForEnd(2) == EX_CONFIG && cluster.log(2).contains("holdfastd adopt"))
+            #expect(try await cluster.holdfastd("adopt", "--config", "\(cluster.directory)/2/holdfastd.json") == 0)
             try cluster.start(2)
             if !isOutdated { try await cluster.leader() }
-            #expect(isOutdated ? cluster.waitForEnd(2) == EX_CONFIG : cluster.terminate(2) == 0)
+            #expect(try await isOutdated ? cluster.waitForEnd(2) == EX_CONFIG : cluster.terminate(2) == 0)
         }
         #expect(cluster.log(2).contains("its disk is an old copy"))
     }
@@ -237,37 +256,37 @@ extension TestCluster {
         try await cluster.leader()
         let files = names.map { URL(filePath: "\(cluster.dataDirectory(1))/\($0)") }
         let copies = try files.map { try Data(contentsOf: $0) }
-        _ = cluster.terminate(1)
+        _ = try await cluster.terminate(1)
         for (file, copy) in zip(files, copies) { try copy.write(to: file) }
         try cluster.start(1)
-        #expect(cluster.waitForEnd(1) == EX_CONFIG && cluster.log(1).contains("copy"))
+        #expect(try await cluster.waitForEnd(1) == EX_CONFIG && cluster.log(1).contains("copy"))
     }
 
     @Test("the leader rejects a controller whose disk was set back to an earlier time of the same run")
     func setBack() async throws {
         let cluster = try TestCluster()
         try await cluster.leader()
-        try cluster.succeed("cluster", "transfer", "1")
-        _ = cluster.terminate(3)
-        _ = try cluster.claim("before", holder: "a")
+        try await cluster.succeed("cluster", "transfer", "1")
+        _ = try await cluster.terminate(3)
+        _ = try await cluster.claim("before", holder: "a")
         let files = ["raft.db.count", "raft.db", "raft.db-wal"].map {
             URL(filePath: "\(cluster.dataDirectory(2))/\($0)")
         }
         let copies = try files.map { try Data(contentsOf: $0) }
-        _ = try cluster.claim("after", holder: "a")
-        cluster.kill9(2)
+        _ = try await cluster.claim("after", holder: "a")
+        try await cluster.kill9(2)
         for (file, copy) in zip(files, copies) { try copy.write(to: file) }
         try cluster.start(2)
-        #expect(cluster.waitForEnd(2) == EX_CONFIG && cluster.log(2).contains("its disk is an old copy"))
+        #expect(try await cluster.waitForEnd(2) == EX_CONFIG && cluster.log(2).contains("its disk is an old copy"))
     }
 
     @Test("a restored cluster has the holders and accounts of the backup, and larger tokens than the old cluster")
     func backup() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.leader()
-        _ = try cluster.claim("db", holder: "a")
-        try cluster.succeed("account", "add", "alice", "--role", "user")
-        #expect(try cluster.holdfast("account", "add", "join-1", "--role", "user").errors.contains("reserved"))
+        _ = try await cluster.claim("db", holder: "a")
+        try await cluster.succeed("account", "add", "alice", "--role", "user")
+        #expect(try await cluster.holdfast("account", "add", "join-1", "--role", "user").errors.contains("reserved"))
         // These leases make the backup larger than one part.
         let client = try LeaseClient(.load(path: cluster.clientFile))
         for call in 1...3 {
@@ -279,34 +298,35 @@ extension TestCluster {
         }
         await client.close()
         let file = "\(cluster.directory)/backup"
-        for _ in 1...2 { try cluster.succeed("backup", file) }
-        #expect(try cluster.holdfast("backup", cluster.clientFile).errors.contains("is not a backup"))
+        for _ in 1...2 { try await cluster.succeed("backup", file) }
+        #expect(try await cluster.holdfast("backup", cluster.clientFile).errors.contains("is not a backup"))
         #expect(try Data(contentsOf: URL(filePath: file)).count > 512 << 10)
-        let later = try cluster.claim("later", holder: "b")
-        _ = cluster.terminate(1)
+        let later = try await cluster.claim("later", holder: "b")
+        _ = try await cluster.terminate(1)
         try await cluster.restore(file)
-        #expect(try cluster.holdfast("lease", "claim", "db", "--holder", "b").status == 3)
-        #expect(try cluster.claim("db", holder: "a") > later && cluster.claim("later", holder: "c") > later)
-        #expect(try cluster.succeed("account", "list").contains("user-alice"))
+        #expect(try await cluster.holdfast("lease", "claim", "db", "--holder", "b").status == 3)
+        #expect(try await cluster.claim("db", holder: "a") > later)
+        #expect(try await cluster.claim("later", holder: "c") > later)
+        #expect(try await cluster.succeed("account", "list").contains("user-alice"))
     }
 
     @Test("the last controller of three provides its whole log for a new cluster, even after a restart")
     func recover() async throws {
         let cluster = try TestCluster()
         try await cluster.leader()
-        try cluster.succeed("cluster", "transfer", "1")
-        _ = try cluster.claim("db", holder: "a")
+        try await cluster.succeed("cluster", "transfer", "1")
+        _ = try await cluster.claim("db", holder: "a")
         let file = "\(cluster.directory)/recovered"
-        #expect(try cluster.holdfast("cluster", "recover", file).errors.contains("nothing is lost"))
-        for id in [2, 3] as [UInt64] { cluster.kill9(id) }
-        _ = cluster.terminate(1)
+        #expect(try await cluster.holdfast("cluster", "recover", file).errors.contains("nothing is lost"))
+        for id in [2, 3] as [UInt64] { try await cluster.kill9(id) }
+        _ = try await cluster.terminate(1)
         try cluster.start(1)
         try await eventually("the state is saved") {
-            try cluster.holdfast("cluster", "recover", file).errors.contains("may be lost")
+            try await cluster.holdfast("cluster", "recover", file).errors.contains("may be lost")
         }
-        _ = cluster.terminate(1)
+        _ = try await cluster.terminate(1)
         try await cluster.restore(file)
-        #expect(try cluster.holdfast("lease", "claim", "db", "--holder", "b").status == 3)
+        #expect(try await cluster.holdfast("lease", "claim", "db", "--holder", "b").status == 3)
     }
 
     @Test("a backup from a later time than the clock shows is restored only with --tokens-above")
@@ -314,13 +334,13 @@ extension TestCluster {
         let cluster = try TestCluster(size: 1)
         try await cluster.leader()
         let file = URL(filePath: "\(cluster.directory)/backup")
-        try cluster.succeed("backup", file.path)
+        try await cluster.succeed("backup", file.path)
         let data = try Data(contentsOf: file)
         let header = try #require(BackupHeader(data))
         let later = BackupHeader(model: header.model, seconds: header.seconds + 86_400)
         try (Data(later.line.utf8) + data.dropFirst(header.line.utf8.count)).write(to: file)
         for (above, status) in [(0, 1), (1 << 51, 0)] as [(Int, Int32)] {
-            let result = try cluster.holdfastd(
+            let result = try await cluster.holdfastd(
                 "restore",
                 file.path,
                 "--yes",
@@ -340,15 +360,17 @@ extension TestCluster {
         let cluster = try TestCluster(start: false)
         for id in [1, 2] as [UInt64] { try cluster.start(id) }
         try await cluster.leader()
-        #expect(try cluster.holdfast("cluster", "add", "new:1").errors.contains("controller 3 may have a version"))
-        try cluster.succeed("cluster", "remove", "3")
+        #expect(
+            try await cluster.holdfast("cluster", "add", "new:1").errors.contains("controller 3 may have a version")
+        )
+        try await cluster.succeed("cluster", "remove", "3")
     }
 
     @Test(
         "on a full disk, Raft continues without a restart while the log needs no new space",
-        .enabled(if: Self.canMount, "needs permission to mount a file system")
+        .enabled("needs permission to mount a file system") { await canCreateNamespaces() }
     )
-    func fullDisk() throws {
+    func fullDisk() async throws {
         let ports = try freePorts(2)
         let script = """
             set -e
@@ -365,19 +387,10 @@ extension TestCluster {
             """
         let path = program("holdfast").deletingLastPathComponent().path
         let variables = ["PATH=\(path):/usr/bin:/bin", "HOLDFAST_CONFIG=/mnt/client.json"]
-        #expect(try Self.runWithOwnMounts(["timeout", "120", "env"] + variables + ["sh", "-c", script]) == 0)
-    }
-
-    private static let canMount = (try? Self.runWithOwnMounts(["mount", "-t", "tmpfs", "disk", "/mnt"])) == 0
-
-    /// Runs a command whose mounts and child processes end with it, and returns its exit status.
-    private static func runWithOwnMounts(_ command: [String]) throws -> Int32 {
-        let process = try Process.run(
-            URL(filePath: "/usr/bin/unshare"),
-            arguments: ["--mount-proc", "--pid", "--fork"] + command
+        // The mounts and the child processes end with this command.
+        try await runSuccessfully(
+            ["unshare", "--mount-proc", "--pid", "--fork", "timeout", "120", "env"] + variables + ["sh", "-c", script]
         )
-        process.waitUntilExit()
-        return process.terminationStatus
     }
 
     private static let previous = ProcessInfo.processInfo.environment["HOLDFAST_PREVIOUS"].map { URL(filePath: $0) }
@@ -388,30 +401,31 @@ extension TestCluster {
     )
     func upgrade() async throws {
         let previous = try #require(Self.previous)
-        let cluster = try TestCluster(start: false, bootstrappedBy: previous)
+        let cluster = try TestCluster(start: false)
+        try await cluster.bootstrapAgain(with: previous)
         for id in 1...3 as ClosedRange<UInt64> { try cluster.start(id, executable: previous) }
         try await cluster.whileHolding {
             for executable in [program("holdfastd"), previous, program("holdfastd")] {
                 for id in 1...3 as ClosedRange<UInt64> {
                     // Unlike a stop, a crash leaves the log's WAL for the other release to read.
-                    if id == 2 { cluster.kill9(id) } else { #expect(cluster.terminate(id) == 0) }
+                    if id == 2 { try await cluster.kill9(id) } else { #expect(try await cluster.terminate(id) == 0) }
                     try cluster.start(id, executable: executable)
                     try await cluster.waitForVoters([1, 2, 3])
                     if id == 2, executable != previous {
-                        #expect(try cluster.holdfast("cluster", "finish-upgrade").status != 0)
+                        #expect(try await cluster.holdfast("cluster", "finish-upgrade").status != 0)
                     }
                 }
             }
             try await eventually("status suggests the switch") {
-                try cluster.holdfast("status").errors.contains("finish-upgrade")
+                try await cluster.holdfast("status").errors.contains("finish-upgrade")
             }
             try await eventually("the switch succeeds") {
-                try cluster.holdfast("cluster", "finish-upgrade").status == 0
+                try await cluster.holdfast("cluster", "finish-upgrade").status == 0
             }
         }
-        _ = cluster.terminate(1)
+        _ = try await cluster.terminate(1)
         try cluster.start(1, executable: previous)
-        #expect(cluster.waitForEnd(1) != 0 && cluster.log(1).contains("cannot be read"))
+        #expect(try await cluster.waitForEnd(1) != 0 && cluster.log(1).contains("cannot be read"))
     }
 
     @Test(
@@ -433,30 +447,30 @@ extension TestCluster {
             _ = try await client.claim(Array(claims[start..<start + 128]), timeout: .seconds(60))
         }
         for id in 1...3 as ClosedRange<UInt64> {
-            #expect(cluster.terminate(id) == 0)
+            #expect(try await cluster.terminate(id) == 0)
             try cluster.start(id)
             try await cluster.waitForVoters([1, 2, 3])
         }
         // Until a restarted controller has applied its log, it forwards the claim, and the leader refuses it as an overload.
         try await eventually("the refusal names the limit") {
-            let result = try cluster.holdfast("lease", "claim", "more")
+            let result = try await cluster.holdfast("lease", "claim", "more")
             #expect(result.status == 4, "\(result.output)\(result.errors)")
             return result.errors.contains("limits.state-bytes")
         }
-        try cluster.succeed("lease", "extend", claims[0].lease.name, "--holder", "a")
-        try cluster.add(4)
+        try await cluster.succeed("lease", "extend", claims[0].lease.name, "--holder", "a")
+        try await cluster.add(4)
         try await cluster.waitForVoters([1, 2, 3, 4])
         let cursor = try await client.check("any", timeout: .seconds(60)).cursor
-        try cluster.succeed("backup", "\(cluster.directory)/backup")
+        try await cluster.succeed("backup", "\(cluster.directory)/backup")
         await client.close()
-        for id in 1...4 as ClosedRange<UInt64> { cluster.kill9(id) }
+        for id in 1...4 as ClosedRange<UInt64> { try await cluster.kill9(id) }
         try await cluster.restore("\(cluster.directory)/backup")
         client = try LeaseClient(.load(path: cluster.clientFile))
         for (prefix, count) in [("1", 1_000), ("2", 1_000), ("3", 48)] {
             #expect(try await client.list(ListQuery(prefix: prefix), timeout: .seconds(60)).leases.count == count)
         }
         for after in [cursor, "\(UInt64.max).0"] { #expect(try await client.changes(WatchQuery(after: after)).hasGap) }
-        #expect(try cluster.succeed("cluster", "finish-upgrade").contains("unchanged"))
+        #expect(try await cluster.succeed("cluster", "finish-upgrade").contains("unchanged"))
         await client.close()
     }
 }

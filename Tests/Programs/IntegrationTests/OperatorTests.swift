@@ -18,7 +18,7 @@ import Testing
             try await shell.expect(
                 "\(self.functions(shell))\nholdfast cluster can-stop 1; for id in 1 2 3; do await get $id /ready -f; done"
             )
-            shell.cluster.kill9(3)
+            try await shell.cluster.kill9(3)
             try await shell.expect(
                 """
                 \(self.functions(shell))
@@ -80,7 +80,7 @@ import Testing
         try await Shell.with { shell in
             try shell.start("exec holdfast lease watch db")
             try await shell.waitForOutput("free")
-            shell.cluster.kill9(1)
+            try await shell.cluster.kill9(1)
             try await shell.waitForOutput("disconnected")
             try shell.cluster.start(1)
             try await shell.waitForOutput("reconnected")

@@ -1,7 +1,7 @@
 import Testing
 
 /// Tests the installed package and the commands in `docs/cluster/operations.md`.
-@Suite(.serialized, .enabled(if: canCreateNamespaces)) struct PackageTests {
+@Suite(.serialized, .enabled { await canCreateNamespaces() }) struct PackageTests {
     private func documented(_ heading: String) throws -> String {
         try Project.codeBlock(heading, in: "cluster/operations")
     }

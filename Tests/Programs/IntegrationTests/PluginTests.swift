@@ -11,8 +11,8 @@ import Testing
     func template() async throws {
         let cluster = try TestCluster(size: 1, start: false)
         let plugins = try PluginWorkshop(cluster)
-        try plugins.makeSDK()
-        try plugins.buildTemplate()
+        try await plugins.makeSDK()
+        try await plugins.buildTemplate()
         try cluster.start(1)
         try await cluster.leader()
         let client = try await cluster.connect(1)
@@ -44,15 +44,15 @@ import Testing
         let graph = try await client.call(facade: "Engine", version: 1, method: "Graph", params: ["format": "dot"])
         #expect(graph["text"]?.string?.contains("LeaseCount.so") == true)
         await client.close()
-        #expect(cluster.terminate(1) == 0)
+        #expect(try await cluster.terminate(1) == 0)
     }
 
     @Test("the job of the template runs only on the leader, and uses changed settings")
     func leaderOnly() async throws {
         let cluster = try TestCluster(start: false)
         let plugins = try PluginWorkshop(cluster)
-        try plugins.makeSDK()
-        try plugins.buildTemplate()
+        try await plugins.makeSDK()
+        try await plugins.buildTemplate()
         func configure(_ settings: [String: Any]) throws {
             for controller in cluster.controllers {
                 try cluster.configure(controller.id, ["plugins": ["LeaseCount": settings]])
@@ -85,7 +85,7 @@ import Testing
         #expect(try await client.startCount(of: "lease-count") == starts)
         await client.close()
 
-        cluster.kill9(leader)
+        try await cluster.kill9(leader)
         try await eventually("the new leader counts") {
             for follower in followers where try await count(follower) == 1 { return true }
             return false
@@ -96,17 +96,17 @@ import Testing
     func refused() async throws {
         let cluster = try TestCluster(size: 1, start: false)
         let plugins = try PluginWorkshop(cluster)
-        try plugins.makeSDK()
-        try plugins.buildTemplate()
-        try plugins.buildTemplate(named: "Again")
-        try plugins.buildWithOwnEngine(named: "Carrier")
-        try plugins.buildThrowing(named: "Thrower", "settings.json is missing")
+        try await plugins.makeSDK()
+        try await plugins.buildTemplate()
+        try await plugins.buildTemplate(named: "Again")
+        try await plugins.buildWithOwnEngine(named: "Carrier")
+        try await plugins.buildThrowing(named: "Thrower", "settings.json is missing")
         try plugins.replaceStamp(from: "build=", with: "build=00")
-        try plugins.buildTemplate(named: "Old")
+        try await plugins.buildTemplate(named: "Old")
         try cluster.configure(1, ["plugins": ["Misspelt": [:], "Again": [:]]])
         try cluster.start(1)
         try await cluster.leader()
-        let listed = try cluster.holdfast("engine", "plugins")
+        let listed = try await cluster.holdfast("engine", "plugins")
         #expect(listed.status == 0)
         let lines = listed.output.split(separator: "\n").map(String.init)
         func line(_ plugin: String) -> String { lines.first { $0.hasPrefix("\(plugin).so") } ?? "" }
@@ -120,12 +120,12 @@ import Testing
         #expect(cluster.log(1).contains("Carrier.so contains its own copy of the engine"))
         #expect(cluster.log(1).contains("settings for a plugin that does not exist: Misspelt"))
         #expect(!cluster.log(1).contains("does not exist: Again"))
-        #expect(try cluster.holdfast("engine", "report").output.contains("lease-count [Again.so]"))
-        #expect(cluster.terminate(1) == 0)
+        #expect(try await cluster.holdfast("engine", "report").output.contains("lease-count [Again.so]"))
+        #expect(try await cluster.terminate(1) == 0)
 
         try cluster.configure(1, ["require-plugins": true])
         try cluster.start(1)
-        #expect(cluster.waitForEnd(1) == 78)
+        #expect(try await cluster.waitForEnd(1) == 78)
     }
 
     @Test("the agent does not start if the plugin directory is missing or writable for other users")
@@ -134,11 +134,11 @@ import Testing
         let plugins = try PluginWorkshop(cluster)
         try FileManager.default.setAttributes([.posixPermissions: 0o777], ofItemAtPath: plugins.directory)
         try cluster.start(1)
-        #expect(cluster.waitForEnd(1) == 78)
+        #expect(try await cluster.waitForEnd(1) == 78)
         #expect(cluster.log(1).contains("chmod go-w \(plugins.directory)"))
         try FileManager.default.removeItem(atPath: plugins.directory)
         try cluster.start(1)
-        #expect(cluster.waitForEnd(1) == 78)
+        #expect(try await cluster.waitForEnd(1) == 78)
         #expect(cluster.log(1).contains("\(plugins.directory) does not exist"))
     }
 
@@ -166,12 +166,12 @@ struct PluginWorkshop {
         }
     }
 
-    func makeSDK() throws {
-        try self.run(["\(self.root)/Scripts/plugin-sdk", "--build", Self.build, "--output", self.sdk])
+    func makeSDK() async throws {
+        try await runSuccessfully(["\(self.root)/Scripts/plugin-sdk", "--build", Self.build, "--output", self.sdk])
     }
 
-    func buildTemplate(named name: String = "LeaseCount", linking objects: [String] = []) throws {
-        try self.run(
+    func buildTemplate(named name: String = "LeaseCount", linking objects: [String] = []) async throws {
+        try await runSuccessfully(
             [
                 "\(self.root)/Examples/PluginTemplate/build", "--sdk", self.sdk, "--name", name,
                 "--sources", "LeaseCount", "--output", self.directory, "--debug", "--",
@@ -180,7 +180,7 @@ struct PluginWorkshop {
     }
 
     /// Builds a plugin whose `graph` function throws an error with this text.
-    func buildThrowing(named name: String, _ text: String) throws {
+    func buildThrowing(named name: String, _ text: String) async throws {
         let template = URL(fileURLWithPath: self.sdk).deletingLastPathComponent().appendingPathComponent("thrower").path
         try FileManager.default.copyItem(atPath: "\(self.root)/Examples/PluginTemplate", toPath: template)
         let source = """
@@ -194,7 +194,7 @@ struct PluginWorkshop {
             }
             """
         try source.write(toFile: "\(template)/Sources/Plugin.swift", atomically: true, encoding: .utf8)
-        try self.run([
+        try await runSuccessfully([
             "\(template)/build", "--sdk", self.sdk, "--name", name, "--output", self.directory, "--debug",
         ])
     }
@@ -207,25 +207,12 @@ struct PluginWorkshop {
     }
 
     /// Builds a plugin that contains its own copy of the engine. The agent must reject such a plugin.
-    func buildWithOwnEngine(named name: String) throws {
+    func buildWithOwnEngine(named name: String) async throws {
         let objects = "\(Self.build)/DependencyEngine.build"
         let names = try FileManager.default.contentsOfDirectory(atPath: objects).filter { $0.hasSuffix(".o") }
         try #require(!names.isEmpty)
-        try self.buildTemplate(named: name, linking: names.map { "\(objects)/\($0)" })
+        try await self.buildTemplate(named: name, linking: names.map { "\(objects)/\($0)" })
     }
 
     private static var build: String { program("holdfastd").deletingLastPathComponent().path }
-
-    private func run(_ arguments: [String]) throws {
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: arguments[0])
-        process.arguments = Array(arguments.dropFirst())
-        let output = Pipe()
-        process.standardOutput = output
-        process.standardError = output
-        try process.run()
-        let text = output.fileHandleForReading.readDataToEndOfFile()
-        process.waitUntilExit()
-        try #require(process.terminationStatus == 0, "\(arguments): \(String(decoding: text, as: UTF8.self))")
-    }
 }

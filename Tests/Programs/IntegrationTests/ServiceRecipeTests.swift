@@ -1,7 +1,7 @@
 import Testing
 
 /// Runs services under `lease run` on the hosts `a` and `b`, which are network namespaces on one bridge.
-@Suite(.serialized, .enabled(if: canCreateNamespaces)) struct ServiceRecipeTests {
+@Suite(.serialized, .enabled { await canCreateNamespaces() }) struct ServiceRecipeTests {
     /// Installs `unit` for both hosts, and runs the script.
     private func run(unit: String, _ script: String) async throws {
         try await Container.run(

@@ -31,7 +31,7 @@ import Testing
     @Test("the limit of open files is raised, and clients that only connect can use up neither the files nor the port")
     func openFiles() async throws {
         try await Shell.with { shell in
-            shell.cluster.kill9(1)
+            try await shell.cluster.kill9(1)
             let agent = try shell.start("exec prlimit --nofile=299:300 \(self.agent)")
             _ = try await shell.holder()
             #expect(try await shell.run("grep 'open files *300 ' /proc/\(agent.processIdentifier)/limits") == 0)
@@ -50,7 +50,7 @@ import Testing
     @Test("the port for controllers has its own limit of connections")
     func peerConnections() async throws {
         try await Shell.with { shell in
-            shell.cluster.kill9(1)
+            try await shell.cluster.kill9(1)
             try shell.cluster.configure(1, ["limits": ["peer-connections": 8]])
             let agent = try shell.start("exec \(self.agent)")
             _ = try await shell.holder()
@@ -68,10 +68,10 @@ import Testing
         }
     }
 
-    @Test("the log goes to standard error if the journal's socket is missing", .enabled(if: canCreateNamespaces))
+    @Test("the log goes to standard error if the journal's socket is missing", .enabled { await canCreateNamespaces() })
     func missingJournal() async throws {
         try await Shell.with { shell in
-            shell.cluster.kill9(1)
+            try await shell.cluster.kill9(1)
             try shell.start(
                 "JOURNAL_STREAM=$(stat -c %d:%i output) exec unshare -m sh -c 'mount -t tmpfs none /run; exec \(self.agent)'"
             )

@@ -185,9 +185,19 @@ import Utilities
             try cluster.configure(1, ["limits": ["account-leases": 9]])
             try cluster.start(1)
             try await cluster.leader()
-            for model in ["red", "blue"] { _ = try cluster.holdfast("model", "add", model) }
+            for model in ["red", "blue"] { _ = try await cluster.holdfast("model", "add", model) }
             let file = "\(cluster.directory)/red.json"
-            _ = try cluster.holdfast("account", "add", "app", "--role", "operator", "--model", "red", "--save", file)
+            _ = try await cluster.holdfast(
+                "account",
+                "add",
+                "app",
+                "--role",
+                "operator",
+                "--model",
+                "red",
+                "--save",
+                file
+            )
             // The neighbour is an administrator, so that it can use the same names of holders.
             var other = try ClientConfiguration.load(path: cluster.clientFile)
             other.model = "blue"

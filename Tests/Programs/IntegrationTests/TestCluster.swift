@@ -16,12 +16,22 @@ final class TestCluster {
     let directory: String
     var controllers: [ClusterController]
     private var processes: [UInt64: Process] = [:]
-    private let token: String
-    private let model: String
-    private let tls: NIOSSLContext
+    private var credentials: Credentials
+
+    private struct Credentials {
+        let token: String
+        let tls: NIOSSLContext
+
+        init(_ client: ClientConfiguration) throws {
+            var tls = TLSConfiguration.makeClientConfiguration()
+            tls.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(client.caCertificate.utf8)))
+            self.tls = try NIOSSLContext(configuration: tls)
+            self.token = client.token
+        }
+    }
 
     /// Creates the files of the cluster. Also starts all controllers, unless `start` is `false`.
-    init(size: Int = 3, start: Bool = true, bootstrappedBy executable: URL? = nil) throws {
+    init(size: Int = 3, start: Bool = true) throws {
         let directory = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString)"
         let addresses = try freePorts(2 * size).map { "127.0.0.1:\($0)" }
         self.controllers = (0..<size).map {
@@ -33,27 +43,24 @@ final class TestCluster {
         }
         self.directory = directory
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
-        let bootstrap = Bootstrap(directory: directory, controllers: self.controllers, faultInjection: true)
-        if let executable {
-            let members = (0..<size).map { "--controller=\($0 + 1)=\(addresses[$0]),\(addresses[size + $0])" }
-            try Process.run(executable, arguments: ["bootstrap", "--directory", directory] + members).waitUntilExit()
-        } else {
-            try bootstrap.write()
-        }
-        let client = try JSONValue.parse([UInt8](Data(contentsOf: URL(fileURLWithPath: bootstrap.clientFile))))
-        self.token = try #require(client["token"]?.string)
-        self.model = try #require(client["model"]?.string)
-        var configuration = TLSConfiguration.makeClientConfiguration()
-        let authority = try #require(client["ca-certificate"]?.string)
-        configuration.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(authority.utf8)))
-        self.tls = try NIOSSLContext(configuration: configuration)
+        try Bootstrap(directory: directory, controllers: self.controllers, faultInjection: true).write()
+        let client = try ClientConfiguration.load(path: "\(directory)/client.json")
+        self.credentials = try Credentials(client)
         for controller in self.controllers { try self.useLongTimeouts(controller.id) }
         if start { for controller in self.controllers { try self.start(controller.id) } }
     }
 
+    /// Replaces the files of the cluster by those that another build of `holdfastd` creates.
+    func bootstrapAgain(with executable: URL) async throws {
+        try FileManager.default.removeItem(atPath: self.directory)
+        let members = self.controllers.map { "--controller=\($0.id)=\($0.address),\($0.peerAddress ?? "")" }
+        try await runSuccessfully([executable.path, "bootstrap", "--directory", self.directory] + members)
+        self.credentials = try Credentials(.load(path: self.clientFile))
+        for controller in self.controllers { try self.useLongTimeouts(controller.id) }
+    }
+
     deinit {
         for process in self.processes.values where process.isRunning { kill(process.processIdentifier, SIGKILL) }
-        for process in self.processes.values { process.waitUntilExit() }
         try? FileManager.default.removeItem(atPath: self.directory)
     }
 
@@ -101,31 +108,23 @@ final class TestCluster {
     }
 
     /// Kills a controller with SIGKILL, to simulate a crash.
-    func kill9(_ id: UInt64) {
-        guard let process = self.processes.removeValue(forKey: id) else { return }
-        kill(process.processIdentifier, SIGKILL)
-        process.waitUntilExit()
+    func kill9(_ id: UInt64) async throws {
+        if let process = self.processes[id] { kill(process.processIdentifier, SIGKILL) }
+        _ = try await self.waitForEnd(id)
     }
 
     /// Stops a controller and returns its exit status.
-    func terminate(_ id: UInt64) -> Int32 {
-        guard let process = self.processes.removeValue(forKey: id) else { return -1 }
-        process.terminate()
-        process.waitUntilExit()
-        return process.terminationStatus
+    func terminate(_ id: UInt64) async throws -> Int32 {
+        self.processes[id]?.terminate()
+        return try await self.waitForEnd(id)
     }
 
-    /// Waits until a controller ends by itself, and returns its exit status. If it still runs after three minutes,
-    /// kills it.
-    func waitForEnd(_ id: UInt64) -> Int32 {
-        guard let process = self.processes.removeValue(forKey: id) else { return -1 }
-        let limit = DispatchSource.makeTimerSource()
-        limit.schedule(deadline: .now() + 180)
-        limit.setEventHandler { kill(process.processIdentifier, SIGKILL) }
-        limit.resume()
-        defer { limit.cancel() }
-        process.waitUntilExit()
-        return process.terminationStatus
+    /// Waits until a controller has ended, and returns its exit status.
+    func waitForEnd(_ id: UInt64) async throws -> Int32 {
+        guard let process = self.processes[id] else { return -1 }
+        let status = try await process.status()
+        self.processes[id] = nil
+        return status
     }
 
     // MARK: Clients
@@ -146,7 +145,7 @@ final class TestCluster {
         let client = try await RPCClient.connect(
             host: address.host,
             port: address.port,
-            tls: self.tls,
+            tls: self.credentials.tls,
             group: MultiThreadedEventLoopGroup.singleton,
             timeout: .seconds(60)
         )
@@ -154,7 +153,7 @@ final class TestCluster {
             facade: "Admin",
             version: 3,
             method: "Login",
-            params: ["auth-tag": "user-admin", "credentials": .string(self.token)]
+            params: ["auth-tag": "user-admin", "credentials": .string(self.credentials.token)]
         )
         return client
     }
@@ -162,7 +161,12 @@ final class TestCluster {
     func get(_ path: String, of id: UInt64) async throws -> HTTPGet.Response {
         let controller = try #require(self.controllers.first { $0.id == id })
         let address = try HostAndPort(controller.address)
-        let get = HTTPGet(host: address.host, port: address.port, tls: self.tls, credentials: "admin:\(self.token)")
+        let get = HTTPGet(
+            host: address.host,
+            port: address.port,
+            tls: self.credentials.tls,
+            credentials: "admin:\(self.credentials.token)"
+        )
         return try await get(path, on: MultiThreadedEventLoopGroup.singleton)
     }
 
@@ -195,27 +199,13 @@ final class TestCluster {
     }
 
     /// Runs the command `holdfast` for this cluster, and returns its exit status and its output.
-    func holdfast(_ arguments: String...) throws -> (status: Int32, output: String, errors: String) {
-        try self.holdfast(arguments)
+    func holdfast(_ arguments: String...) async throws -> (status: Int32, output: String, errors: String) {
+        try await self.holdfast(arguments)
     }
 
-    func holdfast(_ arguments: [String]) throws -> (status: Int32, output: String, errors: String) {
-        let process = Process()
-        process.executableURL = program("holdfast")
-        process.arguments = arguments
-        process.environment = ["HOLDFAST_CONFIG": self.clientFile, "PATH": "/usr/bin:/bin"]
-        let output = Pipe()
-        let errors = Pipe()
-        process.standardOutput = output
-        process.standardError = errors
-        try process.run()
-        let text = output.fileHandleForReading.readDataToEndOfFile()
-        let errorText = errors.fileHandleForReading.readDataToEndOfFile()
-        process.waitUntilExit()
-        return (
-            process.terminationStatus, String(decoding: text, as: UTF8.self),
-            String(decoding: errorText, as: UTF8.self)
-        )
+    func holdfast(_ arguments: [String]) async throws -> (status: Int32, output: String, errors: String) {
+        let environment = ["HOLDFAST_CONFIG": self.clientFile, "PATH": "/usr/bin:/bin"]
+        return try await run(program("holdfast"), arguments, environment: environment)
     }
 }
 

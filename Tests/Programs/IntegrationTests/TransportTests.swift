@@ -20,7 +20,7 @@ import Testing
         let follower = try await cluster.connectToAny(except: [leader])
         let first = try await follower.claim("db", holder: "a")
         #expect(first.outcome == "applied")
-        cluster.kill9(leader)
+        try await cluster.kill9(leader)
         let next = try await eventually("the new leader grants a claim") {
             let reply = try await follower.claim("other", holder: "b")
             return reply.outcome == "applied" ? reply : nil

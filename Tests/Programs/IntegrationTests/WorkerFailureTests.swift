@@ -55,7 +55,7 @@ import Testing
         let client = try await cluster.connect(1)
         _ = try? await client.engine("Park", "apiserver")
         let answer = try await eventually("apiserver is parked") {
-            let (status, output, _) = try cluster.holdfast(
+            let (status, output, _) = try await cluster.holdfast(
                 "engine",
                 "why",
                 "apiserver",

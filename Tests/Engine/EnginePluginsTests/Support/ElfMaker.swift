@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import EnginePlugins
@@ -147,18 +148,10 @@ final class PluginFolder {
     }
 
     /// Compiles a C source to a shared object.
-    func compile(_ name: String, _ source: String, _ arguments: [String] = []) throws {
+    func compile(_ name: String, _ source: String, _ arguments: [String] = []) async throws {
         let file = "\(self.path)/\(name).c"
         try source.write(toFile: file, atomically: true, encoding: .utf8)
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
-        process.arguments = ["clang", "-shared", "-fPIC", "-o", "\(self.path)/\(name)", file] + arguments
-        let errors = Pipe()
-        process.standardError = errors
-        try process.run()
-        let text = errors.fileHandleForReading.readDataToEndOfFile()
-        process.waitUntilExit()
-        try #require(process.terminationStatus == 0, "\(String(decoding: text, as: UTF8.self))")
+        try await runSuccessfully(["clang", "-shared", "-fPIC", "-o", "\(self.path)/\(name)", file] + arguments)
         try FileManager.default.setAttributes([.posixPermissions: 0o755], ofItemAtPath: "\(self.path)/\(name)")
     }
 }
