@@ -21,7 +21,7 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 COMPUTING := ^(ConsensusTests|LeasesTests|LeaseQueueTests|LogStoreTests|SimulationTests|FuzzingTests)[.]
 PROCESSES := ^IntegrationTests[.]
 # The tests with real processes that `make test` runs. `make test-all` also runs the others.
-CLUSTER := $(PROCESSES)(CommandTests|ElectionTests|FailoverTests|PluginServicesTests|SessionTests|TransportTests)
+CLUSTER := $(PROCESSES)(BusyHolderTests|CommandTests|ElectionTests|FailoverTests|PluginServicesTests|SessionTests|TransportTests)
 # The suites that run systemd in every test. They run separately, because Linux can give each of their services as much processor
 # time as all other tests get together (see "The autogroup feature" in sched(7)). The other tests would then lose leases.
 SYSTEMD := $(PROCESSES)(AgentTests|PackageTests|PackagedPluginTests|ServiceComparisonTests|ServiceRecipeTests|SystemdLibraryTests)
@@ -89,17 +89,21 @@ simulate: setup
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60 --programs
 	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 30 --members
 
-# Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests faulty disks and slow links,
-# and checks the history of a loaded cluster's clients.
+# Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests busy hosts, outages,
+# faulty disks and slow links, and checks the history of a loaded cluster's clients.
 faults: build
 	Scripts/lease-run-faults --rounds $(ROUNDS)
 	@Scripts/install-python-client
 	$(WITH_PYTHON) Scripts/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
 	PATH="$(CURDIR)/.build/release:$$PATH" .build-tools/python/bin/python Scripts/python-many-leases
 	Scripts/plugin-faults --rounds $$(($(ROUNDS) / 2))
+	$(SWIFT_RELEASE) --product BusyHolder
+	$(WITH_PYTHON) Scripts/busy-faults
+	$(WITH_PYTHON) Scripts/outages
 	Scripts/disk-faults
 	Scripts/history-faults
 	Scripts/rolling-restarts
+	Scripts/rolling-restarts --round-trip-ms 300 --seconds 15
 
 test: setup
 	@Scripts/steps lint build-tests test-logic test-modules test-cluster

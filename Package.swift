@@ -255,8 +255,7 @@ let package = Package(
             "Sources/Controller/HoldfastResources",
             [
                 "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding", "JSON", "LeaseQueue", "Leases",
-                "PeerLink",
-                nioCore,
+                "PeerLink", "Timing", nioCore,
             ]
         ),
         library("Sources/Controller/LeaseRoutes", ["Forwarding", "HoldfastResources", "Leases", "PeerLink", nioCore]),
@@ -448,10 +447,15 @@ let package = Package(
         ),
 
         // Tests: Programs
+        executable(
+            "Tests/Faults/BusyHolder",
+            ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", nioCore, nioPosix]
+        ),
         tests(
             "Tests/Programs/IntegrationTests",
             [
-                "ControllerServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine", "EnginePlugins",
+                "BusyHolder", "ControllerServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine",
+                "EnginePlugins",
                 "HoldfastController", "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "ProcessWorkers",
                 "MetricsClient",
                 "Prometheus", "JSON", "RPC", logging, metrics, nioCore, nioHTTP1, nioPosix, nioSSL,

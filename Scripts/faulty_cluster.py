@@ -17,7 +17,8 @@ def wait_for(description, condition): return local_cluster.wait_for(description,
 
 def forward(control, devices):
     """Forwards packets and answers fsync calls until `control` is closed."""
-    isolated, delay, disks, listeners, hung, due, order = [], 0, {}, {}, [], [], itertools.count()
+    isolated, hidden, delay, client_delay = [], [], 0, 0
+    disks, listeners, hung, due, order = {}, {}, [], [], itertools.count()
     hosts, poll = {fd: host for host, fd in devices.items()}, select.epoll()
     for fd in [control.fileno(), *hosts]: poll.register(fd, select.EPOLLIN)
     def later(delay, *job): heapq.heappush(due, (now() + delay, next(order), job))
@@ -27,7 +28,9 @@ def forward(control, devices):
             if fd in hosts:
                 packet = os.read(fd, 65536)
                 if packet[0] >> 4 != 4 or packet[19] not in devices or hosts[fd] in isolated or packet[19] in isolated: continue
-                later(0 if CLIENTS in (hosts[fd], packet[19]) else delay, os.write, devices[packet[19]], packet)
+                ends = {hosts[fd], packet[19]}
+                if CLIENTS in ends and ends.intersection(hidden): continue
+                later(client_delay if CLIENTS in ends else delay, os.write, devices[packet[19]], packet)
             elif fd in listeners:
                 if not events & select.EPOLLIN:
                     poll.unregister(fd)
@@ -42,7 +45,9 @@ def forward(control, devices):
                 if not text: return
                 kind, keys, value = json.loads(text)
                 if kind == "isolate": isolated = keys
+                if kind == "hide": hidden = keys
                 if kind == "link": delay = value
+                if kind == "client link": client_delay = value
                 if kind == "listener":
                     listeners[fds[0]] = value
                     poll.register(fds[0], select.EPOLLIN)
@@ -74,7 +79,7 @@ class Cluster(local_cluster.Cluster):
         os.environ["HOLDFAST_CONFIG"] = f"{folder}/client.json"
         super().__init__(folder, cleanup, **{"hosts": [f"10.9.0.{i}" for i in IDS]} | options)
 
-    def start(self, i):
+    def start(self, i, **options):
         # A BPF program that passes the two system calls to a listener, and allows all others.
         rules = [(0x20, 0, 0, 0), (0x15, 2, 0, FSYNC), (0x15, 1, 0, FDATASYNC), (6, 0, 0, 0x7FFF0000), (6, 0, 0, 0x7FC00000)]
         program = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *rule) for rule in rules))
@@ -82,12 +87,16 @@ class Cluster(local_cluster.Cluster):
             libc.setns(self.namespaces[i], NEW_NETWORK)
             listener = libc.syscall(SECCOMP, 1, 8 | 32, struct.pack("HP", len(rules), ctypes.addressof(program)))
             socket.send_fds(self.control, [json.dumps(["listener", [], i]).encode()], [listener])
-        super().start(i, preexec_fn=enter)
+        super().start(i, preexec_fn=enter, **options)
+
+    def on_host(self, i):
+        """Returns options for `subprocess` that start a process on the host of a controller."""
+        return {"preexec_fn": lambda: libc.setns(self.namespaces[i], NEW_NETWORK)}
 
     def set_address(self, i, address):
         """Replaces the address of a host. The last byte must stay the same."""
         subprocess.run(["ip", "-batch", "-"], text=True, check=True, input=f"address flush dev faults\naddress add {address}/16 dev faults\n",
-                       preexec_fn=lambda: libc.setns(self.namespaces[i], NEW_NETWORK))
+                       **self.on_host(i))
 
     def crash(self, i):
         self.controllers[i - 1].kill()
@@ -95,6 +104,8 @@ class Cluster(local_cluster.Cluster):
 
     def set_disks(self, ids, seconds): self.control.send(json.dumps(["disk", ids, seconds]).encode())
     def isolate(self, ids): self.control.send(json.dumps(["isolate", ids, None]).encode())
+    def hide_from_clients(self, ids): self.control.send(json.dumps(["hide", ids, None]).encode())
+    def set_client_links(self, seconds): self.control.send(json.dumps(["client link", [], seconds]).encode())
     def set_links(self, seconds): self.control.send(json.dumps(["link", [], seconds]).encode())
 
 

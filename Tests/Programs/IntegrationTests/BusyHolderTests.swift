@@ -1,0 +1,32 @@
+import Foundation
+import HoldfastClient
+import TestSupport
+import Testing
+
+/// Tests a Swift program that occupies all of Swift's threads and SwiftNIO's shared event loops.
+@Suite(.serialized, .timeLimit(.minutes(5))) struct BusyHolderTests {
+    @Test(
+        "guarantee 2: a busy program extends its lease, reconnects, and is cancelled when the lease is lost",
+        arguments: ["lease", "session", "election", "leadership"]
+    )
+    func busy(kind: String) async throws {
+        try await Shell.with { shell throws in
+            // The program blocks its threads instead of computing, so that it does not slow down other tests.
+            let holder = try shell.start("exec \(program("BusyHolder").path) \(kind) db 15 blocking")
+            try await eventually("the work begins") { !shell.text("steps").isEmpty }
+            let token = try await shell.client.check("db", timeout: .seconds(60)).token
+            #expect(try await shell.cluster.terminate(1) == 0)
+            try shell.cluster.start(1)
+            // The remaining time grows only with an extension, which needs a new connection.
+            var shortest = Duration.seconds(60)
+            try await eventually("the lease is extended") {
+                let status = try await shell.client.check("db", timeout: .seconds(60))
+                try #require(status.token == token)
+                shortest = min(shortest, status.expiresIn ?? .zero)
+                return status.expiresIn ?? .zero > shortest + .milliseconds(500)
+            }
+            _ = try await shell.client.revoke("db", force: true, timeout: .seconds(60))
+            #expect(try await holder.status() == 75)
+        }
+    }
+}
