@@ -176,7 +176,6 @@ let package = Package(
         .target(name: "CFileIdentity", path: "Sources/Support/C/CFileIdentity"),
         .target(name: "CProcess", path: "Sources/Support/C/CProcess"),
         .systemLibrary(name: "CChecksum", path: "Sources/Support/C/CChecksum"),
-        .systemLibrary(name: "CPrefetch", path: "Sources/Support/C/CPrefetch"),
         .target(name: "Utilities", path: "Sources/Support/Utilities", swiftSettings: settings),
         library("Sources/Support/Checksum", ["CChecksum"]),
         library("Sources/Support/Fairness", [deque, heap]),
@@ -228,7 +227,7 @@ let package = Package(
         ),
 
         // Core: no I/O, clock, task, lock or logger
-        library("Sources/Core/Leases", ["CPrefetch", deque, heap]),
+        library("Sources/Core/Leases", [deque, heap]),
         library("Sources/Core/Holding"),
         library("Sources/Core/LeaseQueue", ["Fairness", "Leases"]),
         library("Sources/Core/Forwarding", ["Fairness", "Leases", heap]),
@@ -277,7 +276,7 @@ let package = Package(
         ),
 
         // The controller's workers
-        manifold("DataDirectory", ["LogStore"]),
+        manifold("DataDirectory", ["ClusterIdentity", "LogStore"]),
         manifold("Identity", ["ClusterIdentity", "RPC"]),
         manifold("OperationHub", ["LeaseQueue", "Leases"]),
         manifold("PeerLinks", ["ClusterIdentity", "PeerLink"]),

@@ -43,7 +43,7 @@ struct APIRouter: Sendable {
     /// False if the metrics have a port of their own.
     var servesMetrics = true
 
-    /// Routes a request on the port for clients. It also accepts other controllers, because older clusters have no peer addresses.
+    /// Routes a request on the port for clients. It also accepts other controllers, for clusters that have no peer addresses.
     func route(_ request: HTTPRequest) -> RouteDecision {
         if let route = APIRoute(path: request.path) { return self.session(route, RouteDecision.rpc) }
         if let file = DashboardFile.all[request.path] { return .respond(HTTPResponse(file)) }

@@ -1,3 +1,4 @@
+import ClusterIdentity
 package import DependencyEngine
 import Glibc
 import HoldfastResources
@@ -12,6 +13,7 @@ extension Manifold {
     /// - Parameter path: an absolute path.
     package static func dataDirectory(path: String) -> Manifold {
         Manifold(.dataDirectory) {
+            try DataDirectory(path: path).checkVersion()
             let lock = try DirectoryLock(directory: path)
             // Check this before the controller contacts any other.
             do { try LogOrigin.check(DataDirectory(path: path).raftLog) } catch {
@@ -22,7 +24,7 @@ extension Manifold {
         } provides: {
             DataDirectory(path: $0.path)
         }
-        .classifying { ($0 as? LogStoreError)?.code.isRetryable == false ? .fatal($0) : nil }
+        .classifying { $0 is IdentityError || ($0 as? LogStoreError)?.code.isRetryable == false ? .fatal($0) : nil }
         .restart(RestartPolicy(maximumDelay: .seconds(5)))
     }
 }

@@ -119,7 +119,7 @@ extension LeaseManagerWorker {
     private func isFromAnotherCluster(_ cursor: WatchCursor, timeout: Duration) async throws -> Bool {
         if let reached = self.raft.current?.status.cursor, cursor <= reached { return false }
         let raft = try await self.currentReplica(timeout: timeout)
-        let base = raft.read { $0.rules?.cursorBase ?? 0 }
+        let base = raft.read { $0.cursorBase }
         guard cursor.index > base else { return false }
         // Ask Raft itself, because it publishes its status only after it has completed the read. If it has stopped, the status is final.
         return await withCheckedContinuation { continuation in

@@ -108,7 +108,7 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
     private func sendQueued() {
         let (requests, leader) = self.update { pending, now in pending.nextRequests(now: now) }
         for request in requests
-        where !self.route.send(request.encoded(withAccounts: self.route.readsAccounts(leader)), leader) {
+        where !self.route.send(request.encoded, leader) {
             self.update { pending, now in pending.sendingFailed(request.id, now: now) }
         }
         self.scheduleCheck()
@@ -121,7 +121,7 @@ final class LeaseTransportWorker: ReportingWorker, LeaseTransport {
 
     private func check() {
         let questions = self.update { pending, now in pending.check(now: now) }
-        for (question, leader) in questions { _ = self.route.send(question.encoded(withAccounts: false), leader) }
+        for (question, leader) in questions { _ = self.route.send(question.encoded, leader) }
         self.scheduleCheck()
     }
 }

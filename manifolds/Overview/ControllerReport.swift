@@ -20,7 +20,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var term: UInt64?
     var leader: UInt64?
     var leases: Int?
-    /// How much of its limit the state uses. Release 0.5 does not send this.
+    /// How much of its limit the state uses.
     var statePercent: Int?
     /// On the leader, how many committed entries each other controller lacks.
     var lags: [UInt64: UInt64] = [:]
@@ -28,7 +28,6 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var clockLag: Double?
     /// The raw value of a `NodeHealth`. Later versions may send other values.
     var health: String?
-    /// Release 0.5 sends neither this nor `links`.
     var isCaughtUp: Bool?
     var isStable: Bool?
     var links: [LinkStatus]?

@@ -90,10 +90,6 @@ struct OverviewWorker: Worker, ClusterOverview {
         return view.linkProblem
     }
 
-    func supportsRules(_ id: UInt64) -> Bool {
-        id == self.identity.id || self.links.current.map { $0.isConnected(to: id) && $0.version(with: id) >= 3 } == true
-    }
-
     func next(after cursor: Int64?, showsErrors: Bool) async -> [UInt8]? {
         for await view in self.view.watched.changes() {
             guard let view else { break }

@@ -13,7 +13,7 @@ final class LeaseReplica: Sendable {
     private let milliseconds = Atomic<UInt64>(0)
     /// The current `AccountTable.version`, which can be read without the lock.
     let accountsVersion = Atomic<UInt64>(0)
-    /// See `ClusterRules.cursorBase`. Only a snapshot can change it.
+    /// See `LeaseState.cursorBase`. Only a snapshot can change it.
     private let base = Atomic<UInt64>(0)
     var cursorBase: UInt64 { self.base.load(ordering: .acquiring) }
     /// The longest time that it took to apply one log entry since `beginMeasuring` was called, in nanoseconds. -1 if
@@ -35,13 +35,12 @@ final class LeaseReplica: Sendable {
         let longest = self.longestApply.load(ordering: .relaxed)
         let start = longest < 0 ? .zero : Uptime.sinceBoot()
         // Decode the entry before acquiring the lock, so that readers wait for less time.
-        let applied = try EncodedBatch.read(entry) { batch in
-            self.state.withLock { state in
-                let applied = state.apply(batch, answering: answering, omittingHolders: true)
-                self.milliseconds.store(state.globalTime.milliseconds, ordering: .releasing)
-                self.accountsVersion.store(state.accounts.version, ordering: .releasing)
-                return applied
-            }
+        let batch = try LeaseBatch(decoding: entry)
+        let applied = self.state.withLock { state in
+            let applied = state.apply(batch, answering: answering)
+            self.milliseconds.store(state.globalTime.milliseconds, ordering: .releasing)
+            self.accountsVersion.store(state.accounts.version, ordering: .releasing)
+            return applied
         }
         if longest >= 0 {
             let nanoseconds = Int64(clamping: (Uptime.sinceBoot() - start).attoseconds / 1_000_000_000)
@@ -59,7 +58,7 @@ final class LeaseReplica: Sendable {
             defer { old = state }
             self.milliseconds.store(state.globalTime.milliseconds, ordering: .releasing)
             self.accountsVersion.store(state.accounts.version, ordering: .releasing)
-            self.base.store(state.rules?.cursorBase ?? 0, ordering: .releasing)
+            self.base.store(state.cursorBase, ordering: .releasing)
             return old
         }
     }

@@ -89,15 +89,11 @@ struct RaftAdministrator: RaftAdministration {
     }
 
     func remove(_ id: UInt64, isConfirmed: Bool) async throws(AdministrationError) {
-        try await self.change(.remove(ServerID(id), isConfirmed: isConfirmed), except: id)
+        try await self.change(.remove(ServerID(id), isConfirmed: isConfirmed))
     }
 
-    /// - Parameter leaving: a controller that does not need to understand the change.
-    private func change(_ kind: MemberChange.Kind, except leaving: UInt64? = nil) async throws(AdministrationError) {
+    private func change(_ kind: MemberChange.Kind) async throws(AdministrationError) {
         let members = self.identity.members.current
-        if let id = self.identity.possiblyOlderControllers.first(where: { $0 != leaving }) {
-            throw .refused("controller \(id) may have a version that cannot change members: upgrade it, and start it")
-        }
         let addresses = Dictionary(
             uniqueKeysWithValues: members.controllers.map { (ServerID($0.id), $0.peerAddress ?? "") }
         )

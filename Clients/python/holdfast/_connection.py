@@ -92,8 +92,6 @@ class Connection:
         self.address, self._on_last_id = address, on_last_id
         # When the controller last applied an operation.
         self.last_success = 0.0
-        # Whether a wait can end at an ordinary revoke. Controllers before release 0.6 reject such a wait.
-        self.reports_revoking = True
         self._wait_turn = asyncio.Lock()
         self.is_usable = True
         self.ready: asyncio.Future[HoldfastError | None] = asyncio.Future()
@@ -145,11 +143,7 @@ class Connection:
         loop, start = asyncio.get_running_loop(), now()
         loop.call_soon(lambda: loop.call_later(min((now() - start) * 10, 3), self._wait_turn.release))
         timeout = 60 * random.uniform(1, min(1 + len(self._calls) / 50, 10))
-        try:
-            return bool((await self.call_for_item("Wait", item, timeout))["outcome"] != "held")
-        except RequestError as error:
-            self.reports_revoking &= "revoking" not in str(error)
-            raise
+        return bool((await self.call_for_item("Wait", item, timeout))["outcome"] != "held")
 
     def stop_using(self) -> None:
         """Ends all waits. Closes the connection after the other calls, because late answers still count."""

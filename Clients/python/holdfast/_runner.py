@@ -160,7 +160,7 @@ class Runner:
         with contextlib.suppress(HoldfastError):
             connection = await self.controllers.connection()
             item = self.key | {"token": wait.token} if wait.token else self.identity
-            if self.lease and not self.lease.requested.is_set() and connection.reports_revoking:
+            if self.lease and not self.lease.requested.is_set():
                 item = item | {"revoking": True}
             has_happened = await connection.wait(item)
         self.handle(WaitEnded(wait, has_happened))

@@ -112,12 +112,7 @@ struct ControllerOperations: HoldingOperations {
             case .granted: CheckRequest(claim.lease, holder: claim.holder, instance: claim.instance)
             case .changed(let number): CheckRequest(claim.lease, token: number)
             }
-        do { return try await self.client.wait(for: expected, orRevoking: orRevoking, timeout: timeout) } catch let
-            error as LeaseClientError where orRevoking && error.code == .notValid
-        {
-            // Controllers of release 0.5 reject that field.
-            return try await self.client.wait(for: expected, timeout: timeout)
-        }
+        return try await self.client.wait(for: expected, orRevoking: orRevoking, timeout: timeout)
     }
 
     func useAnotherController() async {

@@ -33,14 +33,12 @@ public struct ControllerStatus: Sendable, Hashable {
     var memberIDs: [String: UInt64] = [:]
     /// Whether the members of the cluster have ever changed.
     var hasChangedMembers = false
-    /// What the controller knows about all members. Older versions report nothing.
+    /// What the controller knows about all members.
     var reports: [ControllerStatus] = []
     /// Whether the status has come through a shared address, such as that of a load balancer.
     package var isBehindBalancer = false
-    /// Whether all controllers were upgraded, but the cluster still follows the rules of the previous release.
-    package var canFinishUpgrade = false
-    /// Whether the controller has applied the leader's log and can serve. Release 0.5 does not report this.
-    var isCaughtUp: Bool?
+    /// Whether the controller has applied the leader's log and can serve.
+    var isCaughtUp = false
     /// False for some time after the controller has crashed or stalled.
     var isStable = true
     /// The addresses of the members to which the controller has no link, by id. `nil` if it does not report its links.
@@ -80,9 +78,8 @@ public struct ControllerStatus: Sendable, Hashable {
         self.leaderAddress = response["leader"]?["address"]?.string
         self.clusterID = response["cluster-id"]?.string
         self.hasChangedMembers = response["last-id"] != nil
-        self.canFinishUpgrade = response["can-finish-upgrade"] == true
         self.problem = response["problem"]?.string
-        self.isCaughtUp = response["caught-up"]?.bool
+        self.isCaughtUp = response["caught-up"] == true
         self.isStable = response["stable"] != false
         self.standbys = response["standbys"]?.array?.compactMap(number) ?? []
         self.missingLinks = response["links"]?.array?.filter { $0["connected"] == false }.reduce(

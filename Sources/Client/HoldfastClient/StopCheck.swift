@@ -15,24 +15,16 @@ package enum StopCheck: Equatable {
             return
         }
         let members = Set(newest.memberIDs.values)
-        // Release 0.5 does not list the standbys.
-        let reportedStandbys = newest.isCaughtUp == nil ? answered.flatMap(\.standbys) : []
-        let voters = members.subtracting(newest.standbys + reportedStandbys)
+        let voters = members.subtracting(newest.standbys)
         let majority = voters.count / 2 + 1
         let others = voters.subtracting([id]).sorted().compactMap { id in
             statuses.first { $0.id == id && $0.isReachable } ?? statuses.first { $0.id == id }
         }
-        // One controller of the majority can have an older version, because the others report their links to it.
-        let olderCount = others.count { $0.isReachable && $0.isCaughtUp == nil && $0.role != "unknown" }
         if !members.contains(id) {
             self = .impossible("it is not a member: 'holdfast status' shows all")
         } else if members.count <= 2, voters.contains(id) {
             self = .impossible(
                 "a cluster needs three controllers to work without one: see 'holdfast cluster add --help'"
-            )
-        } else if olderCount > 1, voters.subtracting([id]).count - olderCount + 1 < majority {
-            self = .impossible(
-                "controllers of release 0.5 do not report their links: use 'holdfast status' until more are upgraded"
             )
         } else if statuses.leader != nil,
             Self.hasConnectedGroup(of: majority, in: others.filter { $0.isReady && $0.isStable })
@@ -59,7 +51,7 @@ package enum StopCheck: Equatable {
 
 extension ControllerStatus {
     fileprivate var isReady: Bool {
-        self.isReachable && ["leader", "follower"].contains(self.role) && self.isCaughtUp ?? (self.problem == nil)
+        self.isReachable && ["leader", "follower"].contains(self.role) && self.isCaughtUp
     }
 
     /// Why the cluster may be unable to rely on this controller.

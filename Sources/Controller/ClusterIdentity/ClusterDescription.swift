@@ -87,8 +87,8 @@ func hexadecimal(_ bytes: [UInt8]) -> String {
 
 /// The controllers and accounts of a cluster. Each controller has a copy in the file `cluster.json`.
 package struct ClusterDescription: Sendable, Hashable, Codable {
-    /// The version of the file format.
-    package static let currentVersion = 1
+    /// The version of the whole data directory. Releases before 0.7 wrote 1.
+    package static let currentVersion = 2
 
     package var version: Int
     package var clusterID: String
@@ -133,13 +133,6 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
     /// Checks the description. For example, a new cluster must have one, three or five controllers with different ids and
     /// addresses.
     package func validate() throws(IdentityError) {
-        guard self.version == Self.currentVersion else {
-            throw IdentityError(
-                .malformed,
-                "cluster.json has version \(self.version), but this program supports only version "
-                    + "\(Self.currentVersion): install the program that wrote the file, or a newer one"
-            )
-        }
         guard self.lastID != nil || [1, 3, 5].contains(self.controllers.count) else {
             throw IdentityError(
                 .invalidCluster,

@@ -72,7 +72,27 @@ package struct IdentityFiles: Sendable, Hashable {
         )
     }
 
+    /// Throws if another release has written the data directory in a format that this one cannot read. Changes no file.
+    ///
+    /// Accepts a missing or damaged `cluster.json`, which `readDescription` reports.
+    package func checkVersion() throws(IdentityError) {
+        struct Versioned: Decodable { let version: Int }
+        guard let version = try? JSONDecoder().decode(Versioned.self, from: Data(self.read(self.description).utf8)).version,
+            version != ClusterDescription.currentVersion
+        else { return }
+        let remedy =
+            version == 1
+            ? "Release 0.6 or an earlier one wrote it. Take a backup with 0.6 ('holdfast backup FILE'), and create a new cluster "
+                + "from it with 'holdfastd restore FILE'. If the cluster is that of 'make run', delete it with 'make clean-run'"
+            : "Start the release that wrote it"
+        throw IdentityError(
+            .malformed,
+            "\(self.description) has version \(version), but this release supports only \(ClusterDescription.currentVersion). \(remedy)"
+        )
+    }
+
     package func readDescription() throws(IdentityError) -> ClusterDescription {
+        try self.checkVersion()
         let cluster: ClusterDescription
         do {
             cluster = try JSONDecoder().decode(

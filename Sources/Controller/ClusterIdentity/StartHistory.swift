@@ -37,10 +37,8 @@ package final class StartHistory: Sendable {
     private struct Stored: Codable, Equatable {
         var own = Starts()
         var peers: [String: Starts] = [:]
-        /// The controllers whose last connection came from a version without start histories.
-        var olderPeers: Set<UInt64> = []
-        /// The last committed entry that each controller has acknowledged to this one. `nil` in files of older versions.
-        var acknowledged: [UInt64: UInt64]?
+        /// The last committed entry that each controller has acknowledged to this one.
+        var acknowledged: [UInt64: UInt64] = [:]
         /// Why this controller must never run again.
         var refusal: String?
     }
@@ -81,16 +79,9 @@ package final class StartHistory: Sendable {
     package var own: Starts? { self.state.withLock { $0.stored.own.ids.isEmpty ? nil : $0.stored.own } }
 
     /// Records the starts that another controller has sent. Returns false, and records nothing, if its disk is outdated.
-    ///
-    /// - Parameter starts: `nil` if the controller has an older version, which sends none.
-    package func accept(_ starts: Starts?, from peer: UInt64) -> Bool {
+    package func accept(_ starts: Starts, from peer: UInt64) -> Bool {
         self.change { state in
-            guard let starts else {
-                state.stored.olderPeers.insert(peer)
-                return true
-            }
             guard state.stored.peers["\(peer)"].map(starts.follow) ?? true else { return false }
-            state.stored.olderPeers.remove(peer)
             state.stored.peers["\(peer)"] = Starts(count: starts.count, ids: starts.ids.suffix(1))
             return true
         }
@@ -99,14 +90,12 @@ package final class StartHistory: Sendable {
     /// Records that a controller, which can be this one, has stored the committed entry `index`. It is written to the file with the next change.
     package func record(_ index: UInt64, acknowledgedBy peer: UInt64) {
         self.state.withLock { state in
-            var acknowledged = state.stored.acknowledged.take() ?? [:]
-            acknowledged[peer] = max(index, acknowledged[peer] ?? 0)
-            state.stored.acknowledged = acknowledged
+            state.stored.acknowledged[peer] = max(index, state.stored.acknowledged[peer] ?? 0)
         }
     }
 
     /// The last committed entry that a controller, which can be this one, is known to have stored, or 0.
-    package func acknowledged(by peer: UInt64) -> UInt64 { self.state.withLock { $0.stored.acknowledged?[peer] ?? 0 } }
+    package func acknowledged(by peer: UInt64) -> UInt64 { self.state.withLock { $0.stored.acknowledged[peer] ?? 0 } }
 
     /// The last committed entry that this controller has acknowledged, according to the others. Its log must not end before it.
     package var requiredIndex: UInt64 { self.state.withLock { $0.requiredIndex } }
@@ -115,11 +104,6 @@ package final class StartHistory: Sendable {
 
     /// Causes an element in `changes()`, so that the acknowledged entries are saved.
     package func requestSave() { self.change { _ in } }
-
-    /// Whether a controller has connected with a version that can read accounts and changes of members, and not with an older one since.
-    package func supportsChanges(_ peer: UInt64) -> Bool {
-        self.state.withLock { $0.stored.peers["\(peer)"] != nil && !$0.stored.olderPeers.contains(peer) }
-    }
 
     /// Records that this controller must never run again.
     package func refuse(_ reason: String) { self.change { $0.stored.refusal = $0.stored.refusal ?? reason } }
@@ -157,15 +141,6 @@ package final class StartHistory: Sendable {
         let (value, observer) = self.state.withLock { (body(&$0), $0.observer) }
         observer?.yield()
         return value
-    }
-}
-
-extension ControllerIdentity {
-    /// The ids of the other controllers that may be unable to read accounts and changes of members. Empty once the members have changed.
-    package var possiblyOlderControllers: [UInt64] {
-        let members = self.members.current
-        guard members.lastID == nil else { return [] }
-        return members.controllers.map(\.id).filter { $0 != self.id && self.starts?.supportsChanges($0) == false }
     }
 }
 

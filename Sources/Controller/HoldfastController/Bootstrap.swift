@@ -68,18 +68,7 @@ package struct Bootstrap: Sendable {
         if let data = FileManager.default.contents(atPath: self.recordFile) {
             return try? JSONDecoder().decode(Record.self, from: data)
         }
-        // Release 0.5 has not written a record, so use the files of a controller.
-        for path in self.controllers.map({ "\(self.directory)/\($0.id)" }) {
-            guard let cluster = try? IdentityFiles(directory: "\(path)/data/identity").readDescription(),
-                let settings = try? ControllerConfiguration.load(path: "\(path)/holdfastd.json")
-            else { continue }
-            return Record(
-                controllers: cluster.controllers,
-                faultInjection: settings.value.faultInjection,
-                tokensAbove: 0
-            )
-        }
-        // Only the addresses are left, so assume the defaults for all other options.
+        // The record was deleted, so assume the defaults for all other options.
         guard let addresses = try? ClientConfiguration.load(path: self.clientFile).controllers else { return nil }
         return Record(
             controllers: zip(1..., addresses).map { ClusterController(id: $0, addresses: $1[...]) },
@@ -100,9 +89,7 @@ package struct Bootstrap: Sendable {
         let restored = try self.backup.map { try self.restore($0, tokensAbove: lastToken) }
         var state = restored?.state ?? LeaseState(lastToken: lastToken)
         // The base comes from the clock. An earlier cluster would need 1,024 log entries per microsecond for its cursors to reach it.
-        state.begin(
-            with: ClusterRules(cursorBase: Self.microsecondsSince1970 * 1_024, salt: .random(in: .min ... .max))
-        )
+        state.beginCluster(cursorBase: Self.microsecondsSince1970 * 1_024, salt: .random(in: .min ... .max))
         let snapshot = state.encodedSnapshot()
         let cluster = try ClusterBootstrap(controllers: self.controllers, model: restored?.model)
         for (description, certificate) in cluster.controllers {
@@ -137,7 +124,7 @@ package struct Bootstrap: Sendable {
             )
         }
         let state: LeaseState
-        do { state = try LeaseState(decoding: Array(file.dropFirst(header.line.utf8.count))) } catch {
+        do { state = try LeaseState(decoding: Array(file.dropFirst(header.line.utf8.count)), isBackup: true) } catch {
             throw ConfigurationError("\(path) cannot be restored (\(error)): use another backup")
         }
         // The clock is the only protection against the tokens that were issued after the backup.

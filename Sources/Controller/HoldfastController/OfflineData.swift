@@ -13,7 +13,11 @@ import Utilities
 
 extension ControllerConfiguration {
     /// Accepts a data directory that was moved while its controller was stopped.
-    package func adoptDataDirectory() throws { try LogOrigin.adopt(DataDirectory(path: self.dataDirectory).raftLog) }
+    package func adoptDataDirectory() throws {
+        let directory = DataDirectory(path: self.dataDirectory)
+        try directory.checkVersion()
+        try LogOrigin.adopt(directory.raftLog)
+    }
 
     /// Makes the checks of a start and applies all entries, without changing the directory. Returns a summary.
     package func checkData() throws -> String {
@@ -85,6 +89,7 @@ extension ControllerConfiguration {
     /// Calls `body` with a temporary copy of the directory, because opening the log or the identity can change their files.
     private func withCopy(_ body: (DataDirectory) throws -> String) throws -> String {
         let (original, files) = (DataDirectory(path: self.dataDirectory), FileManager.default)
+        try original.checkVersion()
         let lock = open(original.file("lock"), O_RDONLY | O_CLOEXEC)
         defer { if lock >= 0 { close(lock) } }
         guard lock < 0 || flock(lock, LOCK_SH | LOCK_NB) == 0 else {

@@ -1,3 +1,5 @@
+import ClusterIdentity
+
 /// The directory in which the controller stores the Raft log and its other files. While the worker `data-directory` runs, a
 /// file lock prevents a second controller from using the directory.
 package struct DataDirectory: Sendable, Hashable {
@@ -11,4 +13,7 @@ package struct DataDirectory: Sendable, Hashable {
 
     /// The path of `name` inside the directory.
     package func file(_ name: String) -> String { "\(self.path)/\(name)" }
+
+    /// Throws if the directory has the format of another release. Call this before changing any file.
+    package func checkVersion() throws { try IdentityFiles(directory: self.file("identity")).checkVersion() }
 }

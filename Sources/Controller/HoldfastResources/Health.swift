@@ -50,7 +50,4 @@ package protocol ClusterOverview: Sendable {
     var brokenLinks: [LinkStatus] { get }
     /// `nil` if this controller has links to all members that are known to run. Otherwise a text for operators.
     var linkProblem: String? { get }
-
-    /// Whether a controller is connected, and has a version that can follow `ClusterRules`.
-    func supportsRules(_ id: UInt64) -> Bool
 }

@@ -3,7 +3,7 @@ package import Leases
 /// A position in the sequence of all changes of lease holders. Positions are the same on every controller, so a client
 /// can continue to watch on another controller.
 package struct WatchCursor: Sendable, Hashable, Comparable {
-    /// The index of a log entry plus `ClusterRules.cursorBase`. All changes by earlier entries are before this position.
+    /// The index of a log entry plus `LeaseState.cursorBase`. All changes by earlier entries are before this position.
     package var index: UInt64
     /// How many changes by the log entry at `index` are before this position. One log entry can change several leases.
     package var offset: UInt32

@@ -21,7 +21,7 @@ package struct RaftStatus: Sendable, Hashable {
     package var isServing: Bool
     /// The `AccountTable.version` in this controller's replica.
     package var accountsVersion: UInt64 = 0
-    /// See `ClusterRules.cursorBase`.
+    /// See `LeaseState.cursorBase`.
     package var cursorBase: UInt64 = 0
     /// The position after the last change that this controller has applied.
     package var cursor: WatchCursor { WatchCursor(index: self.cursorBase + self.appliedIndex + 1, offset: 0) }
@@ -55,7 +55,7 @@ package struct RaftStatus: Sendable, Hashable {
 
 /// The changes of lease holders that one log entry has caused, in order.
 package struct LeaseEvents: Sendable {
-    /// The index of the entry plus `ClusterRules.cursorBase`.
+    /// The index of the entry plus `LeaseState.cursorBase`.
     package var index: UInt64
     package var events: [LeaseEvent]
     /// See `LeaseState.newlyRevoking`.

@@ -14,48 +14,39 @@ extension LeaseRequest {
         case read = 2
     }
 
-    private static let versionWithAccounts: UInt8 = 3
-    /// All operations from controllers that send no accounts share this one.
-    private static let unknownAccount = AccountID(accountName: "")
-
     /// The request as bytes: first a header, and then the operations in the format of a log entry.
     ///
     /// The header has one record for each series of items with the same kind, remaining time and account.
-    package func encoded(withAccounts: Bool = true) -> [UInt8] {
+    package var encoded: [UInt8] {
         func record(_ item: Item) -> (kind: Kind, remaining: UInt32, account: AccountID) {
             (item.operation == nil ? .read : .operation, item.remainingMilliseconds, item.account)
         }
         var header = ByteBuffer()
-        let version = withAccounts ? Self.versionWithAccounts : FormatVersion.leaseMessage.written
-        header.writeMultipleIntegers(version, self.id, UInt16(self.items.count))
+        header.writeMultipleIntegers(FormatVersion.leaseMessage, self.id, UInt16(self.items.count))
         var rest = self.items[...]
         while let first = rest.first.map(record) {
             let count = rest.prefix { record($0) == first }.count
-            header.writeMultipleIntegers(first.kind.rawValue, first.remaining, UInt16(count))
-            if withAccounts { header.writeInteger(first.account) }
+            header.writeMultipleIntegers(first.kind.rawValue, first.remaining, UInt16(count), first.account)
             rest.removeFirst(count)
         }
 
         var bytes = Array(header.readableBytesView)
         bytes.reserveCapacity(bytes.count + 96 * self.items.count)
-        var writer = OperationWriter()
-        for item in self.items { if let operation = item.operation { writer.write(operation, to: &bytes) } }
+        for item in self.items { item.operation?.encode(into: &bytes) }
         return bytes
     }
 
     package init(decoding bytes: [UInt8]) throws {
         var header = ByteBuffer(bytes: bytes)
         guard let (version, id, count) = header.readMultipleIntegers(as: (UInt8, UInt64, UInt16).self),
-            FormatVersion.leaseMessage.readable.contains(version), count <= Self.countLimit
+            version == FormatVersion.leaseMessage, count <= Self.countLimit
         else { throw LeaseMessageError() }
 
         var items: [Item] = []
         var positions: [Int] = []
         while items.count < count {
-            guard let (kind, remaining, run) = header.readMultipleIntegers(as: (UInt8, UInt32, UInt16).self),
-                let kind = Kind(rawValue: kind), (1...Int(count) - items.count).contains(Int(run)),
-                let account = version >= Self.versionWithAccounts
-                    ? header.readInteger(as: UInt64.self) : Self.unknownAccount
+            guard let (kind, remaining, run, account) = header.readMultipleIntegers(as: (UInt8, UInt32, UInt16, UInt64).self),
+                let kind = Kind(rawValue: kind), (1...Int(count) - items.count).contains(Int(run))
             else { throw LeaseMessageError() }
             if kind == .operation { positions += items.count..<items.count + Int(run) }
             let item = Item(operation: nil, account: account, remainingMilliseconds: remaining)
@@ -79,15 +70,7 @@ extension LeaseResponse {
     /// operations.
     package var encoded: [UInt8] {
         var header = ByteBuffer()
-        header.writeMultipleIntegers(
-            FormatVersion.leaseMessage.written,
-            self.id,
-            // Controllers of release 0.4 read these three values as "the leader accepts all operations".
-            UInt32.max,
-            UInt8(128),
-            UInt16(100),
-            UInt16(self.outcomes.count)
-        )
+        header.writeMultipleIntegers(FormatVersion.leaseMessage, self.id, UInt16(self.outcomes.count))
         var results: [OperationResult] = []
         for outcome in self.outcomes {
             header.writeInteger(UInt16(outcome.index))
@@ -106,10 +89,8 @@ extension LeaseResponse {
 
     package init(decoding bytes: [UInt8]) throws {
         var header = ByteBuffer(bytes: bytes)
-        guard
-            let (version, id, _, _, _, count) = header.readMultipleIntegers(
-                as: (UInt8, UInt64, UInt32, UInt8, UInt16, UInt16).self
-            ), FormatVersion.leaseMessage.readable.contains(version), count <= LeaseRequest.countLimit
+        guard let (version, id, count) = header.readMultipleIntegers(as: (UInt8, UInt64, UInt16).self),
+            version == FormatVersion.leaseMessage, count <= LeaseRequest.countLimit
         else { throw LeaseMessageError() }
         self.init(id: id, outcomes: [])
         self.outcomes.reserveCapacity(Int(count))

@@ -19,8 +19,6 @@ package struct LeaseRoute: Sendable {
     package var receive: @Sendable (@escaping PeerLinks.Receiver) -> @Sendable () -> Void
     /// Runs work on the event loop of the connection to another controller.
     package var execute: @Sendable (_ peer: UInt64, _ work: @escaping @Sendable () -> Void) -> Void
-    /// Whether another controller can read requests that contain accounts.
-    package var readsAccounts: @Sendable (_ peer: UInt64) -> Bool = { _ in true }
 }
 
 extension LeaseRoute {
@@ -31,7 +29,6 @@ extension LeaseRoute {
     package init(_ kind: LeaseTransportKind, sending: Content, over links: PeerLinks) {
         let receiving: Content = sending == .requests ? .responses : .requests
         self.execute = { peer, work in links.eventLoop(for: peer).execute(work) }
-        self.readsAccounts = { links.version(with: $0) >= 2 }
         switch kind {
         case .direct:
             self.send = { links.send(OutgoingMessage($0), on: sending.stream, to: $1) }

@@ -11,9 +11,9 @@ struct LogDatabase {
     private static let applicationID: UInt64 = 0x4846_4C47
     /// The version of the tables, stored as `user_version`. To change the schema, raise this number and update older
     /// files when they are opened.
-    private static let schemaVersion = 1
+    private static let schemaVersion = 2
 
-    /// Creates the tables in an empty file. Earlier releases need the table `grdb_migrations` to open it.
+    /// Creates the tables in an empty file.
     private static let schema = """
         CREATE TABLE owner (
             only INTEGER PRIMARY KEY CHECK (only = 1),
@@ -42,8 +42,10 @@ struct LogDatabase {
             checksum INTEGER NOT NULL,
             data BLOB NOT NULL
         ) STRICT;
-        CREATE TABLE grdb_migrations (identifier TEXT NOT NULL PRIMARY KEY);
-        INSERT INTO grdb_migrations VALUES ('1');
+        CREATE TABLE model (id TEXT NOT NULL) STRICT;
+        CREATE TABLE use (only INTEGER PRIMARY KEY CHECK (only = 1), count INTEGER NOT NULL) STRICT;
+        CREATE TABLE commits (count INTEGER NOT NULL, last_entry INTEGER, vote INTEGER) STRICT;
+        INSERT INTO commits (count) VALUES (0);
         PRAGMA application_id = \(Self.applicationID);
         PRAGMA user_version = \(Self.schemaVersion);
         """
@@ -62,11 +64,11 @@ struct LogDatabase {
             throw LogStoreError.notALog(self.path)
         }
         let version = try self.database.fetchNumber("PRAGMA user_version") ?? 0
-        guard version <= Self.schemaVersion else {
+        guard version == Self.schemaVersion else {
             throw LogStoreError(
-                .newerSchema,
-                "the log \(self.path) has schema \(version), but this version only supports \(Self.schemaVersion): start "
-                    + "the newer version again"
+                .otherSchema,
+                "the log \(self.path) has schema \(version), but this release supports only \(Self.schemaVersion): start "
+                    + "the release that wrote it"
             )
         }
         // `quick_check` detects damage to the structure of the file, such as missing pages. The checksums of the rows
@@ -281,7 +283,7 @@ struct LogDatabase {
             ]
         )
         // Write the data separately, because an INSERT would copy all of it in memory. This saves memory only if `data` is
-        // the last column, which it is not in files that earlier releases have created.
+        // the last column.
         try self.database.overwriteBlob(table: "snapshot", column: "data", row: 1, with: snapshot.data)
     }
 
@@ -292,27 +294,11 @@ struct LogDatabase {
 
     // MARK: Detecting lost data
 
-    // These tables need no new version of the schema. Older releases ignore them, and leave the count unchanged.
-
-    func hasTable(_ name: String) throws -> Bool {
-        try self.database.fetchNumber("SELECT 1 FROM sqlite_schema WHERE name = '\(name)'") != nil
-    }
-
-    func createCommitCount() throws {
-        try self.database.execute(
-            """
-            CREATE TABLE IF NOT EXISTS use (only INTEGER PRIMARY KEY CHECK (only = 1), count INTEGER NOT NULL) STRICT;
-            CREATE TABLE commits (count INTEGER NOT NULL, uses INTEGER, last_entry INTEGER, vote INTEGER) STRICT;
-            INSERT INTO commits (count) VALUES (0);
-            """
-        )
-    }
-
     /// Counts the current transaction, and returns the new count. Also records where the log ends, and the vote's checksum.
     func countCommit() throws -> UInt64 {
         try self.database.run(
             """
-            UPDATE commits SET count = count + 1, uses = (SELECT count FROM use),
+            UPDATE commits SET count = count + 1,
                 last_entry = (SELECT max(position) FROM entry), vote = (SELECT checksum FROM vote)
             """
         )
@@ -321,32 +307,29 @@ struct LogDatabase {
 
     /// Throws if the log has fewer than `expected` transactions, or lacks a part of the last one. See `CommitCountFile`.
     func verify(commits expected: UInt64) throws {
-        let isCounted = try self.hasTable("commits")
-        let count = isCounted ? try self.database.fetchNumber("SELECT count FROM commits") ?? 0 : 0
+        let count = try self.database.fetchNumber("SELECT count FROM commits") ?? 0
         guard count >= expected else {
             throw self.corrupt(
                 "its last \(expected - count) writes are lost, because it or \(self.path)-wal is incomplete or an older copy"
             )
         }
-        // If the number of uses differs, an older release has written to the log since the last counted transaction.
         let mismatch = """
-            SELECT 1 FROM commits WHERE uses IS (SELECT count FROM use)
-                AND (last_entry IS NOT (SELECT max(position) FROM entry) OR vote IS NOT (SELECT checksum FROM vote))
+            SELECT 1 FROM commits
+                WHERE last_entry IS NOT (SELECT max(position) FROM entry) OR vote IS NOT (SELECT checksum FROM vote)
             """
-        if isCounted, try self.database.fetchNumber(mismatch) != nil {
+        if try self.database.fetchNumber(mismatch) != nil {
             throw self.corrupt("its last entry or vote is lost")
         }
     }
 
     /// The model with which the controller has used this log, or `nil` if none is recorded yet.
     func model() throws -> String? {
-        try self.hasTable("model") ? self.database.fetch("SELECT id FROM model") { try $0.text(at: 0) } : nil
+        try self.database.fetch("SELECT id FROM model") { try $0.text(at: 0) }
     }
 
     /// Records the model, or throws if another one is recorded. With another model, all leases would seem to be free.
     func require(model: String) throws {
         guard let stored = try self.model() else {
-            try self.database.execute("CREATE TABLE model (id TEXT NOT NULL) STRICT")
             return try self.database.run("INSERT INTO model VALUES (?)", [.text(model)])
         }
         guard stored != model else { return }

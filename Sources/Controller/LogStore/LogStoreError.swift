@@ -20,8 +20,8 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
         case notALog
         case otherCluster
         case otherServer
-        /// A newer version of Holdfast has written the log.
-        case newerSchema
+        /// A release with another format has written the log.
+        case otherSchema
         case corrupt
         /// The file is a copy of the log that the controller has used.
         case copied
@@ -37,7 +37,7 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
         package var isRetryable: Bool {
             switch self {
             case .permission, .inUse, .diskFull, .ioFailed, .closed, .invalidWrite: true
-            case .missingDirectory, .missingFile, .alreadyExists, .notALog, .otherCluster, .otherServer, .newerSchema,
+            case .missingDirectory, .missingFile, .alreadyExists, .notALog, .otherCluster, .otherServer, .otherSchema,
                 .corrupt, .copied:
                 false
             }

@@ -42,11 +42,9 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         self.connection = Locked(connection)
     }
 
-    /// Checks an existing log, and opens its count. A log that has none yet gets one.
+    /// Checks an existing log, and opens its count.
     private static func verify(_ log: LogDatabase, clusterID: String, serverID: ServerID) throws -> CommitCountFile {
         try log.verify(clusterID: clusterID, serverID: serverID)
-        let isCounted = try log.hasTable("commits")
-        if !isCounted, !LogFile.exists(CommitCountFile.path(of: log.path)) { try CommitCountFile.create(of: log.path) }
         let commits = try CommitCountFile(of: log.path)
         try log.verify(commits: commits.initialCount)
         try log.database.execute("PRAGMA journal_mode = WAL")
@@ -76,6 +74,7 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         do {
             try LogFile.remove(unfinished)
             try LogFile.remove(CommitCountFile.path(of: path))
+            try CommitCountFile.create(of: path)
             let store = try SQLiteLogStore(path: unfinished, clusterID: clusterID, serverID: serverID, isNew: true)
             try store.inTransaction { database throws in
                 let start = configuration.map { DurableState.bootstrap($0, machineState: machineState) } ?? .empty
@@ -161,8 +160,6 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         try self.perform { database throws in
             var count: UInt64 = 0
             func change() throws {
-                guard self.commits != nil else { return try body(database) }
-                if try !database.hasTable("commits") { try database.createCommitCount() }
                 try body(database)
                 count = try database.countCommit()
             }

@@ -16,7 +16,6 @@ final class Link: Sendable {
         var sendQueue = SendQueue()
         /// The connection in use. It is set when both controllers have sent a correct first message (`PeerHello`).
         var channel: (any Channel)?
-        var version: UInt16 = 0
         /// Whether a write is in progress or scheduled. Messages that are queued in the meantime are sent by later
         /// writes.
         var isWriting = false
@@ -66,7 +65,6 @@ final class Link: Sendable {
 
     /// The connection in use, or `nil` if the two controllers are not connected.
     var channel: (any Channel)? { self.state.withLock { $0.channel } }
-    var version: UInt16 { self.state.withLock { $0.version } }
 
     /// Why the two controllers are not connected, or `nil` if they are.
     var failure: String? { self.state.withLock { $0.channel == nil ? $0.loggedFailure : nil } }
@@ -115,7 +113,6 @@ final class Link: Sendable {
             let older = state.channel
             let dropped = older == nil ? [] : state.sendQueue.disconnect()
             state.channel = channel
-            state.version = version
             state.connections += 1
             state.probes = 0
             state.isWriting = true

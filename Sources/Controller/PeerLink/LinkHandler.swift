@@ -52,8 +52,6 @@ final class LinkHandler: ChannelInboundHandler {
     /// collected during one read from the socket, so that each receiver is called only once for all its messages.
     private var received = [[[UInt8]]](repeating: [], count: PeerStream.allCases.count)
     private var intervalsSinceFrame = 0
-    /// Whether the other controller can read `Control.progress`.
-    private var sendsProgress = false
     private var pinging: RepeatedTask?
 
     private var peer: UInt64 { self.link.hello.receiver }
@@ -84,7 +82,7 @@ final class LinkHandler: ChannelInboundHandler {
         self.intervalsSinceFrame += 1
         if self.intervalsSinceFrame >= Self.silentIntervals {
             self.reject("controller \(self.peer) has not sent anything for \(Self.silentIntervals) s", context)
-        } else if self.state == .open, self.sendsProgress, let starts = self.link.starts {
+        } else if self.state == .open, let starts = self.link.starts {
             self.write(.progress, context) { $0.writeInteger(starts.acknowledged(by: self.link.hello.sender)) }
         } else if self.state == .open {
             self.write(nil, context)
@@ -93,7 +91,7 @@ final class LinkHandler: ChannelInboundHandler {
 
     private func sendHello(_ context: ChannelHandlerContext) {
         var hello = self.link.hello
-        hello.acknowledged = self.link.starts?.acknowledged(by: self.peer)
+        hello.acknowledged = self.link.starts?.acknowledged(by: self.peer) ?? 0
         self.write(.hello, context) { hello.write(to: &$0) }
     }
 
@@ -204,11 +202,10 @@ final class LinkHandler: ChannelInboundHandler {
         if let objection = hello.objection(from: self.peer, own: self.link.hello) {
             return self.reject(objection, context)
         }
-        guard self.link.starts?.accept(hello.starts, from: self.peer) ?? true else {
+        if let starts = hello.starts, self.link.starts?.accept(starts, from: self.peer) == false {
             return self.reject(Refusal.outdated(self.peer), context)
         }
-        self.link.starts?.require(hello.acknowledged ?? 0)
-        self.sendsProgress = hello.acknowledged != nil
+        self.link.starts?.require(hello.acknowledged)
         if !self.isInitiator {
             guard !self.link.hasLargerID else {
                 // The other controller has the smaller id. It has opened this connection only to ask this controller to

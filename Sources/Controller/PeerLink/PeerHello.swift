@@ -4,9 +4,8 @@ import NIOCore
 /// The first message that a controller sends on a new connection to another controller. It contains the sender's
 /// cluster, id and supported versions. The other controller answers with its own hello if it uses the connection.
 struct PeerHello: Hashable, Sendable {
-    /// The versions of the protocol that this build supports. From version 2, lease requests can contain accounts.
-    /// From version 3, the controller can follow `ClusterRules`.
-    static let supportedVersions: ClosedRange<UInt16> = 1...3
+    /// The versions of the protocol that this build supports.
+    static let supportedVersions: ClosedRange<UInt16> = 4...4
     private static let textLimit = 512
 
     var versions = Self.supportedVersions
@@ -14,10 +13,10 @@ struct PeerHello: Hashable, Sendable {
     var sender: UInt64
     /// The id of the controller that the sender wants to reach. It is used to detect wrong addresses.
     var receiver: UInt64
-    /// The sender's latest starts. Older versions send none, and ignore them.
+    /// The sender's latest starts. Nil if its disk was too full to save the first one.
     var starts: Starts?
-    /// The last committed log entry that the receiver has acknowledged to the sender. Older versions send none.
-    var acknowledged: UInt64?
+    /// The last committed log entry that the receiver has acknowledged to the sender.
+    var acknowledged: UInt64 = 0
 
     /// The newest version that both controllers support, or `nil` if they have no version in common.
     func commonVersion(with other: ClosedRange<UInt16> = Self.supportedVersions) -> UInt16? {
@@ -59,10 +58,9 @@ extension PeerHello {
             UInt16(min(self.clusterID.utf8.count, Self.textLimit))
         )
         buffer.writeBytes(self.clusterID.utf8.prefix(Self.textLimit))
-        guard let starts = self.starts else { return }
-        buffer.writeMultipleIntegers(starts.count, UInt8(starts.ids.count))
+        let starts = self.starts ?? Starts()
+        buffer.writeMultipleIntegers(self.acknowledged, starts.count, UInt8(starts.ids.count))
         for id in starts.ids { buffer.writeInteger(id) }
-        if let acknowledged = self.acknowledged { buffer.writeInteger(acknowledged) }
     }
 
     /// Reads a hello. It always begins with the range of supported versions. What follows can differ in future
@@ -76,11 +74,13 @@ extension PeerHello {
             length <= Self.textLimit, let clusterID = try? buffer.readUTF8ValidatedString(length: Int(length))
         else { throw .malformed }
         self.init(versions: oldest...newest, clusterID: clusterID, sender: sender, receiver: receiver)
-        guard let (count, length) = buffer.readMultipleIntegers(as: (UInt64, UInt8).self) else { return }
-        let ids = (0..<length).compactMap { _ in buffer.readInteger(as: UInt64.self) }
-        guard ids.count == length, (1...Starts.limit).contains(ids.count) else { throw .malformed }
-        self.starts = Starts(count: count, ids: ids)
-        self.acknowledged = buffer.readInteger()
+        guard let (acknowledged, count, idCount) = buffer.readMultipleIntegers(as: (UInt64, UInt64, UInt8).self) else {
+            throw .malformed
+        }
+        let ids = (0..<idCount).compactMap { _ in buffer.readInteger(as: UInt64.self) }
+        guard ids.count == idCount, ids.count <= Starts.limit else { throw .malformed }
+        self.starts = ids.isEmpty ? nil : Starts(count: count, ids: ids)
+        self.acknowledged = acknowledged
     }
 }
 

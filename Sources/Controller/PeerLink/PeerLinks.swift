@@ -28,7 +28,7 @@ package final class PeerLinks: Sendable {
     /// The path of the HTTP upgrade request that opens a connection.
     package static let path = "/peer"
     /// The protocol name in the HTTP upgrade request.
-    package static let protocolName = "peer"
+    package static let protocolName = "holdfast-peer"
 
     /// The event loop for Raft and the connections between controllers. With one thread for both, no message has to wake a second
     /// thread. Apart from their limited TLS handshakes, do not use it for other work, which could delay Raft's messages until the followers elect another leader.
@@ -165,9 +165,6 @@ package final class PeerLinks: Sendable {
 
     /// The event loop that writes messages for `peer`. Sending a message on this event loop avoids a thread switch.
     package func eventLoop(for peer: UInt64) -> any EventLoop { self.links[peer]?.channel?.eventLoop ?? self.eventLoop }
-
-    /// The version of the protocol on the latest connection to another controller, or 0 before the first one.
-    package func version(with peer: UInt64) -> UInt16 { self.links[peer]?.version ?? 0 }
 
     /// Closes the current connections. The controllers then connect again, and check each other's certificates.
     package func reconnect() { for link in self.links.values { link.channel?.close(promise: nil) } }

@@ -63,6 +63,8 @@ package struct ClusterConfiguration: Hashable, Sendable {
     /// address, and no two servers can have the same id or the same address.
     package func validate() throws(MessageCodecError) {
         guard !self.voters.isEmpty else { throw .badConfiguration("it has no voters") }
+        guard self.lastID == 0 || self.servers.allSatisfy({ $0.id.rawValue <= self.lastID }), self.lastID < 1 << 62
+        else { throw .badConfiguration("its last id is not valid") }
         var ids: Set<ServerID> = []
         var addresses: Set<String> = []
         for server in self.servers {
@@ -80,43 +82,23 @@ package struct ClusterConfiguration: Hashable, Sendable {
 // MARK: Encoding
 
 extension ClusterConfiguration {
-    private static let versionWithChanges: UInt8 = 2
-
     /// Encodes the configuration for a log entry. The same servers in the same order always result in the same bytes.
     package func encoded() -> [UInt8] {
         var writer = MessageWriter()
         var configuration = self
-        writer.write(byte: self.lastID == 0 ? FormatVersion.clusterConfiguration.written : Self.versionWithChanges)
+        writer.write(byte: FormatVersion.clusterConfiguration)
         configuration.code(with: &writer)
-        if self.lastID != 0 { configuration.codeChanges(with: &writer) }
         return writer.bytes
     }
 
     package init(decoding bytes: [UInt8]) throws(MessageCodecError) {
         var reader = MessageReader(bytes)
         let version = try reader.byte()
-        guard FormatVersion.clusterConfiguration.readable.contains(version) else { throw .unknownVersion(version) }
+        guard version == FormatVersion.clusterConfiguration else { throw .unknownVersion(version) }
         self.init(servers: [])
         try self.code(with: &reader)
-        if version == Self.versionWithChanges { try self.decodeChanges(with: &reader) }
         try reader.finish()
         try self.validate()
-    }
-
-    mutating func decodeChanges(with reader: inout MessageReader) throws(MessageCodecError) {
-        try self.codeChanges(with: &reader)
-        guard self.servers.allSatisfy({ $0.id.rawValue <= self.lastID }), self.lastID < 1 << 62 else {
-            throw .badConfiguration("its last id is not valid")
-        }
-    }
-
-    /// Codes the fields that exist only after the first change of the members. They follow all other fields.
-    mutating func codeChanges<Coder: FieldCoder>(with coder: inout Coder) throws(Coder.Failure) {
-        try coder.code(&self.lastID)
-        for index in self.servers.indices {
-            try coder.code(&self.servers[index].peerAddress)
-            try coder.code(&self.servers[index].isVoter, "voter")
-        }
     }
 
     mutating func code<Coder: FieldCoder>(with coder: inout Coder) throws(Coder.Failure) {
@@ -128,6 +110,9 @@ extension ClusterConfiguration {
         ) { server, coder throws(Coder.Failure) in
             try coder.code(&server.id.rawValue)
             try coder.code(&server.address)
+            try coder.code(&server.peerAddress)
+            try coder.code(&server.isVoter, "voter")
         }
+        try coder.code(&self.lastID)
     }
 }

@@ -63,15 +63,13 @@ extension Message {
         guard size <= limits.maximumBytes else { throw .tooLarge(bytes: size, limit: limits.maximumBytes) }
         var writer = MessageWriter()
         writer.reserve(size)
-        writer.write(byte: FormatVersion.raftMessage.written)
+        writer.write(byte: FormatVersion.raftMessage)
         switch self {
         case .requestVote(let message): writer.write(Kind.requestVote.rawValue, message)
         case .requestVoteResult(let message): writer.write(Kind.requestVoteResult.rawValue, message)
         case .appendEntries(let message): writer.write(Kind.appendEntries.rawValue, message)
         case .appendEntriesResult(let message): writer.write(Kind.appendEntriesResult.rawValue, message)
-        case .installSnapshot(var message):
-            writer.write(Kind.installSnapshot.rawValue, message)
-            if message.snapshot.configuration.lastID != 0 { message.snapshot.configuration.codeChanges(with: &writer) }
+        case .installSnapshot(let message): writer.write(Kind.installSnapshot.rawValue, message)
         case .timeoutNow(let message): writer.write(Kind.timeoutNow.rawValue, message)
         }
         guard writer.bytes.count <= limits.maximumBytes else {
@@ -91,7 +89,7 @@ extension Message {
         }
         var reader = MessageReader(bytes, limits: limits)
         let version = try reader.byte()
-        guard FormatVersion.raftMessage.readable.contains(version) else { throw .unknownVersion(version) }
+        guard version == FormatVersion.raftMessage else { throw .unknownVersion(version) }
         let kind = try reader.byte()
         switch Kind(rawValue: kind) {
         case .requestVote:
@@ -109,8 +107,7 @@ extension Message {
         case .appendEntriesResult:
             self = .appendEntriesResult(try reader.read(AppendEntriesResult(term: 0, rejectedIndex: 0, lastIndex: 0)))
         case .installSnapshot:
-            var message = try reader.read(InstallSnapshot(term: 0, snapshot: .empty))
-            if reader.remaining > 0 { try message.snapshot.configuration.decodeChanges(with: &reader) }
+            let message = try reader.read(InstallSnapshot(term: 0, snapshot: .empty))
             try message.snapshot.configuration.validate()
             self = .installSnapshot(message)
         case .timeoutNow:

@@ -22,7 +22,7 @@ extension OperationQueue<Submission> {
             let operation = QueuedOperation(
                 submission.assessment,
                 account: submission.account,
-                sheddingBucket: isRenewal ? submission.operation?.command.key.sheddingBucket ?? 0 : 0,
+                sheddingBucket: isRenewal ? submission.operation?.command.key?.sheddingBucket ?? 0 : 0,
                 deadline: submission.deadline
             )
             do { try self.enqueue(submission, operation, now: now) } catch { self.rejected.append((submission, error)) }

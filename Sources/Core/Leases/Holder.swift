@@ -28,7 +28,6 @@ package struct Holder: Hashable, Sendable {
 
     package var name: String { self.parts.name }
     package var instance: String? { self.parts.instance }
-    var hasValue: Bool { self.text.withBytes { $0.hasControlCharacter && $0.contains(Self.valueSeparator) } }
 
     package var parts: (name: String, instance: String?, value: String?) {
         self.text.withBytes { bytes in

@@ -13,10 +13,14 @@ package struct LeaseKey: Hashable, Sendable {
     }
 
     package static func == (left: LeaseKey, right: LeaseKey) -> Bool {
-        left.name.hasSameBytes(as: right.name) && left.hasSameGroup(as: right)
+        left.name.hasSameBytes(as: right.name) && left.hasSameNamespaceAndModel(as: right)
     }
 
-    package func hash(into hasher: inout Hasher) { hasher.combine(KeyedHash.process(self)) }
+    package func hash(into hasher: inout Hasher) {
+        hasher.combine(bytesOf: self.namespace)
+        hasher.combine(bytesOf: self.model)
+        hasher.combine(bytesOf: self.name)
+    }
 }
 
 extension LeaseKey: Comparable {
@@ -34,8 +38,10 @@ extension LeaseKey: CustomStringConvertible {
 }
 
 extension LeaseKey {
-    /// Whether both keys have the same namespace and model.
-    func hasSameGroup(as other: LeaseKey) -> Bool {
+    /// The namespace and the model, as a key with an empty name.
+    var namespaceAndModel: LeaseKey { LeaseKey(namespace: self.namespace, model: self.model, name: "") }
+
+    func hasSameNamespaceAndModel(as other: LeaseKey) -> Bool {
         self.model.hasSameBytes(as: other.model) && self.namespace.hasSameBytes(as: other.namespace)
     }
 

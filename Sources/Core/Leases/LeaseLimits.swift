@@ -19,10 +19,8 @@ package enum LeaseLimits {
     /// How long the result of an operation is stored after the operation's `notAfter`, in milliseconds. During this
     /// time, a `LeaseCommand.resolve` can find out for certain whether the operation was applied.
     package static let resolveWindowMilliseconds: UInt64 = 10_000
-    /// The maximum number of other extensions that one extension can replace; see `LeaseOperation.covers`.
-    package static let coveredOperations = 8
     /// The maximum number of operation results that the replicated state stores. Each result needs 16 to 32 bytes
-    /// and at most one index entry.
+    /// and one index entry.
     ///
     /// When this many results are stored, new operations are rejected. Claims are already rejected when three quarters
     /// of the space are in use, and extensions at fifteen sixteenths. This leaves space for more urgent operations.
@@ -68,8 +66,10 @@ package enum LeaseLimits {
     }
 
     /// Checks a holder. Its name, its instance and its value are separate names, and have at most 512 bytes together.
-    static func violation(ofHolder text: UnsafeRawBufferPointer, allowsValue: Bool = true) -> String? {
-        if allowsValue, let end = text.firstIndex(of: Holder.valueSeparator) {
+    static func violation(of holder: Holder) -> String? { holder.text.withBytes { self.violation(ofHolder: $0) } }
+
+    private static func violation(ofHolder text: UnsafeRawBufferPointer) -> String? {
+        if let end = text.firstIndex(of: Holder.valueSeparator) {
             guard text.count <= Self.nameBytes else {
                 return
                     "holder, instance and value are longer than \(Self.nameBytes) bytes together; use a shorter value"
@@ -85,12 +85,8 @@ package enum LeaseLimits {
     }
 
     package static func violation(of key: LeaseKey) -> String? {
-        self.violation(ofGroup: key) ?? self.violation(of: key.name, as: "lease")
-    }
-
-    /// Checks the namespace and the model of a key.
-    static func violation(ofGroup key: LeaseKey) -> String? {
         self.violation(of: key.namespace, as: "namespace") ?? self.violation(of: key.model, as: "model")
+            ?? self.violation(of: key.name, as: "lease")
     }
 
     package static func violation(ofDuration milliseconds: UInt64) -> String? {

@@ -9,10 +9,6 @@ package struct OperationID: Hashable, Sendable {
         self.low = low
     }
 
-    /// The position of this id in its *group*. A group consists of the eight ids that differ only in their lowest three bits.
-    var offsetInGroup: Int { Int(self.low & 7) }
-    var firstInGroup: OperationID { OperationID(high: self.high, low: self.low & ~7) }
-
     /// Compares the ids as 128-bit numbers.
     static func < (left: OperationID, right: OperationID) -> Bool {
         (left.high, left.low) < (right.high, right.low)
@@ -32,7 +28,7 @@ package struct FencingToken: Hashable, Comparable, Sendable {
     package static func < (left: FencingToken, right: FencingToken) -> Bool { left.rawValue < right.rawValue }
 }
 
-/// A command for one lease. Durations are in milliseconds. A claim or a candidacy with the duration 0 lasts as long as the
+/// A change of the replicated state. Durations are in milliseconds. A claim or a candidacy with the duration 0 lasts as long as the
 /// session to which the holder's instance belongs; see `LeaseNamespace.session`.
 ///
 /// The enum is `indirect`, because commands are copied many times before they are written to the log. Copying one
@@ -75,14 +71,19 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// If the client has sent the operation several times with different values of `notAfter`, pass the latest value.
     /// Otherwise, a copy with a later `notAfter` could still be applied.
     case resolve(LeaseKey, OperationID, notAfter: GlobalTime)
-    /// Sets or removes the record of the account with the key's name; see `AccountTable.operation`.
-    case account(LeaseKey, record: String?)
+    /// Sets or removes an account. `version` is the `AccountTable.version` on which the change is based. The command has no
+    /// effect if another one has changed the table first, and its result is then `notHeld`.
+    case changeAccount(String, to: StoredAccount?, version: UInt64)
+    /// Adds or removes a model, with the same condition as `changeAccount`.
+    case changeModel(String, to: StoredModel?, version: UInt64)
 
-    package var key: LeaseKey {
+    /// The lease of the command. Nil for a change of an account or a model.
+    package var key: LeaseKey? {
         switch self {
         case .claim(let key, _, _), .candidate(let key, _, _, _, _), .extend(let key, _, _), .revoke(let key, _, _),
-            .pin(let key, _), .unpin(let key, _), .resolve(let key, _, _), .account(let key, _):
+            .pin(let key, _), .unpin(let key, _), .resolve(let key, _, _):
             key
+        case .changeAccount, .changeModel: nil
         }
     }
 
@@ -91,7 +92,7 @@ package indirect enum LeaseCommand: Hashable, Sendable {
         switch self {
         case .claim(_, _, let milliseconds), .candidate(_, _, let milliseconds, _, _), .extend(_, _, let milliseconds):
             milliseconds
-        case .revoke, .pin, .unpin, .resolve, .account: nil
+        default: nil
         }
     }
 }
@@ -107,24 +108,11 @@ package struct LeaseOperation: Hashable, Sendable {
     /// cannot affect a later tenure of the same holder.
     package var token: FencingToken?
 
-    /// The ids of other extensions that get the result of this one. Only log entries of release 0.4 contain such ids.
-    ///
-    /// The covered extensions have the same lease and holder, and the same or an earlier `notAfter`. There are at most
-    /// `LeaseLimits.coveredOperations`.
-    package var covers: [OperationID]
-
-    package init(
-        id: OperationID,
-        notAfter: GlobalTime,
-        command: LeaseCommand,
-        token: FencingToken? = nil,
-        covers: [OperationID] = []
-    ) {
+    package init(id: OperationID, notAfter: GlobalTime, command: LeaseCommand, token: FencingToken? = nil) {
         self.id = id
         self.notAfter = notAfter
         self.command = command
         self.token = token
-        self.covers = covers
     }
 
     package var kind: OperationKind {
@@ -135,7 +123,7 @@ package struct LeaseOperation: Hashable, Sendable {
         case .pin: .pin
         case .unpin: .unpin
         case .resolve: .resolve
-        case .account: .account
+        case .changeAccount, .changeModel: .account
         }
     }
 
@@ -147,21 +135,20 @@ package struct LeaseOperation: Hashable, Sendable {
         switch self.command {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _): holder
         case .revoke(_, let holder, _): holder
-        case .pin, .unpin, .resolve, .account: nil
+        default: nil
         }
     }
 
     /// The approximate size of the operation in memory, in bytes. It never needs more space in a log entry.
     package var approximateBytes: Int {
-        let textBytes =
+        let otherBytes =
             switch self.command {
-            case .pin(_, let text), .unpin(_, let text?), .account(_, let text?): text.utf8.count
+            case .pin(_, let entity), .unpin(_, let entity?): entity.utf8.count
             case .resolve: 32
+            case .changeAccount, .changeModel: 2 * LeaseLimits.nameBytes
             default: self.holder?.text.utf8.count ?? 0
             }
-        let key = self.command.key
-        return 64 + key.namespace.utf8.count + key.model.utf8.count + key.name.utf8.count + textBytes + 16
-            * self.covers.count
+        return 64 + otherBytes + (self.command.key.map { $0.namespace.utf8.count + $0.model.utf8.count + $0.name.utf8.count } ?? 0)
     }
 }
 
@@ -170,8 +157,8 @@ package struct LeaseBatch: Hashable, Sendable {
     /// The global time at which the leader proposed the batch. The lease state ignores this value if its own global
     /// time is later.
     package var clock: GlobalTime
-    /// When the leader proposed the batch according to its wall clock, in milliseconds since 1970. This is only displayed to
-    /// users. It has no other effect.
+    /// When the leader proposed the batch according to its wall clock, in milliseconds since 1970. The history shows it to
+    /// users, and the first entry of a cluster raises the fencing tokens to it.
     package var date: UInt64
     /// The duration to grant for extensions, in percent of the requested duration. During an overload, it can be more
     /// than 100, so that holders extend their leases less often.

@@ -1,7 +1,6 @@
 /// The holder, fencing token and remaining time of a granted lease, as returned to clients.
 package struct Grant: Hashable, Sendable {
-    /// The holder. Its name is empty if the lease has ended in the meantime, or if it was omitted; see
-    /// `OperationResult.completed(with:)`.
+    /// The holder. Its name is empty if the lease has ended in the meantime.
     package var holder: Holder
     package var token: FencingToken
     /// The rest of the granted time, in milliseconds of global time.
@@ -52,16 +51,6 @@ package enum OperationResult: Hashable, Sendable {
     ///
     /// Other commands can also get this result, but only as `resolved(.forgotten)`. Their outcome is then unknown.
     case resolved(Resolution)
-
-    /// Returns this result with the holder of `operation`, if it is a `granted` result without a holder.
-    ///
-    /// Raft's results omit the holder if it is exactly the one that the operation names. Most responses do not contain it, and
-    /// copying it would need a memory allocation for each result.
-    package func completed(with operation: LeaseOperation) -> OperationResult {
-        guard case .granted(var grant) = self, grant.holder.text.isEmpty else { return self }
-        if operation.kind.requestsLease, let holder = operation.holder { grant.holder = holder }
-        return .granted(grant)
-    }
 
     /// The possible texts of `refused`.
     enum Limit {

@@ -37,21 +37,11 @@ extension UnsafeRawBufferPointer {
         return memcmp(left, right, self.count) == 0
     }
 
-    /// Compares UTF-8 texts like `String.compareBytes`, eight bytes at a time.
+    /// Compares UTF-8 texts like `String.compareBytes`.
     func compareBytes(with other: UnsafeRawBufferPointer) -> Int {
-        // Two texts that start at the same address differ at most in their length. This case is frequent, because
-        // leases with the same model share one string for it.
-        if self.baseAddress == other.baseAddress { return self.count - other.count }
-        let common = Swift.min(self.count, other.count)
-        var offset = 0
-        while common - offset >= 8 {
-            let word = self.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-            let otherWord = other.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-            if word != otherWord { return UInt64(bigEndian: word) < UInt64(bigEndian: otherWord) ? -1 : 1 }
-            offset += 8
-        }
-        let (last, otherLast) = (self.partialWord(before: common), other.partialWord(before: common))
-        return last == otherLast ? self.count - other.count : last < otherLast ? -1 : 1
+        guard let left = self.baseAddress, let right = other.baseAddress else { return self.count - other.count }
+        let order = memcmp(left, right, Swift.min(self.count, other.count))
+        return order == 0 ? self.count - other.count : Int(order)
     }
 
     /// Returns the `end % 8` bytes before the offset `end` as a big-endian number.
@@ -72,7 +62,6 @@ extension UnsafeRawBufferPointer {
 /// the same on all replicas, such as fingerprints and checksums.
 ///
 /// Do not use it for hash tables. Clients could choose many texts with the same hash, which would make the tables slow.
-/// Use `KeyedHash` there.
 package struct StableHash: Hashable, Sendable {
     private var state: UInt64 = 0x9e37_79b9_7f4a_7c15
 
@@ -105,78 +94,16 @@ package struct StableHash: Hashable, Sendable {
     }
 }
 
-/// A fast 64-bit hash for hash tables. It depends on random numbers that are different in every process, so clients
-/// cannot choose names or ids with the same hash. Do not store these hashes or send them to other processes.
-struct KeyedHash: Sendable {
-    private let first: UInt64
-    private let second: UInt64
-
-    static let process = KeyedHash()
-
-    private init() {
-        // Derive two random numbers from `Hasher`, which has a different random seed in every process.
-        var (first, second) = (Hasher(), Hasher())
-        first.combine(1)
-        second.combine(2)
-        self.first = UInt64(truncatingIfNeeded: first.finalize())
-        self.second = UInt64(truncatingIfNeeded: second.finalize()) | 1
+extension Hasher {
+    mutating func combine(bytesOf text: String) {
+        self.combine(text.utf8.count)
+        text.withBytes { self.combine(bytes: $0) }
     }
+}
 
-    /// Returns the hash of an operation's id.
-    ///
-    /// The hash of an id is that of the first id of its group plus its `offsetInGroup`. So the ids of a group are near each other
-    /// in a hash table. Up to 1,024 consecutive ids get the same upper half, so they are in the same part of a `HashIndex`.
-    @inline(__always)
-    func callAsFunction(_ id: OperationID) -> UInt64 {
-        let client = self.mix(self.first ^ id.high, self.second)
-        let group = self.mix(client ^ id.low >> 3, self.second)
-        let run = self.mix(client ^ id.low >> 10, self.second)
-        return run & 0xffff_ffff_0000_0000 | group & 0xffff_fff8 | id.low & 7
-    }
-
-    func callAsFunction(_ key: LeaseKey) -> UInt64 { key.name.withBytes { self.hash($0, in: self.prefix(key)) } }
-
-    /// Returns the hash of the namespace and the model of `key`, without its name.
-    func group(_ key: LeaseKey) -> UInt64 { self.mix(self.prefix(key).state, self.second) }
-
-    /// The unfinished hash of a key, to which only the namespace and the model have been added. It is computed once and
-    /// then used for many keys that differ only in their names.
-    struct Prefix: Sendable {
-        fileprivate var state: UInt64
-    }
-
-    func prefix(_ key: LeaseKey) -> Prefix {
-        var state = self.first
-        key.namespace.withBytes { self.combine($0, into: &state) }
-        key.model.withBytes { self.combine($0, into: &state) }
-        return Prefix(state: state)
-    }
-
-    /// Returns the hash of a complete key with this name. `prefix` was computed from the key's namespace and model.
-    @inline(__always)
-    func hash(_ name: UnsafeRawBufferPointer, in prefix: Prefix) -> UInt64 {
-        var state = prefix.state
-        self.combine(name, into: &state)
-        return self.mix(state, self.second)
-    }
-
-    @inline(__always)
-    private func combine(_ bytes: UnsafeRawBufferPointer, into state: inout UInt64) {
-        state ^= UInt64(truncatingIfNeeded: bytes.count)
-        var offset = 0
-        while bytes.count - offset >= 8 {
-            state = self.mix(state ^ bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self), self.second)
-            offset += 8
-        }
-        let last = 0x80 &<< UInt64(truncatingIfNeeded: 8 * (bytes.count & 7)) | bytes.partialWord(before: bytes.count)
-        state = self.mix(state ^ last, self.second)
-    }
-
-    @inline(__always)
-    private func mix(_ left: UInt64, _ right: UInt64) -> UInt64 {
-        let product = left.multipliedFullWidth(by: right)
-        return product.high ^ product.low ^ (left << 32 | left >> 32)
-    }
+extension Hashable {
+    /// The hash for a `HashIndex`. It is different in every process, so clients cannot choose values with the same hash.
+    var indexHash: UInt64 { UInt64(truncatingIfNeeded: self.hashValue) }
 }
 
 /// Finds a text in other texts, with one step for each of their bytes. Uses "shift-and" (Baeza-Yates and Gonnet, 1992).

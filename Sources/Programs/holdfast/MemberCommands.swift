@@ -15,7 +15,7 @@ struct ClusterGroup: AsyncParsableCommand {
             "All commands except join and can-stop require the role admin. operations.md describes each procedure step by step.",
         subcommands: [
             AddController.self, JoinCommand.self, RemoveController.self, ReplaceController.self, TransferCommand.self,
-            CanStop.self, FinishUpgrade.self, RecoverCommand.self, CertificatesCommand.self,
+            CanStop.self, RecoverCommand.self, CertificatesCommand.self,
         ]
     )
 }
@@ -271,26 +271,6 @@ struct CanStop: ClusterCommand {
     }
 }
 
-struct FinishUpgrade: ClusterCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "finish-upgrade",
-        abstract: "Switch an upgraded cluster to the rules of this release.",
-        discussion:
-            "All controllers must run this release. Afterwards, the previous release can read neither their data nor new backups."
-    )
-
-    @OptionGroup var output: OutputOptions
-
-    func execute() async throws -> Int32 {
-        let answer = try await withClient { try await $0.callLeader("FinishUpgrade", [:]) }
-        try self.output.print(
-            answer,
-            text: answer["changed"] == true ? "finished the upgrade" : "unchanged: the upgrade is finished"
-        )
-        return ExitStatus.success
-    }
-}
-
 extension LeaseClient {
     /// Waits up to ten seconds until a controller reports that it is the leader.
     @discardableResult
@@ -322,8 +302,6 @@ extension LeaseClient {
                 return try await connection.call(facade: "Members", version: 1, method: method, params: parameters)
             } catch let error as LeaseClientError where .now < deadline && error.code == .refused && error.isTransient {
                 try await Task.sleep(for: .milliseconds(100))
-            } catch let error as LeaseClientError where error.protocolCode == "not implemented" {
-                throw CommandError("the leader has an older version: upgrade all controllers first")
             }
         }
     }

@@ -51,11 +51,6 @@ struct StatusCommand: ClusterCommand {
                     + "listens on all interfaces"
             )
         }
-        if statuses.contains(where: \.canFinishUpgrade) {
-            Terminal.printError(
-                "all controllers are upgraded: run 'holdfast cluster finish-upgrade' when you no longer need to downgrade"
-            )
-        }
         // A leader without a majority gives up its role within a second. Members that have not joined yet do not count.
         return roles.contains("leader") ? ExitStatus.success : ExitStatus.failure
     }

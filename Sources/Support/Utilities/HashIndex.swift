@@ -24,14 +24,6 @@
         self.parts[self.part(of: hash)].find(hash, where: isMatch)
     }
 
-    /// Calls `body` with the address of the slot at which a lookup of this hash begins, if there is one.
-    @inlinable @inline(__always)
-    package func withFirstSlot(for hash: UInt64, _ body: (UnsafeRawPointer?) -> Void) {
-        self.parts[self.part(of: hash)].slots.withUnsafeBufferPointer {
-            if !$0.isEmpty { body($0.baseAddress?.advanced(by: Int(truncatingIfNeeded: hash) & ($0.count - 1))) }
-        }
-    }
-
     /// Adds a number. The number must not be in the index yet.
     package mutating func insert(_ number: Int, hash: UInt64) {
         self.parts[self.part(of: hash)].insert(Part.slot(hash, number))

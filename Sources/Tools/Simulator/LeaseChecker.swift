@@ -28,7 +28,6 @@ struct LeaseChecker {
         var sessionToken: FencingToken?
     }
 
-    var rules: ClusterRules?
     private(set) var globalTime = GlobalTime.zero
     private(set) var held: [LeaseKey: HeldLease] = [:]
     private var pins: [LeaseKey: Set<String>] = [:]
@@ -172,7 +171,7 @@ struct LeaseChecker {
     private func isValid(_ candidate: Candidate, _ key: LeaseKey) -> Bool {
         if let end = candidate.end { return end > self.globalTime }
         guard let session = self.session(of: candidate.holder, key) else { return false }
-        return self.rules == nil || self.held[session]?.token == candidate.sessionToken
+        return self.held[session]?.token == candidate.sessionToken
     }
 
     /// Checks that a lease that has ended is granted to the best candidate, if there is one.
@@ -277,13 +276,11 @@ struct LeaseChecker {
             guard operation.notAfter < self.globalTime || self.neverAppliedByState.contains(id) else {
                 throw Violation("operation \(id.low) expired too early")
             }
-            // `LeaseState` stores that an extension was never applied.
-            if result == .expired, case .extend = operation.command { self.neverAppliedByState.insert(id) }
             return
         }
         guard operation.notAfter >= self.globalTime else { throw Violation("operation \(id.low) was applied too late") }
         if self.results[id] == nil, !self.neverAppliedByState.contains(id) { self.results[id] = result }
-        if let token = operation.token, token != self.held[operation.command.key]?.token {
+        if let token = operation.token, let key = operation.command.key, token != self.held[key]?.token {
             guard result == .notHeld else {
                 throw Violation("an operation for another tenure had the result \(result)")
             }
@@ -298,9 +295,7 @@ struct LeaseChecker {
             let end = milliseconds == 0 ? nil : self.globalTime.advanced(byMilliseconds: milliseconds)
             let token = self.session(of: holder, key).flatMap { self.held[$0]?.token }
             let candidate = Candidate(holder: holder, end: end, priority: priority, sessionToken: token)
-            if self.rules != nil {
-                self.candidates[key] = self.candidates[key]?.filter { $0.holder != holder || self.isValid($0, key) }
-            }
+            self.candidates[key] = self.candidates[key]?.filter { $0.holder != holder || self.isValid($0, key) }
             if let index = self.candidates[key]?.firstIndex(where: { $0.holder == holder }) {
                 self.candidates[key]?[index] = candidate
             } else {
@@ -323,7 +318,7 @@ struct LeaseChecker {
             if let entity { self.pins[key]?.remove(entity) } else { self.pins[key] = nil }
             let isPinned = self.pins[key]?.isEmpty == false
             guard result == .pinned(isPinned) else { throw Violation("guarantee 4: an unpin had the result \(result)") }
-        case .resolve, .account: break
+        case .resolve, .changeAccount, .changeModel: break
         }
     }
 

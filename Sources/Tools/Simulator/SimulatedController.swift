@@ -33,11 +33,6 @@ final class SimulatedController {
     var isGone = false
     /// The last committed entry that each other controller has acknowledged to this one.
     var acknowledged: [ServerID: LogIndex] = [:]
-    /// Whether the controller has the older of two versions.
-    var isOlder = false
-    var wasDowngraded = false
-    /// The controllers that had the newer version when this one last heard from them.
-    var upgradedPeers: Set<ServerID> = []
     /// An earlier state of the disk, and the value of `startCount` at that time.
     var diskCopy: (state: DurableState, startCount: Int)?
 

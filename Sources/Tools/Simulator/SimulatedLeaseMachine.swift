@@ -14,9 +14,9 @@ package struct SimulatedLeaseMachine: ReplicatedStateMachine {
     package private(set) var state = LeaseState()
     private let sabotage: Sabotage?
 
-    package init(sabotage: Sabotage? = nil, rules: ClusterRules? = nil) {
+    package init(seed: UInt64 = 0, sabotage: Sabotage? = nil) {
         self.sabotage = sabotage
-        if let rules { self.state.begin(with: rules) }
+        self.state.beginCluster(cursorBase: seed % 2, salt: seed)
     }
 
     package var size: Int { self.state.count }
@@ -64,7 +64,6 @@ extension SimulatedLeaseMachine {
         case .expirePinned: try self.unpinExpired(batch.clock)
         case .forgetVote, .reportEarly, .hastyClock, .carelessHolder, .ignoreSessionVersion, .hurriedNever,
             .laggingClock, .failingProposals, .omitInstance, .forgetRelease, .claimWholeDuration, .keepController,
-            .ignoreVersions,
             .ignoreDamage:
             break
         }
@@ -78,8 +77,8 @@ extension SimulatedLeaseMachine {
         for operation in batch.operations {
             let entry = LeaseBatch(clock: batch.clock, operations: [operation]).encoded()
             var trial = self.state
-            if case .held? = try trial.apply(entry: entry).results.first {
-                try self.applySecretly(.revoke(operation.command.key, holder: nil, force: true), like: operation)
+            if case .held? = try trial.apply(entry: entry).results.first, let key = operation.command.key {
+                try self.applySecretly(.revoke(key, holder: nil, force: true), like: operation)
             }
             let (results, events) = try self.state.apply(entry: entry)
             applied.results += results

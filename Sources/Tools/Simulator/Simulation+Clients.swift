@@ -34,7 +34,7 @@ extension Simulation {
         let unresolved = self.clients[index].unresolved
         self.clients[index].unresolved = nil
         let command =
-            unresolved.map { .resolve($0.command.key, $0.id, notAfter: $0.notAfter) } ?? self.command(of: index)
+            unresolved.flatMap { lost in lost.command.key.map { .resolve($0, lost.id, notAfter: lost.notAfter) } } ?? self.command(of: index)
         if case .revoke(let key, let holder?, _) = command {
             // The end of a session is also the end of all leases in it.
             let ended = self.clients[index].leases.filter { $0.key == key || key.isSession && $0.sessionVersion != nil }
@@ -135,7 +135,7 @@ extension Simulation {
     /// slower than the leader's. So the client uses only 99 % of the granted time, and stops another 250 ms earlier.
     private func hold(_ index: Int, _ current: SimulatedClient.Current, _ grant: Grant) throws(Violation) {
         let client = self.clients[index]
-        let key = current.operation.command.key
+        guard let key = current.operation.command.key else { return }
         let trusted = grant.remainingMilliseconds * 99 / 100
         guard trusted > 250 else { return }
         let until =

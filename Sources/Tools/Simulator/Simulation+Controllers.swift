@@ -17,7 +17,7 @@ extension Simulation {
         var options = self.nodeOptions
         options.core.seed = UInt32(truncatingIfNeeded: self.random.next())
         let local = controller.clock.reading(at: self.now)
-        let machine = SimulatedLeaseMachine(sabotage: self.options.sabotage, rules: self.leases.rules)
+        let machine = SimulatedLeaseMachine(seed: self.options.seed, sabotage: self.options.sabotage)
         do {
             controller.node = try Node(
                 server: controller.server,
@@ -159,9 +159,10 @@ extension Simulation {
             }
             try self.leases.applied(batch, output, now: self.now)
             if controller.node?.status.appliedIndex == index {
-                for key in Set(batch.operations.map(\.command.key)) {
+                for key in Set(batch.operations.compactMap(\.command.key)) {
                     try self.leases.compare(key, controller.node?.machine.state.lease(key))
                 }
+                if let invariant = controller.node?.machine.state.violatedInvariant { throw Violation(invariant) }
             }
             self.outputs[index] = (output, self.lastCommand)
             self.lastCommand = index

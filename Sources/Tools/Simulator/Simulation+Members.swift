@@ -10,7 +10,6 @@ extension Simulation {
     func changeMembers() throws(Violation) {
         self.queue.schedule(.changeMembers, at: self.now + self.random.pick(20...600))
         let hasFaults = self.now < self.healAt
-        try self.changeVersion()
         if hasFaults, self.random.chance(permille: 400) { try self.loseDisk() }
         let copied = self.controllers[self.randomMember()]
         copied.diskCopy = (copied.disk.durable, copied.startCount)
@@ -31,8 +30,6 @@ extension Simulation {
             kind = .remove(self.random.choose(self.members.servers).id, isConfirmed: true)
         }
         let leader = self.random.choose(leaders)
-        guard self.versionsAllow(kind, at: leader) else { return }
-        self.hasChangedFormat = true
         try self.drive(leader, .changeMembers(MemberChange(kind), tag: self.now))
     }
 

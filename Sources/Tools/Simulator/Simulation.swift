@@ -95,8 +95,6 @@ package final class Simulation {
     /// The current members, which are those in the newest committed configuration.
     var members: ClusterConfiguration
     var membersIndex: LogIndex = 0
-    /// Whether a leader may have written a configuration that the older version cannot read.
-    var hasChangedFormat = false
 
     package init(_ options: SimulationOptions) {
         self.options = options
@@ -132,7 +130,8 @@ package final class Simulation {
         limits.claims = random.choose([4, 16, 8_192])
         limits.storedResults = random.choose([1_000, limits.storedResults])
         self.limits = limits
-        self.byteLimit = random.choose([128, 512, 1 << 20])
+        // A cluster that is always slow could not serve its clients with one operation in each entry.
+        self.byteLimit = random.choose(options.slowness.commitTime > 0 ? [512, 1 << 20] : [128, 512, 1 << 20])
         self.tickInterval = 200 + UInt64(random.below(800))
         self.endAt = UInt64(options.virtualSeconds) * 1000
         // Some checks of programs need a long time with a healthy cluster.
@@ -142,14 +141,10 @@ package final class Simulation {
         self.random = random
         self.faults = FaultProfile(controllers: count)
         self.report = SimulationReport(seed: options.seed, controllers: count)
-        // Some runs have no `ClusterRules`, like an upgraded cluster before `finish-upgrade`.
-        if !options.seed.isMultiple(of: 4) {
-            self.leases.rules = ClusterRules(cursorBase: options.seed % 2, salt: options.seed)
-        }
         // Real clusters begin with a snapshot, which a new member must install.
         let state =
             options.changesMembers && self.random.chance(permille: 500)
-            ? SimulatedLeaseMachine(rules: self.leases.rules).encodedSnapshot() : nil
+            ? SimulatedLeaseMachine(seed: options.seed).encodedSnapshot() : nil
         if let state { try? self.consensus.snapshot(state, at: 1, by: ServerID(1)) }
         let start = DurableState.bootstrap(self.configuration, machineState: state)
         for (index, server) in self.configuration.servers.enumerated() {
@@ -161,9 +156,6 @@ package final class Simulation {
                     disk: SimulatedDisk(start)
                 )
             )
-        }
-        if options.changesMembers, self.random.chance(permille: 500) {
-            for controller in self.controllers { controller.isOlder = true }
         }
         // Several clients have the same name. In half of the runs, some
         // clients also have an instance of their own.
@@ -213,7 +205,7 @@ package final class Simulation {
         case .timer(let index, let startCount):
             if let controller = self.running(index, startCount) { try self.timer(controller) }
         case .deliver(let message, let from, let to):
-            try self.deliver(message, from: self.controllers[from], to: self.controllers[to])
+            try self.drive(self.controllers[to], .received(message, from: self.controllers[from].server.id))
         case .diskDone(let index, let startCount, let count):
             if let controller = self.running(index, startCount) { try self.diskDone(controller, count: count) }
         case .node(let index, let startCount, let event):

@@ -15,7 +15,7 @@ package struct SimulationOptions: Sendable {
     package var isCalm: Bool
     /// Whether the run also has programs that use the client library; see `SimulatedProgram`.
     package var runsPrograms: Bool
-    /// Whether an operator adds, removes and upgrades controllers, and replaces those that lose their disks.
+    /// Whether an operator adds and removes controllers, and replaces those that lose their disks.
     package var changesMembers = false
     /// The delays with which the run begins. A calm run keeps them until its clients stop.
     package var slowness = Slowness()
@@ -80,8 +80,6 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case claimWholeDuration = "claim-whole-duration"
     /// Programs keep using a controller that does not answer.
     case keepController = "keep-controller"
-    /// Leaders change the members although a controller still has the older version.
-    case ignoreVersions = "ignore-versions"
 }
 
 /// The error that a check throws when a guarantee is violated.
@@ -143,7 +141,7 @@ package struct SimulationTotals: Sendable, Hashable {
         case damagedLogs = "damaged logs"
         case lostDisks = "lost disks"
         case acceptedCopies = "accepted copies of disks"
-        case backups, upgrades, downgrades
+        case backups
         case lostControllers = "controllers lost by programs"
     }
 

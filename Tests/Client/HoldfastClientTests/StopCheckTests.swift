@@ -46,12 +46,4 @@ import Testing
         #expect(self.check(size: 5) { $0[1].missingLinks = [3: "", 4: ""] } == "safe")
         #expect(self.check(size: 5) { ($0[1].missingLinks, $0[3].missingLinks) = ([3: ""], [5: ""]) } == "notYet")
     }
-
-    @Test("the majority can include one controller that does not report its links", arguments: [1, 2])
-    func olderVersions(count: Int) {
-        let result = self.check(size: 3) {
-            for index in 1...count { ($0[index].isCaughtUp, $0[index].missingLinks) = (nil, nil) }
-        }
-        #expect(result == (count == 1 ? "safe" : "impossible"))
-    }
 }

@@ -27,12 +27,11 @@ import Testing
         let history = try StartHistory(path: "/nonexistent/starts.json")
         #expect(history.own == nil, "a start that is not saved must not be sent")
         var (original, copy) = (Starts(count: 2, ids: [1, 2]), Starts(count: 1, ids: [1]))
-        #expect(history.accept(original, from: 2) && history.supportsChanges(2))
+        #expect(history.accept(original, from: 2))
         for number in 0..<UInt64(starts) {
             original.append(100 + number)
             copy.append(200 + number)
         }
         #expect(!history.accept(copy, from: 2) && history.accept(original, from: 2))
-        #expect(history.accept(nil, from: 2) && !history.supportsChanges(2))
     }
 }

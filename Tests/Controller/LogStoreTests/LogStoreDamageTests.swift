@@ -74,7 +74,7 @@ import Utilities
         var file = try log.bytes()
         file.replaceSubrange(60..<64, with: [0, 0, 0, 99])
         try log.write(file, as: "newer.db")
-        #expect(code { _ = try log.open(name: "newer.db") } == .newerSchema)
+        #expect(code { _ = try log.open(name: "newer.db") } == .otherSchema)
         #expect([UInt8](try Data(contentsOf: URL(filePath: "\(log.directory)/newer.db"))) == file)
     }
 

@@ -90,19 +90,10 @@ import Testing
         try store.close()
     }
 
-    @Test(
-        "snapshots are replaced atomically, also with the column order of earlier releases",
-        arguments: [false, true],
-        [0, 5_000_000]
-    )
-    func replacedSnapshot(hasOldOrder: Bool, size: Int) throws {
+    @Test("snapshots are replaced atomically", arguments: [0, 5_000_000])
+    func replacedSnapshot(size: Int) throws {
         let log = try TemporaryLog()
         try log.create()
-        if hasOldOrder {
-            let connection = try SQLiteConnection(path: log.path)
-            try connection.execute("ALTER TABLE snapshot DROP checksum; ALTER TABLE snapshot ADD checksum INTEGER")
-            try connection.close()
-        }
         var store = try log.open()
         let stored = snapshot(at: 5, data: String(repeating: "x", count: size))
         try store.write([.install(stored)])

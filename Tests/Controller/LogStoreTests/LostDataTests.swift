@@ -121,14 +121,13 @@ import Utilities
         #expect(try [7, 4_103, 8_199].map { try log.bytes(".count")[$0] } == [3, 4, 2])
     }
 
-    @Test("a shorter log is accepted only if an older release has written it", arguments: [true, false])
-    func uncountedChange(isOlderRelease: Bool) throws {
+    @Test("a log that lacks its last entry is rejected")
+    func missingEntry() throws {
         let log = try self.last.restored()
         let connection = try SQLiteConnection(path: log.path)
-        if isOlderRelease { try connection.execute("INSERT INTO use VALUES (1, 1)") }
         try connection.execute("DELETE FROM entry WHERE position = 52")
         try connection.close()
-        #expect(code { _ = try log.open() } == (isOlderRelease ? nil : .corrupt))
+        #expect(code { _ = try log.open() } == .corrupt)
     }
 
     @Test("a log cannot be used with another model")

@@ -145,6 +145,6 @@ final class Scenario {
     private func report(_ event: String, _ operation: LeaseOperation) {
         let text = "\(event): \(operation.kind) \(operation.holder?.text ?? "")"
         if self.lines.last?.text != text { self.lines.append((text, [])) }
-        self.lines[self.lines.count - 1].leases.append(operation.command.key.name)
+        self.lines[self.lines.count - 1].leases.append(operation.command.key?.name ?? "")
     }
 }

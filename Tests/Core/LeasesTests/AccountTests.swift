@@ -4,45 +4,41 @@ import Utilities
 @testable import Leases
 
 @Suite struct AccountTests {
-    private func change(_ scene: inout Scene, _ name: String, to record: String?) -> LeaseOperation {
-        let template = scene.operation(.pin(key("db"), entity: "x"))
-        var operation = scene.state.accounts.operation(template.id, setting: name, to: record)
-        operation.notAfter = template.notAfter
-        return operation
+    private static let user = StoredAccount.active(.user, tokenHash: "00", models: [0])
+
+    private func change(_ name: String, to account: StoredAccount?, in scene: Scene) -> LeaseCommand {
+        .changeAccount(name, to: account, version: scene.state.accounts.version)
     }
 
     @Test("of two changes that are based on the same accounts, only the first is applied, and only once")
     func conflict() {
         var scene = Scene()
-        let (first, second) = (self.change(&scene, "a", to: "one"), self.change(&scene, "b", to: "two"))
+        let first = scene.operation(self.change("a", to: Self.user, in: scene))
+        let second = scene.operation(self.change("b", to: Self.user, in: scene))
         #expect([first, second, first].map { scene.apply($0).0 } == [.accountChanged, .notHeld, .accountChanged])
-        #expect(scene.state.accounts.records == ["a": "one"])
-        #expect(scene.apply(self.change(&scene, "a", to: nil)).0 == .accountChanged)
-        #expect(scene.state.accounts.records == [:] && scene.state.accounts.version == 2)
+        #expect(scene.state.accounts.accounts == ["a": Self.user])
+        #expect(scene.apply(self.change("a", to: nil, in: scene)) == .accountChanged)
+        #expect(scene.state.accounts.accounts == [:] && scene.state.accounts.version == 2)
     }
 
-    @Test("entries and snapshots have a new version only if they contain accounts")
-    func formats() throws {
+    @Test("a snapshot contains the accounts and models")
+    func snapshot() throws {
         var scene = Scene()
-        #expect(scene.state.encodedSnapshot()[4] == 4)
-        let batch = LeaseBatch(clock: at(0), operations: [self.change(&scene, "a", to: "one")])
-        var entry = batch.encoded()
-        #expect(entry[2] == 6)
-        #expect(try LeaseBatch(decoding: entry) == batch)
-        _ = try scene.state.apply(entry: entry)
-        let snapshot = scene.state.encodedSnapshot()
-        #expect(snapshot[4] == 5)
-        #expect(try LeaseState(decoding: snapshot).accounts == scene.state.accounts)
-        entry[2] = 5
-        #expect(throws: LeaseCodecError.self) { try LeaseBatch(decoding: entry) }
+        scene.apply(self.change("a", to: Self.user, in: scene))
+        scene.apply(.changeModel("a", to: StoredModel(uuid: "u", number: 2, tokensAbove: 0), version: 1))
+        #expect(scene.state.accounts.count == 2)
+        #expect(try LeaseState(decoding: scene.state.encodedSnapshot()).accounts == scene.state.accounts)
     }
 
     @Test("a full table accepts changes and removals, but no new account")
     func limit() {
-        var table = AccountTable()
-        table.records = Dictionary(uniqueKeysWithValues: (1..<LeaseLimits.accounts).map { ("\($0)", "x") })
-        let changes: [(String, String?)] = [("last", "x"), ("more", "x"), ("1", "y"), ("2", nil), ("é", "x")]
-        #expect(changes.map { table.set($0, to: $1, version: table.version + 1) } == [true, false, true, true, false])
+        var scene = Scene()
+        for number in 1..<LeaseLimits.accounts { scene.state.accounts.accounts["\(number)"] = Self.user }
+        let changes: [(String, StoredAccount?)] = [
+            ("last", Self.user), ("more", Self.user), ("1", .removedAdministrator), ("2", nil), ("é", Self.user),
+        ]
+        let results = changes.map { scene.apply(self.change($0, to: $1, in: scene)) }
+        #expect(results.map { $0 == .accountChanged } == [true, false, true, true, false])
     }
 
     @Test("leases, candidacies and pins are counted for the user whose name they have")

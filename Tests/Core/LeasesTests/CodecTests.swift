@@ -11,13 +11,18 @@ import Testing
         .revoke(key("db"), holder: nil, force: false), .pin(key("db"), entity: "machine-0"),
         .unpin(key("db"), entity: "machine-0"), .unpin(key("db"), entity: nil),
         .resolve(key("db"), OperationID(high: 3, low: .max), notAfter: at(70_000)),
+        .candidate(key("db"), holder: "x", milliseconds: 0, priority: 7, requestsHandover: true),
+        .changeAccount("user-a", to: .active(.user, tokenHash: "00", models: [0, 3]), version: 0),
+        .changeAccount("user-a", to: .removedAdministrator, version: 9), .changeAccount("user-a", to: nil, version: 9),
+        .changeModel("shop", to: StoredModel(uuid: "u", number: 3, tokensAbove: 9), version: 1),
+        .changeModel("shop", to: nil, version: 5),
     ]
     static let operations = commands.enumerated().map { number, command in
         LeaseOperation(
             id: OperationID(high: .max - UInt64(number), low: UInt64(number)),
             notAfter: at(number == 0 ? .max : UInt64(number) * 1_000),
             command: command,
-            covers: number == 2 ? (0..<8).map { OperationID(high: 9, low: $0) } : []
+            token: number == 2 ? FencingToken(9) : nil
         )
     }
     static let results: [OperationResult] = [
@@ -33,9 +38,9 @@ import Testing
         for operation in Self.operations {
             #expect(try LeaseOperation(decoding: operation.encoded()) == operation)
             var bytes: [UInt8] = [1, 2]
-            [operation].encode(into: &bytes)
+            operation.encode(into: &bytes)
             #expect(try [LeaseOperation](decoding: bytes, from: 2, count: 1) == [operation])
-            #expect(operation.encoded().count >= OperationEncoding.shortest)
+            #expect(operation.encoded().count >= LeaseOperation.shortestEncoding)
         }
         for clock: UInt64 in [0, 127, 128, 1 << 40, .max] {
             for percent in [100, 101, 1_000] {
@@ -47,104 +52,13 @@ import Testing
         #expect(try LeaseBatch(decoding: empty.encoded()) == empty)
     }
 
-    /// Each of these operations has some values in common with the one before it, in different combinations.
-    static let alike: [LeaseOperation] = {
-        var operations: [LeaseOperation] = []
-        for number in 0..<40 as Range<UInt64> {
-            let key = key(
-                "db-\(number)",
-                model: number % 3 == 0 ? "m" : "n",
-                namespace: number % 5 == 0 ? "o" : "lease"
-            )
-            let commands: [LeaseCommand] = [
-                .extend(key, holder: "h", milliseconds: number < 20 ? 5_000 : 6_000),
-                .revoke(key, holder: nil, force: true),
-                .claim(key, holder: "h", milliseconds: 5_000), .extend(key, holder: "h", milliseconds: 5_000),
-            ]
-            operations.append(
-                LeaseOperation(
-                    id: OperationID(high: number / 7, low: .max &+ number),
-                    notAfter: at(70_000 + number / 9),
-                    command: commands[Int(number % 4)],
-                    covers: number % 8 == 3 ? [OperationID(high: 5, low: number)] : []
-                )
-            )
-        }
-        return operations
-    }()
-
-    @Test("values that are equal to those of the previous operation are omitted, and restored when decoding")
-    func shared() throws {
-        let batch = LeaseBatch(clock: at(5), operations: Self.alike)
-        #expect(try LeaseBatch(decoding: batch.encoded()) == batch)
-        let bulk = (0..<100 as Range<UInt64>).map { number in
-            LeaseOperation(
-                id: OperationID(high: 1, low: 1_000 + number),
-                notAfter: at(70_000),
-                command: .extend(key("db-\(number)", model: "a-model"), holder: "unit-0", milliseconds: 30_000)
-            )
-        }
-        var bytes: [UInt8] = []
-        bulk.encode(into: &bytes)
-        #expect(bytes.count < 100 * (2 + 6 + 7) + 64)
-    }
-
-    @Test("an operation that repeats a value instead of omitting it is rejected")
-    func oneForm() {
-        let two = (0..<2 as Range<UInt64>).map { number in
-            LeaseOperation(
-                id: OperationID(high: 1, low: number),
-                notAfter: at(7),
-                command: .extend(key("a", model: "m", namespace: "n"), holder: "h", milliseconds: 9)
-            )
-        }
-        var bytes: [UInt8] = []
-        two.encode(into: &bytes)
-        let id: [UInt8] = [1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0]
-        let first = Array(bytes.dropLast(6))
-        #expect(Array(bytes.suffix(6)) == [0x3a, 0, 1, 0x61, 1, 0x68])
-        for second: [UInt8] in [
-            [0x32] + id + [0, 1, 0x61, 1, 0x68], [0x2a, 7, 0, 1, 0x61, 1, 0x68], [0x1a, 9, 0, 1, 0x61, 1, 0x68],
-            [0x3a, 1, 1, 0x6e, 1, 0x6d, 1, 0x61, 1, 0x68], [0x7a, 0, 1, 0x61, 1, 0x68, 0],
-        ] {
-            let code = Self.code { () throws(LeaseCodecError) in
-                try [LeaseOperation](decoding: first + second, from: 0, count: 2)
-            }
-            #expect(code == .inconsistent)
-        }
-        // The first operation must not omit any values, because there is no earlier operation that contains them. The
-        // first three examples omit the id, `notAfter` and the duration. The last example is a revoke with the flag for
-        // an omitted duration, but revokes have no duration.
-        for alone: [UInt8] in [[0x0a, 7, 9], [0x12] + id + [9], [0x22] + id + [7], [0x23] + id + [7]] {
-            let code = Self.code { () throws(LeaseCodecError) in
-                try LeaseOperation(decoding: alone + [0, 1, 0x6e, 1, 0x6d, 1, 0x61, 1, 0x68])
-            }
-            #expect(code == .inconsistent)
-        }
-    }
-
     @Test("every result is the same after encoding and decoding")
     func resultsRoundTrip() throws {
         for result in Self.results { #expect(try OperationResult(decoding: result.encoded()) == result) }
     }
 
-    @Test("the encoding of version 4 does not change, so that old logs can be read")
-    func golden() {
-        let claim = LeaseOperation(
-            id: OperationID(high: 1, low: 2),
-            notAfter: at(5),
-            command: .claim(key("db", model: "m", namespace: "n"), holder: "x", milliseconds: 2_000)
-        )
-        let extend = LeaseOperation(
-            id: OperationID(high: 1, low: 3),
-            notAfter: at(5),
-            command: .extend(key("db", model: "m", namespace: "n"), holder: "x", milliseconds: 2_000)
-        )
-        let batch = LeaseBatch(clock: at(300), date: 9, operations: [claim, extend])
-        let expected: [UInt8] =
-            [0x4c, 0x42, 4, 0xac, 0x02, 9, 100, 2, 1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 5, 0xd0, 0x0f]
-            + [0, 1, 0x6e, 1, 0x6d, 2, 0x64, 0x62, 1, 0x78, 0x3a, 0, 2, 0x64, 0x62, 1, 0x78]
-        #expect(batch.encoded() == expected)
+    @Test("the hash of a key does not change, because stored results depend on it")
+    func stableHash() {
         #expect(key("db").stableHash & 1_023 == 55)
         #expect(key("db").sheddingBucket == UInt8(key("db").stableHash >> 57))
     }
@@ -185,11 +99,10 @@ import Testing
     @Test("unknown versions, kinds and flags cause different errors")
     func unknown() {
         var bytes = LeaseBatch(clock: at(1), operations: [Self.operations[3]]).encoded()
-        for version: UInt8 in [0, 1, 2, 8] {
+        for version: UInt8 in [0, 7, 9] {
             bytes[2] = version
             #expect(Self.code { () throws(LeaseCodecError) in try LeaseBatch(decoding: bytes) } == .unknownVersion)
         }
-        bytes[2] = 3
         bytes[0] = 0
         #expect(Self.code { () throws(LeaseCodecError) in try LeaseBatch(decoding: bytes) } == .notRecognised)
         for tag: UInt8 in [0, 15, 255] {
@@ -225,26 +138,20 @@ import Testing
         )
         #expect(
             Self.code { () throws(LeaseCodecError) in
-                try LeaseBatch(decoding: [0x4c, 0x42, 3, 0, 100, 0xff, 0xff, 0x03])
+                try LeaseBatch(decoding: [0x4c, 0x42, 8, 0, 0, 100, 0xff, 0xff, 0x03])
             }
                 == .truncated
         )
         #expect(
             Self.code { () throws(LeaseCodecError) in
-                try LeaseBatch(decoding: [0x4c, 0x42, 3, 0, 100, 0xff, 0xff, 0x7f])
+                try LeaseBatch(decoding: [0x4c, 0x42, 8, 0, 0, 100, 0xff, 0xff, 0x7f])
             }
                 == .tooLarge
         )
         for percent: [UInt8] in [[99], [0xe9, 0x07]] {
-            let bytes = [0x4c, 0x42, 3, 0] + percent + [0]
+            let bytes = [0x4c, 0x42, 8, 0, 0] + percent + [0]
             #expect(Self.code { () throws(LeaseCodecError) in try LeaseBatch(decoding: bytes) } != nil)
         }
-        var covering = Self.operations[2].encoded()
-        let count = covering.count - 8 * 16 - 1
-        #expect(covering[count] == 8)
-        covering[count] = 9
-        covering += Array(repeating: 0, count: 16)
-        #expect(Self.code { () throws(LeaseCodecError) in try LeaseOperation(decoding: covering) } == .tooLarge)
         var token = granted("x", 1 << 53, 0).encoded()
         #expect(Self.code { () throws(LeaseCodecError) in try OperationResult(decoding: token) } == .tooLarge)
         token = granted("x", (1 << 53) - 1, 0).encoded()
@@ -299,13 +206,10 @@ import Testing
     )
     func fuzz(seed: UInt64) throws {
         var random = Seeded(seed)
-        let batch = LeaseBatch(clock: at(123_456), operations: Self.operations + Self.alike).encoded()
+        let batch = LeaseBatch(clock: at(123_456), operations: Self.operations).encoded()
         for _ in 0..<4_000 {
             let bytes = random.damaged(batch)
-            // Skip the header, because versions 4 and 5 have the same encoding.
-            if let value = try? LeaseBatch(decoding: bytes) {
-                #expect(value.encoded()[3...] == bytes[3...], "seed \(seed)")
-            }
+            if let value = try? LeaseBatch(decoding: bytes) { #expect(value.encoded() == bytes, "seed \(seed)") }
             let operation = random.damaged(random.pick(Self.operations).encoded())
             if let value = try? LeaseOperation(decoding: operation) {
                 #expect(value.encoded() == operation, "seed \(seed)")

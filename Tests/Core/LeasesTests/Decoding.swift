@@ -1,18 +1,9 @@
 @testable import Leases
 
-extension [LeaseOperation] {
-    /// Encodes these operations in the same way as in a batch, and appends the result to `bytes`.
-    func encode(into bytes: inout [UInt8]) {
-        var writer = OperationWriter()
-        for operation in self { writer.write(operation, to: &bytes) }
-    }
-}
-
 extension LeaseOperation {
-    /// Encodes this operation in the same way as in a batch that contains only this operation.
     func encoded() -> [UInt8] {
         var bytes: [UInt8] = []
-        [self].encode(into: &bytes)
+        self.encode(into: &bytes)
         return bytes
     }
 

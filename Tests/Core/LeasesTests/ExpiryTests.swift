@@ -56,7 +56,7 @@ import Testing
             )
         }
         #expect(scene.state.apply(LeaseBatch(clock: .zero, operations: operations)).events.count == count)
-        let expected = operations.map(\.command.key).sorted { left, right in
+        let expected = operations.compactMap(\.command.key).sorted { left, right in
             let numbers = [left, right].map { Int($0.name) ?? 0 }
             return (numbers[0] % 3, numbers[0]) < (numbers[1] % 3, numbers[1])
         }

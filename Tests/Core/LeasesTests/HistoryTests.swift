@@ -10,11 +10,12 @@ import Testing
             let operations = commands.map { scene.operation($0) }
             _ = scene.state.apply(LeaseBatch(clock: at(clock), date: date, operations: operations))
         }
+        scene.tick(1)
         apply([.claim(key("db"), holder: "a", milliseconds: 2_000)], clock: 0, date: 100)
-        apply([.claim(key("other"), holder: "x", milliseconds: 2_000)], clock: 2_001, date: 200)
-        apply([.claim(key("db"), holder: "b", milliseconds: 2_000)], clock: 2_001, date: 300)
-        apply([.revoke(key("db"), holder: "b", force: false)], clock: 2_001, date: 400)
-        apply([.claim(key("db"), holder: "c", milliseconds: 2_000)], clock: 2_001, date: 500)
+        apply([.claim(key("other"), holder: "x", milliseconds: 2_000)], clock: 2_002, date: 200)
+        apply([.claim(key("db"), holder: "b", milliseconds: 2_000)], clock: 2_002, date: 300)
+        apply([.revoke(key("db"), holder: "b", force: false)], clock: 2_002, date: 400)
+        apply([.claim(key("db"), holder: "c", milliseconds: 2_000)], clock: 2_002, date: 500)
         let expected = [
             Tenure(holder: "a", token: FencingToken(1), start: 100, end: 200, reason: .expired),
             Tenure(holder: "b", token: FencingToken(3), start: 300, end: 400, reason: .revoked),

@@ -144,7 +144,6 @@ import Testing
     func replicasAgree(seed: UInt64) throws {
         var batches = RandomBatches(seed: seed, keys: 40)
         batches.lengthensDurations = true
-        batches.covers = true
         var dice = Seeded(seed &* 77)
         var (left, right, silent) = (LeaseState(), LeaseState(), LeaseState())
         // Let each state store only 1,000 results of operations, so that it also rejects some operations.
@@ -165,6 +164,7 @@ import Testing
                 "seed \(seed), batch \(number)"
             )
             guard dice.chance(1) else { continue }
+            #expect(left.violatedInvariant == nil)
             let snapshot = left.encodedSnapshot()
             try check(snapshot == right.encodedSnapshot(), "seed \(seed), batch \(number)")
             try check(snapshot == silent.encodedSnapshot(), "seed \(seed), batch \(number)")

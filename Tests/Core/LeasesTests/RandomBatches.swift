@@ -14,8 +14,6 @@ struct RandomBatches {
     var changesRepeats = true
     /// Whether some batches grant extensions for longer than requested, as during an overload.
     var lengthensDurations = false
-    /// Whether some extensions replace others. The ids of the replaced ones are then in `covers`.
-    var covers = false
     /// The high 64 bits of most operation ids in the current batch.
     private var highID: UInt64 = 0
 
@@ -59,29 +57,20 @@ struct RandomBatches {
                 self.sent[position].notAfter = at(self.clock + UInt64.random(in: 0...20_000, using: &self.random))
             }
             var again = self.sent[position]
-            if self.changesRepeats, self.random.chance(2) {
-                again.command = self.command()
-                // Only extensions can replace other operations.
-                if again.kind != .extend { again.covers = [] }
-            }
+            if self.changesRepeats, self.random.chance(2) { again.command = self.command() }
             return again
         }
         self.lastID += 1
         var notAfter = self.clock + UInt64.random(in: 0...8_000, using: &self.random)
         if self.random.chance(5) { notAfter -= min(notAfter, 5_000) }
         if self.changesRepeats, self.random.chance(1) { notAfter += 200_000 }
-        var operation = LeaseOperation(
+        let operation = LeaseOperation(
             id: OperationID(high: self.random.chance(70) ? self.highID : self.random.next(), low: self.lastID),
             notAfter: at(notAfter),
             command: self.command(),
             // The latest tokens are about as large as the number of the operation divided by 5.
             token: self.random.chance(10) ? FencingToken(self.lastID / 5 + 1) : nil
         )
-        if self.covers, case .extend = operation.command, self.random.chance(10) {
-            operation.covers = (0..<Int.random(in: 1...8, using: &self.random)).map {
-                OperationID(high: self.random.next(), low: UInt64($0))
-            }
-        }
         self.sent.append(operation)
         return operation
     }

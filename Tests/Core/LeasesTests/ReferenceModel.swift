@@ -10,6 +10,12 @@ struct ReferenceModel {
         var isRevoking = false
     }
 
+    /// Each model has its own operation ids.
+    private struct StoredID: Hashable {
+        var id: OperationID
+        var model: String
+    }
+
     private struct StoredResult {
         var result: OperationResult
         var command: LeaseCommand
@@ -20,7 +26,7 @@ struct ReferenceModel {
     private(set) var now: UInt64 = 0
     private(set) var holdings: [LeaseKey: Holding] = [:]
     private(set) var pins: [LeaseKey: Set<String>] = [:]
-    private var storedResults: [OperationID: StoredResult] = [:]
+    private var storedResults: [StoredID: StoredResult] = [:]
     private var lastToken: UInt64 = 0
 
     var nextExpiry: UInt64? {
@@ -52,15 +58,17 @@ struct ReferenceModel {
     }
 
     private mutating func applyOnce(_ operation: LeaseOperation, _ events: inout [LeaseEvent]) -> OperationResult {
+        guard let key = operation.command.key else { preconditionFailure("the model has no accounts") }
+        let id = StoredID(id: operation.id, model: key.model)
         let notAfter = operation.notAfter.milliseconds
-        if let stored = self.storedResults[operation.id] {
-            let isSame = stored.token == operation.token && Self.isSame(stored.command, operation.command)
+        if let stored = self.storedResults[id] {
+            let isSame = stored.token == operation.token && stored.command == operation.command
             if stored.result != .expired, !isSame { return .invalid("") }
-            self.storedResults[operation.id]?.notAfter = max(stored.notAfter, min(notAfter, self.now + 120_000))
-            return self.repeatedResult(stored.result, operation.command.key)
+            self.storedResults[id]?.notAfter = max(stored.notAfter, min(notAfter, self.now + 120_000))
+            return self.repeatedResult(stored.result, key)
         }
         func store(_ result: OperationResult) {
-            self.storedResults[operation.id] = StoredResult(
+            self.storedResults[id] = StoredResult(
                 result: result,
                 command: operation.command,
                 token: operation.token,
@@ -70,28 +78,18 @@ struct ReferenceModel {
         if notAfter < self.now {
             if case .resolve = operation.command { return .expired }
             guard self.now <= notAfter + 10_000 else { return .resolved(.forgotten) }
-            if case .extend = operation.command { store(.expired) }
             return .expired
         }
         if notAfter > self.now + 120_000 { return .invalid("") }
         let before = (self, events)
-        var result = self.apply(operation.command, &events)
+        var result = self.apply(operation.command, to: key, &events)
         if case .invalid = result { return result }
-        if let token = operation.token, before.0.holdings[operation.command.key]?.token != token.rawValue {
+        if let token = operation.token, before.0.holdings[key]?.token != token.rawValue {
             (self, events) = before
             result = .notHeld
         }
         store(result)
         return result
-    }
-
-    /// Whether an operation can be a repetition of another one with the same id. Their commands must be equal, except
-    /// that the durations of extensions may differ.
-    private static func isSame(_ one: LeaseCommand, _ other: LeaseCommand) -> Bool {
-        if case .extend(let key, let holder, _) = one, case .extend(let otherKey, let otherHolder, _) = other {
-            return key == otherKey && holder == otherHolder
-        }
-        return one == other
     }
 
     private func repeatedResult(_ result: OperationResult, _ key: LeaseKey) -> OperationResult {
@@ -110,8 +108,7 @@ struct ReferenceModel {
         }
     }
 
-    private mutating func apply(_ command: LeaseCommand, _ events: inout [LeaseEvent]) -> OperationResult {
-        let key = command.key
+    private mutating func apply(_ command: LeaseCommand, to key: LeaseKey, _ events: inout [LeaseEvent]) -> OperationResult {
         let holding = self.holdings[key]
         switch command {
         case .claim(_, let holder, let milliseconds), .extend(_, let holder, let milliseconds):
@@ -143,12 +140,11 @@ struct ReferenceModel {
         case .pin(_, let entity):
             self.pins[key, default: []].insert(entity)
             return .pinned(true)
-        case .account: preconditionFailure("the model has no accounts")
         case .unpin(_, let entity):
             if let entity { self.pins[key]?.remove(entity) } else { self.pins[key] = nil }
             return .pinned(!self.pins[key, default: []].isEmpty)
         // The simulator checks candidates and sessions.
-        case .candidate, .resolve: return .invalid("")
+        case .candidate, .resolve, .changeAccount, .changeModel: return .invalid("")
         }
     }
 

@@ -16,7 +16,7 @@ import Testing
     }
 
     private func resolve(_ operation: LeaseOperation, _ scene: inout Scene, clock: UInt64) -> OperationResult {
-        scene.apply(.resolve(operation.command.key, operation.id, notAfter: operation.notAfter), clock: clock)
+        scene.apply(.resolve(operation.command.key ?? key("db"), operation.id, notAfter: operation.notAfter), clock: clock)
     }
 
     @Test("guarantee 3: resolving an applied operation returns its result with the remaining time")
@@ -44,80 +44,6 @@ import Testing
         #expect(scene.state.count == 0)
     }
 
-    @Test("guarantee 3: the result of a covered operation is stored under its own id, also after a restart")
-    func covered() throws {
-        var scene = Scene()
-        scene.claim(by: "x", for: 2_000)
-        let others = (10..<13).map { OperationID(high: 1, low: $0) }
-        let extend = LeaseOperation(
-            id: OperationID(high: 1, low: 9),
-            notAfter: at(8_000),
-            command: .extend(key("db"), holder: "x", milliseconds: 6_000),
-            covers: others
-        )
-        #expect(scene.apply(extend, clock: 1_000).0 == granted("x", 1, 6_000))
-        scene.state = try LeaseState(decoding: scene.state.encodedSnapshot())
-        for id in others {
-            let retry = LeaseOperation(
-                id: id,
-                notAfter: at(8_000),
-                command: .extend(key("db"), holder: "x", milliseconds: 9_000)
-            )
-            #expect(scene.apply(retry, clock: 2_000).0 == granted("x", 1, 5_000), "its own duration was not applied")
-            #expect(self.resolve(retry, &scene, clock: 2_000) == .resolved(.applied(granted("x", 1, 5_000))))
-        }
-        #expect(scene.state.lease(key("db"))?.end == at(7_000))
-    }
-
-    @Test("guarantee 3: a repeated extension is applied for new operations that it covers")
-    func coveredLater() {
-        var scene = Scene()
-        scene.claim(by: "x", for: 2_000)
-        var extend = scene.operation(.extend(key("db"), holder: "x", milliseconds: 6_000))
-        #expect(scene.apply(extend).0 == granted("x", 1, 6_000))
-        extend.covers = [extend.id, OperationID(high: 1, low: 2)]
-        #expect(scene.apply(extend, clock: 3_000).0 == granted("x", 1, 6_000))
-        #expect(scene.state.lease(key("db"))?.end == at(9_000))
-        #expect(
-            scene.apply(extend, clock: 4_000).0 == granted("x", 1, 5_000),
-            "all covered operations were applied before"
-        )
-        #expect(scene.state.lease(key("db"))?.end == at(9_000))
-    }
-
-    @Test("guarantee 3: an operation that was resolved to never keeps that result when an extension covers it")
-    func coveredAfterResolve() {
-        var scene = Scene()
-        scene.claim(by: "x")
-        let neverApplied = LeaseOperation(
-            id: OperationID(high: 1, low: 5),
-            notAfter: at(8_000),
-            command: .extend(key("db"), holder: "x", milliseconds: 5_000)
-        )
-        #expect(self.resolve(neverApplied, &scene, clock: 0) == .resolved(.never))
-        var extend = scene.operation(.extend(key("db"), holder: "x", milliseconds: 6_000))
-        extend.covers = [neverApplied.id]
-        _ = scene.apply(extend)
-        #expect(self.resolve(neverApplied, &scene, clock: 0) == .resolved(.never))
-    }
-
-    @Test("guarantee 3: an extension that has expired is not applied later, also if another extension covers it")
-    func coveredAfterExpiry() {
-        var scene = Scene()
-        scene.claim(by: "x", for: 60_000)
-        let late = LeaseOperation(
-            id: OperationID(high: 1, low: 5),
-            notAfter: at(1_000),
-            command: .extend(key("db"), holder: "x", milliseconds: 5_000)
-        )
-        #expect(scene.apply(late, clock: 1_001).0 == .expired)
-        var extend = scene.operation(.extend(key("db"), holder: "x", milliseconds: 90_000))
-        extend.covers = [late.id]
-        #expect(scene.apply(extend).0 == .resolved(.forgotten), "both clients must resolve their own operation")
-        #expect(scene.apply(late).0 == .expired)
-        #expect(self.resolve(extend, &scene, clock: 2_000) == .resolved(.never))
-    }
-
     @Test("guarantee 3: an unknown operation resolves to never within the resolve window, and to forgotten later")
     func window() {
         var scene = Scene()
@@ -133,58 +59,6 @@ import Testing
         #expect(scene.state.count == 0)
     }
 
-    @Test("guarantee 3: an extension is not applied if it covers an operation that was resolved to never")
-    func poisonedCover() {
-        var scene = Scene()
-        scene.claim(by: "x")
-        let neverApplied = scene.operation(.extend(key("db"), holder: "x", milliseconds: 6_000))
-        #expect(self.resolve(neverApplied, &scene, clock: 0) == .resolved(.never))
-        var lead = scene.operation(.extend(key("db"), holder: "x", milliseconds: 6_000))
-        lead.covers = [neverApplied.id]
-        #expect(scene.apply(lead).0 == .resolved(.forgotten))
-        lead.covers = []
-        #expect(scene.apply(lead).0 == granted("x", 1, 6_000), "the extension gets its own result")
-        #expect(scene.apply(neverApplied).0 == .expired)
-    }
-
-    @Test("guarantee 3: an extension that was resolved to never is not applied for operations that it covers")
-    func poisonedLead() {
-        var scene = Scene()
-        scene.claim(by: "x")
-        var lead = scene.operation(.extend(key("db"), holder: "x", milliseconds: 9_000))
-        #expect(self.resolve(lead, &scene, clock: 0) == .resolved(.never))
-        let cover = scene.operation(lead.command)
-        lead.covers = [cover.id]
-        #expect(scene.apply(lead).0 == .resolved(.forgotten))
-        #expect(scene.state.lease(key("db"))?.end == at(5_000))
-        #expect(scene.apply(cover).0 == granted("x", 1, 9_000))
-    }
-
-    @Test("guarantee 3: an applied operation keeps its result when an expired extension covers it")
-    func appliedCover() {
-        var scene = Scene()
-        scene.claim(by: "x")
-        let cover = scene.operation(.extend(key("db"), holder: "x", milliseconds: 6_000))
-        #expect(scene.apply(cover).0 == granted("x", 1, 6_000))
-        var lead = scene.operation(cover.command)
-        lead.notAfter = at(1_000)
-        lead.covers = [cover.id]
-        #expect(scene.apply(lead, clock: 1_001).0 == .resolved(.forgotten))
-        #expect(scene.apply(cover).0 == granted("x", 1, 4_999))
-    }
-
-    @Test("guarantee 3: an extension is not applied if a covered operation had another result")
-    func differentCover() {
-        var scene = Scene()
-        let cover = scene.operation(.extend(key("db"), holder: "x", milliseconds: 6_000))
-        #expect(scene.apply(cover).0 == .notHeld)
-        scene.claim(by: "x")
-        var lead = scene.operation(cover.command)
-        lead.covers = [cover.id]
-        #expect(scene.apply(lead).0 == .resolved(.forgotten))
-        #expect(scene.apply(cover).0 == .notHeld)
-    }
-
     @Test("an operation with a distant notAfter does not block others when the table is full")
     func distantNotAfter() {
         var scene = Scene()
@@ -194,34 +68,6 @@ import Testing
         scene.state.results.limit = 100
         #expect(scene.apply(self.claim(11, notAfter: 20_000)).0 != granted("x", 1, 5_000))
         #expect(scene.apply(self.claim(12, notAfter: 20_001)).0 == granted("x", 1, 5_000))
-    }
-
-    @Test("an extension is rejected if the results of its covered operations do not fit")
-    func roomForCovers() {
-        var scene = Scene()
-        scene.state.results.limit = 16
-        scene.claim(by: "x")
-        var lead = scene.operation(.extend(key("db"), holder: "x", milliseconds: 6_000))
-        lead.notAfter = at(8_000)
-        for number in 0..<7 as Range<UInt64> { _ = scene.apply(self.claim(number)) }
-        lead.covers = (20..<27).map { OperationID(high: 1, low: $0) }
-        #expect(scene.apply(lead).0 == .refused(OperationResult.Limit.results))
-        #expect(scene.state.lease(key("db"))?.end == at(5_000))
-    }
-
-    @Test("guarantee 3: an extension that was rejected because the table is full is not applied as part of another one")
-    func coveredAfterRejection() {
-        var scene = Scene()
-        scene.claim(by: "x")
-        scene.state.results.limit = 1
-        var rejected = scene.operation(.extend(key("db"), holder: "x", milliseconds: 6_000))
-        rejected.notAfter = at(8_000)
-        #expect(scene.apply(rejected).0 == .refused(OperationResult.Limit.results))
-        scene.state.results.limit = 100
-        var extend = scene.operation(rejected.command)
-        extend.covers = [rejected.id]
-        #expect(scene.apply(extend).0 == .resolved(.forgotten))
-        #expect(scene.apply(rejected).0 == .refused(OperationResult.Limit.results))
     }
 
     @Test("a resolve that is rejected because the table is full does not block operations")

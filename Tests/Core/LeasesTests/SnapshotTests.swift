@@ -110,7 +110,7 @@ import Testing
     @Test("unknown versions and other files cause different errors")
     func version() {
         var bytes = Self.full().encodedSnapshot()
-        for version: UInt8 in [0, 1, 2, 7] {
+        for version: UInt8 in [0, 6, 8] {
             bytes[4] = version
             #expect(Self.code(bytes) == .unknownVersion)
         }
@@ -150,7 +150,7 @@ import Testing
     @Test("a snapshot that violates the rules of the state is rejected")
     func rules() throws {
         func head(time: UInt64, token: UInt64, groups: Int) -> [UInt8] {
-            var bytes = Array("HFLS".utf8) + [3]
+            var bytes = Array("HFLS".utf8) + [7]
             bytes.append(varint: time)
             bytes.append(varint: token)
             bytes.append(varint: UInt64(groups))
@@ -173,9 +173,11 @@ import Testing
             var bytes = head(time: 1_000, token: 5, groups: 1)
             bytes.append(varint: UInt64(leases.count))
             for lease in leases { bytes += lease }
-            bytes += [0, 0, 0, 0]
+            bytes += [0, 0, 0, 0, 0]  // No pins, no candidates, and no rejections of any priority.
             bytes.append(varint: UInt64(results.count))
             for result in results { bytes += result }
+            // No history and no accounts, then the cursor base and the salt.
+            bytes += LeaseState().encodedSnapshot().dropFirst(15).dropLast(8)
             return Self.withChecksum(bytes)
         }
         #expect(Self.code(snapshot(lease(token: 5))) == nil)

@@ -16,12 +16,11 @@ import Testing
         let sorted = texts.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
         #expect(texts.sorted { $0.compareBytes(with: $1) < 0 } == sorted)
         #expect(Set(texts.map { key($0).stableHash }).count == texts.count)
-        #expect(Set(texts.map { KeyedHash.process(key($0)) }).count == texts.count)
     }
 
     @Test("a control character is found at each position", arguments: 1...25)
     func controlCharacters(length: Int) {
-        #expect(self.texts(ofLength: length, with: 0x1e).allSatisfy { Holder(text: $0).hasValue })
+        #expect(self.texts(ofLength: length, with: 0x1e).allSatisfy { Holder(text: $0).parts.value != nil })
         #expect(self.texts(ofLength: length, with: 0x7f).allSatisfy { LeaseLimits.violation(of: $0, as: "") != nil })
         #expect(self.texts(ofLength: length, with: 0x20).allSatisfy { LeaseLimits.violation(of: $0, as: "") == nil })
     }

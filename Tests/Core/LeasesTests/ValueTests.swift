@@ -32,18 +32,4 @@ struct ValueTests {
         scene.claim(by: Holder("a", instance: "i", value: String(repeating: "x", count: bytes)))
         #expect(scene.state.count == (bytes == 508 ? 1 : 0))
     }
-
-    @Test("only log entries with a value have version 5, and a value in version 4 is invalid as before")
-    func versions() throws {
-        var scene = Scene()
-        func entry(_ holder: Holder) -> [UInt8] {
-            let operation = scene.operation(.claim(key("db"), holder: holder, milliseconds: 5_000))
-            return LeaseBatch(clock: at(0), operations: [operation]).encoded()
-        }
-        var bytes = entry(Holder("a", value: "v"))
-        #expect(entry("a")[2] == 4 && bytes[2] == 5)
-        bytes[2] = 4
-        scene.claim(by: "a")
-        #expect(try scene.state.apply(entry: bytes).results == [.invalid("holder contains a control character")])
-    }
 }

@@ -1,6 +1,7 @@
 import ClusterIdentity
 import DependencyEngine
 import JSON
+import Leases
 import RPC
 import Testing
 

@@ -244,7 +244,7 @@ import Utilities
         )
         #expect(results[6]["error"]?["code"] == "model not found")
         #expect(results[0]["error"]?["code"] == "not valid")
-        #expect(leases.operations.map(\.command.key.name) == ["good"])
+        #expect(leases.operations.map(\.command.key?.name) == ["good"])
     }
 
     @Test("a call with invalid parameters is rejected, and the session can still be used")

@@ -153,6 +153,6 @@ import Testing
             await failure { try await user.call("LeadershipPinning", 1, "PinApplicationLeaders") }?.code
                 == "unauthorized access"
         )
-        #expect(self.leases.operations.map(\.command.key.name) == ["mysql", "mysql"])
+        #expect(self.leases.operations.map(\.command.key?.name) == ["mysql", "mysql"])
     }
 }

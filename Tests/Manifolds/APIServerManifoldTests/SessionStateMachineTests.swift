@@ -1,3 +1,4 @@
+import Leases
 import NIOCore
 import Testing
 

@@ -43,24 +43,14 @@ import Testing
 
     @Test("every message is the same after encoding and decoding")
     func roundTrip() throws {
-        for request in Self.requests { #expect(try LeaseRequest(decoding: request.encoded()) == request) }
+        for request in Self.requests { #expect(try LeaseRequest(decoding: request.encoded) == request) }
         for response in Self.responses { #expect(try LeaseResponse(decoding: response.encoded) == response) }
-    }
-
-    @Test("a record for several reads, as earlier versions send it, gives one item for each read")
-    func severalReads() throws {
-        var bytes = LeaseRequest(id: 1, items: [Self.item(nil)]).encoded(withAccounts: false)
-        // These are the lower bytes of the request's count and of the record's count.
-        (bytes[10], bytes[17]) = (3, 3)
-        #expect(try LeaseRequest(decoding: bytes).items.map(\.operation) == [nil, nil, nil])
-        bytes[17] = 4
-        #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: bytes) }
     }
 
     @Test("a truncated message, or one with additional bytes, is rejected")
     func lengths() {
         for request in Self.requests {
-            let bytes = request.encoded()
+            let bytes = request.encoded
             for count in 0..<bytes.count {
                 #expect(throws: (any Error).self) { try LeaseRequest(decoding: Array(bytes.prefix(count))) }
             }
@@ -77,7 +67,7 @@ import Testing
 
     @Test("a damaged message is rejected or read as another one, but never traps")
     func damage() {
-        for bytes in Self.requests.map({ $0.encoded() }) + Self.responses.map(\.encoded) {
+        for bytes in Self.requests.map(\.encoded) + Self.responses.map(\.encoded) {
             for index in bytes.indices {
                 for change in [1, 128, 255] as [UInt8] {
                     var damaged = bytes
@@ -91,17 +81,10 @@ import Testing
 
     @Test("messages with another version or too many items are rejected")
     func limits() {
-        var other = Self.requests[1].encoded()
+        var other = Self.requests[1].encoded
         other[0] = 99
         #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: other) }
         let many = LeaseRequest(id: 1, items: Array(repeating: Self.item(nil), count: LeaseRequest.countLimit + 1))
-        #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: many.encoded()) }
-    }
-
-    @Test("a request for a controller of an earlier version lacks only the accounts")
-    func withoutAccounts() throws {
-        let decoded = try LeaseRequest(decoding: Self.requests[2].encoded(withAccounts: false))
-        #expect(decoded.items.map(\.operation) == Self.requests[2].items.map(\.operation))
-        #expect(Set(decoded.items.map(\.account)).count == 1)
+        #expect(throws: LeaseMessageError.self) { try LeaseRequest(decoding: many.encoded) }
     }
 }

@@ -42,7 +42,7 @@ import Utilities
                 remainingMilliseconds: remaining
             )
         }
-        _ = self.route.follower.send(LeaseRequest(id: id, items: items).encoded(), 1)
+        _ = self.route.follower.send(LeaseRequest(id: id, items: items).encoded, 1)
     }
 
     private func response() async throws -> LeaseResponse {

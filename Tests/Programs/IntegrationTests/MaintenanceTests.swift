@@ -12,7 +12,7 @@ import Utilities
 extension TestCluster {
     /// Runs `holdfast`, which must succeed, and returns its output.
     @discardableResult
-    fileprivate func succeed(_ arguments: String...) async throws -> String {
+    func succeed(_ arguments: String...) async throws -> String {
         let result = try await self.holdfast(arguments)
         try #require(result.status == 0, "\(arguments): \(result.errors)")
         return result.output.trimmingCharacters(in: .newlines)
@@ -109,7 +109,7 @@ extension TestCluster {
     }
 
     /// Restores a backup as a cluster with the controller 1, and starts it. The old controllers must be stopped.
-    fileprivate func restore(_ backup: String) async throws {
+    func restore(_ backup: String) async throws {
         for name in ["1", "client.json"] { try FileManager.default.removeItem(atPath: "\(self.directory)/\(name)") }
         let controller = "1=\(self.controllers[0].address),\(self.controllers[0].peerAddress ?? "")"
         #expect(
@@ -411,21 +411,9 @@ extension TestCluster {
                     if id == 2 { try await cluster.kill9(id) } else { #expect(try await cluster.terminate(id) == 0) }
                     try cluster.start(id, executable: executable)
                     try await cluster.waitForVoters([1, 2, 3])
-                    if id == 2, executable != previous {
-                        #expect(try await cluster.holdfast("cluster", "finish-upgrade").status != 0)
-                    }
                 }
             }
-            try await eventually("status suggests the switch") {
-                try await cluster.holdfast("status").errors.contains("finish-upgrade")
-            }
-            try await eventually("the switch succeeds") {
-                try await cluster.holdfast("cluster", "finish-upgrade").status == 0
-            }
         }
-        _ = try await cluster.terminate(1)
-        try cluster.start(1, executable: previous)
-        #expect(try await cluster.waitForEnd(1) != 0 && cluster.log(1).contains("cannot be read"))
     }
 
     @Test(
@@ -470,7 +458,6 @@ extension TestCluster {
             #expect(try await client.list(ListQuery(prefix: prefix), timeout: .seconds(60)).leases.count == count)
         }
         for after in [cursor, "\(UInt64.max).0"] { #expect(try await client.changes(WatchQuery(after: after)).hasGap) }
-        #expect(try await cluster.succeed("cluster", "finish-upgrade").contains("unchanged"))
         await client.close()
     }
 }

@@ -101,16 +101,6 @@ import Testing
         #expect(isDetected)
     }
 
-    @Test("a change of the members that an older controller cannot read is detected")
-    func ignoreVersions() {
-        let isDetected = (1...100 as ClosedRange<UInt64>).contains { seed in
-            var options = SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30, sabotage: .ignoreVersions)
-            options.changesMembers = true
-            return Simulation.run(options).violation?.description.contains("its version cannot read") == true
-        }
-        #expect(isDetected)
-    }
-
     /// Runs the simulation with up to 100 seeds, and returns the first violation that it finds.
     private func caught(_ sabotage: Sabotage, controllers: Int? = nil) -> String? {
         for seed in 1...100 as ClosedRange<UInt64> {

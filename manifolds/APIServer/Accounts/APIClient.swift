@@ -136,7 +136,7 @@ final class APIClient: Sendable {
     }
 
     private func authorize(_ operation: LeaseOperation) throws(RPCFailure) {
-        let namespace = operation.command.key.namespace
+        let namespace = operation.command.key?.namespace ?? ""
         let isReserved = [LeaseNamespace.singularController, LeaseNamespace.applicationLeadership].contains(namespace)
         guard !isReserved || self.role == .operator && !operation.kind.requestsLease else {
             throw .permissionDenied("the namespace \(namespace) is reserved for Juju's agents")

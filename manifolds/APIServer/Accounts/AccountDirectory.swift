@@ -201,7 +201,7 @@ final class AccountDirectory: Sendable {
                 )
             }
             // Pause for up to a second, so that adding thousands of accounts does not write the whole file for each one.
-            try? await EngineClock.real.sleep(for: .microseconds(100 * table.records.count))
+            try? await EngineClock.real.sleep(for: .microseconds(100 * table.accounts.count))
         }
     }
 }

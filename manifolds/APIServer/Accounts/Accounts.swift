@@ -2,18 +2,6 @@ import ClusterIdentity
 import HoldfastResources
 import Leases
 
-/// What an account may do. docs/leases/api.md lists the permissions.
-enum Role: String, Sendable, CaseIterable {
-    /// A Juju application or one of its units.
-    case agent
-    case user
-    case `operator`
-    case admin
-
-    /// Whether this role has all permissions of `other`. The order of the cases decides this.
-    func includes(_ other: Role) -> Bool { Self.allCases.drop { $0 != other }.contains(self) }
-}
-
 struct APIAccount: Sendable, Hashable {
     /// A tag, such as `user-alice` or `application-mysql`. For an agent outside the first model, a colon and its model follow.
     var name: String
@@ -29,12 +17,6 @@ struct APIAccount: Sendable, Hashable {
         self.name.hasPrefix(joinAccountPrefix) ? UInt64(self.name.dropFirst(joinAccountPrefix.count)) : nil
     }
 
-    /// The text that `AccountTable` stores for this account. Versions without models ignore an account whose record lists some.
-    var record: String {
-        "\(self.role.rawValue) \(self.tokenHash)"
-            + (self.models == [0] ? "" : " " + self.models.map { "\($0)" }.joined(separator: ","))
-    }
-
     /// Whether a client with this account's token may log in as `tag`. Administrators can act for all of Juju's agents.
     func permitsLogin(as tag: EntityTag) -> Bool {
         tag.description == self.tag || tag.isAgent && self.role == .admin
@@ -44,12 +26,9 @@ struct APIAccount: Sendable, Hashable {
 
 /// All accounts and models of the cluster.
 ///
-/// The accounts in `cluster.json` are administrators, unless the replicated table has a record with the same name. So an operator
+/// The accounts in `cluster.json` are administrators, unless the replicated table has an entry with the same name. So an operator
 /// with access to a controller's files can add an administrator after all tokens were lost.
 struct Accounts: Sendable {
-    /// The record of a removed administrator. It hides an account with the same name in the `cluster.json` of any controller.
-    private static let removed = "removed"
-
     private(set) var table = AccountTable()
     let initial: [Account]
     let firstModel: Model
@@ -67,44 +46,43 @@ struct Accounts: Sendable {
         for account in initial { self.read(account.name) }
     }
 
-    /// Reads the records that have changed.
+    /// Reads the accounts and models that have changed.
     mutating func update(_ table: AccountTable) {
-        let old = exchange(&self.table, with: table).records
-        for name in old.keys where table.records[name] == nil { self.read(name) }
-        for (name, record) in table.records where old[name] != record { self.read(name) }
+        let old = exchange(&self.table, with: table)
+        for name in Self.changedNames(old.accounts, table.accounts) { self.read(name) }
+        for name in Self.changedNames(old.models, table.models) { self.readModel(name) }
+    }
+
+    /// Returns the removed names first, because a new model can have the UUID of a removed one.
+    private static func changedNames<Value: Equatable>(_ old: [String: Value], _ new: [String: Value]) -> [String] {
+        old.keys.filter { new[$0] == nil } + new.keys.filter { old[$0] != new[$0] }
     }
 
     private mutating func read(_ name: String) {
-        let parts = self.table.records[name]?.split(separator: " ").map(String.init) ?? []
-        guard !name.hasPrefix(Model.prefix) else {
-            return self.readModel(String(name.trimmingPrefix(Model.prefix)), parts)
-        }
         if let old = self.byName.removeValue(forKey: name) {
             let others = self.byHash[old.tokenHash]?.filter { $0 != old }
             self.byHash[old.tokenHash] = others == [] ? nil : others
         }
-        if parts.isEmpty, let account = self.initial.last(where: { $0.name == name }) {
-            self.byName[name] = APIAccount(name: name, role: .admin, tokenHash: account.tokenHash)
-        } else if (2...3).contains(parts.count), let role = Role(rawValue: parts[0]) {
-            let models = parts.count == 2 ? [0] : parts[2].split(separator: ",").compactMap { UInt64($0) }
-            self.byName[name] = APIAccount(name: name, role: role, tokenHash: parts[1], models: models)
+        switch self.table.accounts[name] {
+        case .active(let role, let tokenHash, let models):
+            self.byName[name] = APIAccount(name: name, role: role, tokenHash: tokenHash, models: models)
+        case .removedAdministrator: break
+        case nil:
+            self.byName[name] = self.initial.last { $0.name == name }.map {
+                APIAccount(name: name, role: .admin, tokenHash: $0.tokenHash)
+            }
         }
         if let account = self.byName[name] { self.byHash[account.tokenHash, default: []].append(account) }
     }
 
-    private mutating func readModel(_ name: String, _ parts: [String]) {
+    private mutating func readModel(_ name: String) {
         if let old = self.modelsByName.removeValue(forKey: name) {
             self.modelsByNumber[old.number] = nil
             if self.modelsByName[old.uuid] == old { self.modelsByName[old.uuid] = nil }
         }
-        guard parts.count >= 2, let number = UInt64(parts[0]) else { return }
-        let model = Model(
-            name: name,
-            uuid: parts[1],
-            number: number,
-            tokensAbove: parts.count > 2 ? UInt64(parts[2]) ?? 0 : 0
-        )
-        self.modelsByNumber[number] = model
+        guard let stored = self.table.models[name] else { return }
+        let model = Model(name: name, uuid: stored.uuid, number: stored.number, tokensAbove: stored.tokensAbove)
+        self.modelsByNumber[model.number] = model
         for key in [name, model.uuid] { self.modelsByName[key] = model }
     }
 
@@ -133,9 +111,16 @@ struct Accounts: Sendable {
         return accounts.count == 1 ? accounts[0].tag : nil
     }
 
-    /// Returns the operation that sets an account, or removes it if `account` is `nil`.
-    func operation(setting name: String, to account: APIAccount?) -> LeaseOperation {
-        let record = account?.record ?? (self.byName[name]?.role == .admin ? Self.removed : nil)
-        return self.table.operation(.random(), setting: name, to: record)
+    /// Returns the command that sets an account, or removes it if `account` is `nil`.
+    func command(settingAccount name: String, to account: APIAccount?) -> LeaseCommand {
+        let stored = account.map { StoredAccount.active($0.role, tokenHash: $0.tokenHash, models: $0.models) }
+        let removed: StoredAccount? = self.byName[name]?.role == .admin ? .removedAdministrator : nil
+        return .changeAccount(name, to: stored ?? removed, version: self.table.version)
+    }
+
+    /// Returns the command that adds a model, or removes it if `model` is `nil`.
+    func command(settingModel name: String, to model: Model?) -> LeaseCommand {
+        let stored = model.map { StoredModel(uuid: $0.uuid, number: $0.number, tokensAbove: $0.tokensAbove) }
+        return .changeModel(name, to: stored, version: self.table.version)
     }
 }

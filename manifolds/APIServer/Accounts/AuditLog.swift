@@ -101,7 +101,7 @@ final class AuditLog: Sendable {
                 case .unknown, .applied(.resolved, _): "outcome unknown"
                 case .applied, .rejected: "not applied"
                 }
-            let key = operation.command.key
+            guard let key = operation.command.key else { continue }
             let model =
                 client.models.find(key.model).flatMap { $0.number == 0 ? nil : " in the model \($0.name)" } ?? ""
             self.record(.leaseChanged, client, "requested \(action) on \(key.namespace)/\(key.name)\(model): \(result)")

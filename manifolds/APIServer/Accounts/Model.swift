@@ -2,23 +2,17 @@ import RPC
 
 /// A set of lease names of its own, to which accounts are granted access.
 struct Model: Sendable, Hashable {
-    /// `AccountTable` stores a model under its name with this prefix.
-    static let prefix = "model-"
-    /// How many models one account can be granted. Their numbers must fit into its record.
+    /// How many models one account can be granted.
     static let grantLimit = 40
 
     var name: String
-    /// The model in the keys of its leases.
+    // `StoredModel` describes these properties.
     var uuid: String
-    /// Identifies the model in grants. The first model has 0. A number is never used again, so old grants do not apply to a new model.
     var number: UInt64
-    /// Tenures up to this token belong to a removed model with the same UUID.
     var tokensAbove: UInt64 = 0
 
     /// The model with which the cluster was created. Juju's clients expect this name.
     static func first(uuid: String) -> Model { Model(name: "controller", uuid: uuid, number: 0) }
-
-    var record: String { "\(self.number) \(self.uuid)" + (self.tokensAbove > 0 ? " \(self.tokensAbove)" : "") }
 }
 
 /// The models that one client can use.

@@ -114,7 +114,7 @@ extension FacadeCall {
             let models =
                 new?.models ?? [0] == [0] ? "" : " of \(accounts.models(of: new).map(\.name).joined(separator: ", "))"
             return RecordChange(
-                operation: accounts.byName[name] == new ? nil : accounts.operation(setting: name, to: new),
+                command: accounts.byName[name] == new ? nil : accounts.command(settingAccount: name, to: new),
                 action: "\(verb) \(name)\(new.map { " (\($0.role.rawValue)\(models))" } ?? "")",
                 response: new.map(accounts.json) ?? ["account": .string(name)]
             )
@@ -124,7 +124,7 @@ extension FacadeCall {
     /// A change of one account or model.
     struct RecordChange {
         /// Nil if there is nothing to change.
-        var operation: LeaseOperation?
+        var command: LeaseCommand?
         /// Describes the change in the audit log.
         var action: String
         var response: JSONObject
@@ -135,23 +135,16 @@ extension FacadeCall {
         for _ in 1...100 {
             let accounts = try await self.currentAccounts()
             var change = try plan(accounts)
-            change.response["changed"] = .bool(change.operation != nil)
+            change.response["changed"] = .bool(change.command != nil)
             let result = RPCResult.value(.object(change.response))
-            guard let operation = change.operation else { return result }
-            guard accounts.table.hasSpace(for: operation.command.key.name) else {
+            guard let command = change.command else { return result }
+            guard accounts.table.hasSpace(for: command) else {
                 throw RPCFailure(
                     code: RPCFailure.quotaCode,
                     message: "there are \(LeaseLimits.accounts) accounts and models: remove some"
                 )
             }
-            if accounts.table.version == 0, let id = self.services.currentIdentity.value.possiblyOlderControllers.first
-            {
-                throw RPCFailure(
-                    code: "refused",
-                    message:
-                        "controller \(id) may have a version without accounts: upgrade and start it, or run 'holdfast cluster remove \(id)'"
-                )
-            }
+            let operation = LeaseOperation(id: .random(), notAfter: .zero, command: command)
             let outcome = await withCheckedContinuation { continuation in
                 self.services.perform(
                     LeaseCall(operations: [operation], timeout: .seconds(5)) { continuation.resume(returning: $1[0]) }

@@ -1,6 +1,7 @@
 import ClusterIdentity
 import FoundationEssentials
 import JSON
+import Leases
 import RPC
 
 extension Facade {

@@ -1,5 +1,6 @@
 import HoldfastResources
 import JSON
+import Leases
 import NIOCore
 import RPC
 import RPCServer

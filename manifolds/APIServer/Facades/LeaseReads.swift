@@ -241,7 +241,7 @@ enum LeaseReads {
                 reply.succeed {
                     $0.writeResults(zip(waits, outcomes), invalid, globalTime: globalTime) { text, item in
                         text.writeMember("{\"lease\":", item.0.key.name)
-                        // Clients before version 0.5 expect `free` for every event.
+                        // The outcome is `free` for every event. The field `event` tells them apart.
                         text.writeMember(",\"outcome\":", item.1 == .timedOut ? "held" : "free")
                         if item.1 == .conditionMet {
                             let event = if case .held = item.0.condition { "granted" } else { "changed" }

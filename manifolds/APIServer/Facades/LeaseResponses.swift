@@ -137,7 +137,7 @@ extension JSONWriter {
     }
 
     private mutating func writeCompleteOutcome(_ outcome: OperationOutcome, of operation: LeaseOperation) {
-        self.writeMember("{\"lease\":", operation.command.key.name)
+        self.writeMember("{\"lease\":", operation.command.key?.name ?? "")
         var id = operation.id
         var notAfter: GlobalTime? = operation.notAfter == .zero ? nil : operation.notAfter
         if operation.kind == .resolve, case .resolve(_, let queried, _) = operation.command {

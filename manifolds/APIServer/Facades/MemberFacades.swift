@@ -60,25 +60,6 @@ extension Facade {
                 _ = try? await call.changeAccount("remove") { _ in ("\(joinAccountPrefix)\(id)", nil) }
                 return .value([:])
             },
-            "FinishUpgrade": .task { call async throws(RPCFailure) in
-                _ = try Fields(call.parameters, knowing: [])
-                return try await call.changeRecord { accounts throws(RPCFailure) in
-                    var change = FacadeCall.RecordChange(action: "finish the upgrade", response: [:])
-                    guard ClusterRules(in: accounts.table) == nil else { return change }
-                    if let id = call.services.controllerWithoutRules {
-                        throw .refused(
-                            "controller \(id) is stopped or has an older version: upgrade and start it, or remove it"
-                        )
-                    }
-                    let rules = ClusterRules(cursorBase: 0, salt: .random(in: .min ... .max))
-                    change.operation = accounts.table.operation(
-                        .random(),
-                        setting: ClusterRules.recordName,
-                        to: rules.record
-                    )
-                    return change
-                }
-            },
             "Transfer": .task { call async throws(RPCFailure) in
                 let id = try Fields(call.parameters, knowing: ["id"]).controllerID()
                 try await call.changeMembers("transfer the leadership") { await $0.transferLeadership(to: id) }

@@ -56,8 +56,7 @@ extension FacadeCall {
         return try await self.changeRecord { accounts throws(RPCFailure) in
             let old = accounts.modelsByName[name] ?? uuid.flatMap { accounts.modelsByName[$0] }
             guard let raft = self.services.raft.current else { throw .tryAgain(Rejection(.tryAgain)) }
-            // Release 0.5 cannot read a model with `tokensAbove`.
-            let lastToken = raft.read { $0.rules == nil ? 0 : $0.lastToken.rawValue }
+            let lastToken = raft.read { $0.lastToken.rawValue }
             let model =
                 old
                 ?? Model(
@@ -72,9 +71,8 @@ extension FacadeCall {
                     message: "the model \(model.name) has the UUID \(model.uuid): use both of them or neither"
                 )
             }
-            let operation = accounts.table.operation(.random(), setting: Model.prefix + name, to: model.record)
             return RecordChange(
-                operation: old == nil ? operation : nil,
+                command: old == nil ? accounts.command(settingModel: name, to: model) : nil,
                 action: "add the model \(name)",
                 response: model.json
             )
@@ -112,7 +110,7 @@ extension FacadeCall {
                 )
             }
             return RecordChange(
-                operation: accounts.table.operation(.random(), setting: Model.prefix + model.name, to: nil),
+                command: accounts.command(settingModel: model.name, to: nil),
                 action: "remove the model \(model.name)",
                 response: model.json
             )

@@ -60,11 +60,6 @@ extension Facade {
 }
 
 extension APIServices {
-    /// A member that is not known to support `ClusterRules`.
-    var controllerWithoutRules: UInt64? {
-        self.identity.controllers.first { self.overview?.current?.supportsRules($0.id) != true }?.id
-    }
-
     fileprivate var clusterStatus: JSONValue {
         let status = self.raft.current?.status
         let identity = self.identity
@@ -84,11 +79,6 @@ extension APIServices {
         answer["standbys"] = status.map { .array($0.standbys.compactMap(JSONValue.number)) }
         answer["links"] = self.overview?.current.map { .array($0.linkStatuses.map(\.json)) }
         answer["reports"] = self.overview?.current.flatMap { try? JSONValue.parse($0.statuses) }
-        if status?.leader != nil, ClusterRules(in: self.accounts.current.table) == nil,
-            self.controllerWithoutRules == nil
-        {
-            answer["can-finish-upgrade"] = true
-        }
         answer["last-id"] = identity.members.current.lastID.map { .int(Int64(clamping: $0)) }
         if let leader = status?.leader { answer["leader"] = Self.controller(leader.id, leader.address) }
         return .object(answer)

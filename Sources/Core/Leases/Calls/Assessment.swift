@@ -27,7 +27,7 @@ package struct Assessment: Sendable, Hashable {
 
     /// Assesses an operation by its kind alone. `nil` stands for a linearizable read.
     package init(_ operation: LeaseOperation?) {
-        let operationClass = operation.map { $0.command.key.isSingularController ? .critical : OperationClass($0.kind) }
+        let operationClass = operation.map { $0.command.key?.isSingularController == true ? .critical : OperationClass($0.kind) }
         self.init(operationClass ?? .read, bytes: operation?.approximateBytes ?? 64)
     }
 
@@ -47,8 +47,7 @@ extension LeaseState {
     /// Assesses an operation, or a linearizable read if `operation` is `nil`.
     package func assess(_ operation: LeaseOperation?) -> Assessment {
         var assessment = Assessment(operation)
-        guard let operation, operation.kind != .account else { return assessment }
-        let key = operation.command.key
+        guard let operation, let key = operation.command.key else { return assessment }
         // Operators can also pin and revoke the leases of controllers, but cannot claim them.
         guard !(key.isSingularController && operation.kind.requestsLease) else { return assessment }
         assessment.isDue = false
@@ -60,14 +59,14 @@ extension LeaseState {
         if operation.kind == .pin || operation.kind == .unpin { assessment.bytes += 16 * self.pins(key).count }
         guard let slot = self.table.slot(of: key) else { return assessment }
         let lease = self.table.leases[slot]
-        let isHolder = operation.holder?.text.withBytes { self.table.isHeld(slot, by: $0) } ?? true
+        let isHolder = operation.holder.map { self.table.isHeld(slot, by: $0) } ?? true
         if operation.kind == .revoke || operation.kind == .claim && !isHolder {
             // Replicas may have to search all candidates. The extra size limits the time that they need for one log entry.
             assessment.bytes += 8 * (self.table.candidates.byLease[key]?.count ?? 0)
         }
         guard isHolder, operation.token?.rawValue ?? lease.token == lease.token else { return assessment }
         // An operation that changes nothing would stay due, however often a client sends it.
-        guard self.canTakeEffect(operation, on: slot) else { return assessment }
+        guard self.canTakeEffect(operation, on: key, slot) else { return assessment }
         (assessment.isDue, assessment.token) = (operation.kind == .revoke, lease.token)
         guard let requested = operation.command.milliseconds, requested > 0, !lease.isInSession, !lease.isRevoking
         else { return assessment }
@@ -82,16 +81,13 @@ extension LeaseState {
     }
 
     /// Returns false if an operation on a held lease is expired, repeated or invalid.
-    private func canTakeEffect(_ operation: LeaseOperation, on slot: Int) -> Bool {
+    private func canTakeEffect(_ operation: LeaseOperation, on key: LeaseKey, _ slot: Int) -> Bool {
         if case .revoke(_, holder: nil, force: false) = operation.command, self.table.leases[slot].isRevoking {
             return false
         }
-        let hasValidHolder = operation.holder?.text.withBytes {
-            self.table.hasHolderText(slot, $0) || LeaseLimits.violation(ofHolder: $0) == nil
-        }
-        return hasValidHolder != false
+        return operation.holder.flatMap(LeaseLimits.violation(of:)) == nil
             && operation.command.milliseconds.map(LeaseLimits.durationMilliseconds.contains) != false
             && (operation.notAfter == .zero || (self.globalTime...self.horizon).contains(operation.notAfter))
-            && self.storedOutcome(of: operation.id, model: operation.command.key.model) == nil
+            && self.storedOutcome(of: operation.id, model: key.model) == nil
     }
 }

@@ -65,7 +65,7 @@ extension [Submission] {
         var results = results.makeIterator()
         for submission in self {
             batcher.reply(
-                .applied(submission.operation.flatMap { results.next()?.completed(with: $0) }, index: index),
+                .applied(submission.operation == nil ? nil : results.next(), index: index),
                 to: submission.address
             )
         }

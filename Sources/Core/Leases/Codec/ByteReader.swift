@@ -1,5 +1,3 @@
-import Utilities
-
 /// Reads the values that the functions in `ByteWriter.swift` write. Throws an error if those functions cannot have
 /// written the data.
 ///
@@ -103,22 +101,25 @@ struct ByteReader {
     // MARK: Texts
 
     mutating func text(_ field: StaticString) throws(LeaseCodecError) -> String {
-        try self.textRange(field).text(in: self.bytes)
-    }
-
-    /// Checks that the next text is UTF-8, and returns its position instead of a copy.
-    @inline(__always)
-    mutating func textRange(_ field: StaticString) throws(LeaseCodecError) -> TextRange {
         let count = Int(try self.varint(field, atMost: UInt64([UInt8].longestText)))
         guard self.remaining >= count else { throw self.error(.truncated, field) }
-        let range = TextRange(start: UInt32(truncatingIfNeeded: self.offset), count: UInt16(truncatingIfNeeded: count))
-        let bytes = range.bytes(in: self.bytes)
-        guard bytes.isASCII || String(validating: bytes, as: UTF8.self) != nil else {
-            throw self.error(.invalidText, field)
-        }
+        let bytes = UnsafeRawBufferPointer(rebasing: self.bytes[self.offset..<self.offset + count])
+        let text = String(decoding: bytes, as: UTF8.self)
+        // Decoding replaces invalid sequences. It is much faster than `String(validating:as:)` for raw bytes.
+        guard text.withBytes(bytes.hasSameBytes) else { throw self.error(.invalidText, field) }
         self.offset += count
-        return range
+        return text
     }
+
+    mutating func optionalText(_ field: StaticString) throws(LeaseCodecError) -> String? {
+        try self.flag(field) ? self.text(field) : nil
+    }
+
+    mutating func key() throws(LeaseCodecError) -> LeaseKey {
+        try LeaseKey(namespace: self.text("namespace"), model: self.text("model"), name: self.text("lease"))
+    }
+
+    mutating func holder() throws(LeaseCodecError) -> Holder { Holder(text: try self.text("holder")) }
 
     // MARK: Counts, beginning and end
 
@@ -133,46 +134,21 @@ struct ByteReader {
 
     /// Reads the beginning of encoded data: the bytes `magic`, which identify the format, and the version of the
     /// format. Returns this version.
+    @discardableResult
     mutating func header(
         _ magic: StaticString,
-        _ version: FormatVersion,
+        versions: [UInt8],
         _ field: StaticString
     ) throws(LeaseCodecError) -> UInt8 {
         for index in 0..<magic.utf8CodeUnitCount {
             guard try self.byte(field) == magic.utf8Start[index] else { throw self.error(.notRecognised, field) }
         }
         let found = try self.byte(field)
-        guard version.readable.contains(found) else { throw self.error(.unknownVersion, field) }
+        guard versions.contains(found) else { throw self.error(.unknownVersion, field) }
         return found
     }
 
     func finish(_ field: StaticString) throws(LeaseCodecError) {
         guard self.remaining == 0 else { throw self.error(.trailingBytes, field) }
-    }
-}
-
-/// The position of a text in the bytes from which it was read.
-struct TextRange: Sendable, Hashable {
-    var start: UInt32
-    var count: UInt16
-
-    @inline(__always)
-    func bytes(in all: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
-        UnsafeRawBufferPointer(rebasing: all[Int(self.start)..<Int(self.start) + Int(self.count)])
-    }
-
-    func text(in all: UnsafeRawBufferPointer) -> String { String(decoding: self.bytes(in: all), as: UTF8.self) }
-}
-
-extension UnsafeRawBufferPointer {
-    @inline(__always)
-    fileprivate var isASCII: Bool {
-        var union = self.partialWord(before: self.count)
-        var offset = 0
-        while self.count - offset >= 8 {
-            union |= self.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-            offset += 8
-        }
-        return union & 0x8080_8080_8080_8080 == 0
     }
 }

@@ -50,6 +50,17 @@ extension [UInt8] {
         self.append(contentsOf: bytes)
     }
 
+    mutating func append(optionalText text: String?) {
+        self.append(flag: text != nil)
+        if let text { self.append(text: text) }
+    }
+
+    mutating func append(_ key: LeaseKey) {
+        self.append(text: key.namespace)
+        self.append(text: key.model)
+        self.append(text: key.name)
+    }
+
     mutating func append(flag: Bool) { self.append(flag ? 1 : 0) }
 }
 
@@ -58,7 +69,7 @@ extension String {
     /// UTF-8.
     ///
     /// A name that was cut is still longer than `LeaseLimits.nameBytes`, so no lease, holder or pin can get this name.
-    var cutToLongestText: String {
+    fileprivate var cutToLongestText: String {
         guard self.utf8.count > [UInt8].longestText else { return self }
         return self.withBytes { bytes in
             var count = [UInt8].longestText

@@ -5,11 +5,14 @@ extension LeaseState {
     ///
     /// Throws an error if the data is damaged, or if `encodedSnapshot` cannot have written it. Encoding the decoded
     /// state again returns exactly the same bytes.
-    package init(decoding bytes: [UInt8]) throws(LeaseCodecError) {
+    ///
+    /// - Parameter isBackup: whether to accept a snapshot of release 0.6 too. Use the result only for `restored`.
+    package init(decoding bytes: [UInt8], isBackup: Bool = false) throws(LeaseCodecError) {
+        let versions = [FormatVersion.leaseSnapshot] + (isBackup ? [AccountTable.snapshotVersionOfRelease06] : [])
         let body = bytes.count - SnapshotReader.checksumBytes
         self = try ByteReader.read(bytes, to: body) { bytesReader throws(LeaseCodecError) in
             // Check the version before the checksum, so that an unknown version is not reported as damage.
-            let version = try bytesReader.header(Self.snapshotMagic, .leaseSnapshot, "snapshot")
+            let version = try bytesReader.header(Self.snapshotMagic, versions: versions, "snapshot")
             let checksum = bytesReader.bytes.loadUnaligned(fromByteOffset: body, as: UInt64.self)
             guard Self.snapshotChecksum(of: bytes[..<body]) == UInt64(littleEndian: checksum) else {
                 throw LeaseCodecError(.damaged, field: "checksum", offset: body)
@@ -41,12 +44,17 @@ private struct SnapshotReader {
         try self.readGroups()
         try self.readLeases(&state)
         try self.readPins(&state)
-        if self.version >= 4 { try self.readCandidates(&state) }
+        try self.readCandidates(&state)
         try self.bytes.require(self.groups.allSatisfy(\.isUsed), "groups")
         try self.readResults(&state)
-        if self.version >= 4 { try self.readHistory(&state) }
-        if self.version >= LeaseState.snapshotVersionWithAccounts { try self.readAccounts(&state) }
-        try self.bytes.require((state.rules != nil) == (self.version >= LeaseState.snapshotVersionWithRules), "rules")
+        try self.readHistory(&state)
+        if self.version == AccountTable.snapshotVersionOfRelease06 {
+            state.accounts = try AccountTable(ofRelease06: &self.bytes)
+        } else {
+            try self.readAccounts(&state)
+            state.cursorBase = try self.bytes.varint("cursor base", atMost: 1 << 63)
+            state.salt = try self.bytes.word("salt")
+        }
         try self.bytes.finish("snapshot")
         return state
     }
@@ -56,8 +64,8 @@ private struct SnapshotReader {
         self.groups.reserveCapacity(count)
         for _ in 0..<count {
             let key = LeaseKey(
-                namespace: try self.name("namespace").text(in: self.bytes.bytes),
-                model: try self.name("model").text(in: self.bytes.bytes),
+                namespace: try self.name("namespace"),
+                model: try self.name("model"),
                 name: ""
             )
             if let last = self.groups.last { try self.bytes.require(last.key < key, "groups") }
@@ -70,19 +78,18 @@ private struct SnapshotReader {
         let latest = state.globalTime.advanced(byMilliseconds: LeaseLimits.longest)
         var last: UInt64 = 0
         for _ in 0..<count {
-            let group = try self.group()
-            let name = try self.name("lease").bytes(in: self.bytes.bytes)
-            let holder = try self.holder().bytes(in: self.bytes.bytes)
+            let key = try self.key()
+            let holder = try self.holder()
             let token = try self.bytes.varint("token", atMost: state.lastToken.rawValue)
             let end = try self.bytes.varint("end", atMost: max(latest.milliseconds, state.lastToken.rawValue))
             let flags = try self.bytes.byte("flags")
-            guard flags <= (self.version >= 4 ? SnapshotFlags.all : SnapshotFlags.isRevoking) else {
+            guard flags <= SnapshotFlags.all else {
                 throw self.bytes.error(.unknownTag, "flags")
             }
             var new = LeaseTable.NewLease(token: token, end: .time(end))
             new.isRevoking = flags & SnapshotFlags.isRevoking != 0
             if flags & SnapshotFlags.isInSession != 0 {
-                guard !group.isSession, let session = self.sessions[end] else {
+                guard !key.isSession, let session = self.sessions[end] else {
                     throw self.bytes.error(.inconsistent, "session")
                 }
                 new.end = .session(session)
@@ -95,16 +102,15 @@ private struct SnapshotReader {
             }
             try self.bytes.require(token > last, "token")
             last = token
-            let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
-            try self.bytes.require(state.table.slot(of: name, in: group, hash: hash) == nil, "lease")
-            let slot = state.table.insert(name, in: group, hash: hash, holder: holder, new)
+            try self.bytes.require(state.table.slot(of: key) == nil, "lease")
+            let slot = state.table.insert(key, holder: holder, new)
             let isEnding = flags & SnapshotFlags.isEnding != 0
             let isRevoked = flags & SnapshotFlags.isSessionRevoked != 0
             guard flags & SnapshotFlags.isSession != 0 else {
                 try self.bytes.require(!isEnding && !isRevoked, "session")
                 continue
             }
-            try self.bytes.require(group.isSession && (isEnding || !isRevoked), "session")
+            try self.bytes.require(key.isSession && (isEnding || !isRevoked), "session")
             self.sessions[token] = slot
             let version = try self.bytes.varint("session version")
             state.table.restoreSession(slot, version: version, isEnding: isEnding, isRevoked: isRevoked)
@@ -115,20 +121,14 @@ private struct SnapshotReader {
         let count = try self.bytes.count("candidates", each: 6, atMost: LeaseLimits.candidates)
         var previous: LeaseKey?
         for _ in 0..<count {
-            var key = try self.group()
-            key.name = try self.name("lease").text(in: self.bytes.bytes)
+            let key = try self.key()
             if let previous { try self.bytes.require(previous < key, "lease") }
             try self.bytes.require(state.table.slot(of: key) != nil, "lease")
             let candidates = try self.bytes.count("candidates", each: 4, atMost: LeaseLimits.candidatesPerLease)
             try self.bytes.require(candidates > 0, "candidates")
             var holders: Set<Holder> = []
             for _ in 0..<candidates {
-                var candidate = Candidate(
-                    holder: Holder(text: try self.holder().text(in: self.bytes.bytes)),
-                    end: try self.bytes.varint("end"),
-                    priority: try self.priority()
-                )
-                if candidate.end == 0 { try self.readSession(of: &candidate, model: key.model, state) }
+                let candidate = try self.candidate(for: key, state)
                 try self.bytes.require(
                     holders.insert(candidate.holder).inserted && state.table.candidates.append(candidate, for: key),
                     "candidates"
@@ -138,15 +138,15 @@ private struct SnapshotReader {
         }
     }
 
-    private mutating func readSession(of candidate: inout Candidate, model: String, _ state: LeaseState)
-        throws(LeaseCodecError)
-    {
-        if let slot = candidate.holder.text.withBytes({ state.table.session(of: $0, model: model) }) {
-            candidate.session = (slot, state.table.leases[slot].token)
-        }
-        guard self.version >= LeaseState.snapshotVersionWithRules else { return }
+    private mutating func candidate(for key: LeaseKey, _ state: LeaseState) throws(LeaseCodecError) -> Candidate {
+        let holder = try self.holder()
+        let time = try self.bytes.varint("end")
+        let priority = try self.priority()
+        guard time == 0 else { return Candidate(holder: holder, end: .time(time), priority: priority) }
         let token = try self.bytes.varint("session", atMost: state.lastToken.rawValue)
-        if token > 0 { (candidate.session.token, candidate.followsSessionName) = (token, false) }
+        // The session may have ended. No lease has the slot `.max`, so the candidacy then counts as ended too.
+        let slot = state.table.session(of: holder, model: key.model) ?? .max
+        return Candidate(holder: holder, end: .session(slot: slot, token: token), priority: priority)
     }
 
     private mutating func priority() throws(LeaseCodecError) -> UInt8 {
@@ -155,24 +155,23 @@ private struct SnapshotReader {
         return priority
     }
 
-    private mutating func holder() throws(LeaseCodecError) -> TextRange {
-        let range = try self.bytes.textRange("holder")
-        try self.bytes.require(LeaseLimits.violation(ofHolder: range.bytes(in: self.bytes.bytes)) == nil, "holder")
-        return range
+    private mutating func holder() throws(LeaseCodecError) -> Holder {
+        let holder = try self.bytes.holder()
+        try self.bytes.require(LeaseLimits.violation(of: holder) == nil, "holder")
+        return holder
     }
 
     private mutating func readPins(_ state: inout LeaseState) throws(LeaseCodecError) {
         let count = try self.bytes.count("pins", each: 5, atMost: LeaseLimits.pins)
         var previous: LeaseKey?
         for _ in 0..<count {
-            var key = try self.group()
-            key.name = try self.name("lease").text(in: self.bytes.bytes)
+            let key = try self.key()
             if let previous { try self.bytes.require(previous < key, "lease") }
             let entityCount = try self.bytes.count("entities", each: 2, atMost: LeaseLimits.pinsPerKey)
             try self.bytes.require(entityCount > 0, "entities")
             var entities: [String] = []
             for _ in 0..<entityCount {
-                let entity = try self.name("entity").text(in: self.bytes.bytes)
+                let entity = try self.name("entity")
                 if let last = entities.last { try self.bytes.require(last.compareBytes(with: entity) < 0, "entities") }
                 entities.append(entity)
             }
@@ -229,11 +228,9 @@ private struct SnapshotReader {
         let count = try self.bytes.count("history", each: 11, atMost: LeaseLimits.historyEntries)
         for _ in 0..<count {
             let kind = try self.bytes.byte("event")
-            let namespace = try self.name("namespace").text(in: self.bytes.bytes)
-            let model = try self.name("model").text(in: self.bytes.bytes)
-            let name = try self.name("lease").text(in: self.bytes.bytes)
-            let key = LeaseKey(namespace: namespace, model: model, name: name)
-            let holder = Holder(text: try self.holder().text(in: self.bytes.bytes))
+            let key = try self.bytes.key()
+            try self.bytes.require(LeaseLimits.violation(of: key) == nil, "lease")
+            let holder = try self.holder()
             let token = FencingToken(try self.bytes.varint("token", atMost: state.lastToken.rawValue))
             let event: LeaseEvent
             switch kind {
@@ -248,30 +245,41 @@ private struct SnapshotReader {
 
     private mutating func readAccounts(_ state: inout LeaseState) throws(LeaseCodecError) {
         state.accounts.version = try self.bytes.varint("accounts", atMost: FencingToken.largest)
-        try self.bytes.require(state.accounts.version > 0, "accounts")
         var previous = ""
-        for _ in 0..<(try self.bytes.count("accounts", each: 4, atMost: LeaseLimits.accounts + 1)) {
-            let name = try self.name("account").text(in: self.bytes.bytes)
-            let record = try self.name("account").text(in: self.bytes.bytes)
-            try self.bytes.require(AccountTable.isValid(name + record) && previous < name, "account")
-            state.accounts.records[name] = record
-            previous = name
+        for _ in 0..<(try self.bytes.count("accounts", each: 3, atMost: LeaseLimits.accounts)) {
+            let name = try self.accountName(after: &previous)
+            state.accounts.accounts[name] = try StoredAccount(from: &self.bytes)
+        }
+        previous = ""
+        for _ in 0..<(try self.bytes.count("models", each: 5, atMost: LeaseLimits.accounts)) {
+            let name = try self.accountName(after: &previous)
+            state.accounts.models[name] = try StoredModel(from: &self.bytes)
         }
     }
 
     // MARK: Parts
 
-    /// Reads the number of a pair of namespace and model. Returns this pair from `groups`, as a key with an empty name.
-    private mutating func group() throws(LeaseCodecError) -> LeaseKey {
+    /// Reads the name of an account or a model. The names must be sorted.
+    private mutating func accountName(after previous: inout String) throws(LeaseCodecError) -> String {
+        let name = try self.bytes.text("name")
+        try self.bytes.require(AccountTable.isValid(name: name) && previous < name, "name")
+        previous = name
+        return name
+    }
+
+    /// Reads the position of a namespace and model in `groups`, and the name of a lease.
+    private mutating func key() throws(LeaseCodecError) -> LeaseKey {
         let number = Int(truncatingIfNeeded: try self.bytes.varint("group", atMost: UInt64(UInt32.max)))
         try self.bytes.require(number < self.groups.count, "group")
         self.groups[number].isUsed = true
-        return self.groups[number].key
+        var key = self.groups[number].key
+        key.name = try self.name("lease")
+        return key
     }
 
-    private mutating func name(_ field: StaticString) throws(LeaseCodecError) -> TextRange {
-        let range = try self.bytes.textRange(field)
-        try self.bytes.require(LeaseLimits.violation(of: range.bytes(in: self.bytes.bytes), as: "name") == nil, field)
-        return range
+    private mutating func name(_ field: StaticString) throws(LeaseCodecError) -> String {
+        let name = try self.bytes.text(field)
+        try self.bytes.require(LeaseLimits.violation(of: name, as: "name") == nil, field)
+        return name
     }
 }

@@ -19,6 +19,11 @@ enum ResultEncoding {
     static let shortest = 5
 }
 
+extension OperationID {
+    /// This id plus 1. The operations of one call can have consecutive ids.
+    var next: OperationID { OperationID(high: self.high, low: self.low &+ 1) }
+}
+
 /// The flags of a lease in a snapshot.
 enum SnapshotFlags {
     static let isRevoking: UInt8 = 1
@@ -37,8 +42,6 @@ enum SnapshotFlags {
 
 extension LeaseState {
     static let snapshotMagic: StaticString = "HFLS"
-    static let snapshotVersionWithAccounts: UInt8 = 5
-    static let snapshotVersionWithRules: UInt8 = 6
 
     /// Encodes the whole state as a snapshot, with a checksum at the end.
     ///
@@ -52,7 +55,7 @@ extension LeaseState {
         var bytes: [UInt8] = []
         // Reserve more than is usually needed. Unused pages take no memory, but a growing array briefly needs two copies.
         bytes.reserveCapacity(
-            1_024 + self.bytes + 2_048 * self.history.entries.count + 512 * self.accounts.records.count + 32
+            1_024 + self.bytes + 2_048 * self.history.entries.count + 512 * self.accounts.count + 32
                 * self.results.count
         )
         let magic = UnsafeBufferPointer(
@@ -60,15 +63,15 @@ extension LeaseState {
             count: Self.snapshotMagic.utf8CodeUnitCount
         )
         bytes.append(contentsOf: magic)
-        let hasAccounts = self.accounts.version > 0
-        let oldVersion = hasAccounts ? Self.snapshotVersionWithAccounts : FormatVersion.leaseSnapshot.written
-        bytes.append(self.rules == nil ? oldVersion : Self.snapshotVersionWithRules)
+        bytes.append(FormatVersion.leaseSnapshot)
         bytes.append(varint: self.globalTime.milliseconds)
         bytes.append(varint: self.lastToken.rawValue)
-        self.table.encode(into: &bytes, withSessionTokens: self.rules != nil)
+        self.table.encode(into: &bytes)
         self.results.encode(into: &bytes)
         self.history.encode(into: &bytes)
-        if hasAccounts { self.accounts.encode(into: &bytes) }
+        self.accounts.encode(into: &bytes)
+        bytes.append(varint: self.cursorBase)
+        bytes.append(word: self.salt)
         bytes.append(word: Self.snapshotChecksum(of: bytes[...]))
         return bytes
     }
@@ -81,7 +84,7 @@ extension LeaseState {
 }
 
 extension LeaseTable {
-    fileprivate func encode(into bytes: inout [UInt8], withSessionTokens: Bool) {
+    fileprivate func encode(into bytes: inout [UInt8]) {
         // Write each pair of namespace and model once, in sorted order. Leases and pins then contain only the position
         // of their pair in this list.
         let groups = self.groups.sortedNumbers
@@ -134,11 +137,14 @@ extension LeaseTable {
             bytes.append(varint: UInt64(candidates.count))
             for candidate in candidates {
                 bytes.append(text: candidate.holder.text)
-                bytes.append(varint: candidate.end)
-                bytes.append(candidate.priority)
-                // The token 0 means that the candidacy follows the session's name.
-                if withSessionTokens, candidate.end == 0 {
-                    bytes.append(varint: candidate.followsSessionName ? 0 : candidate.session.token)
+                switch candidate.end {
+                case .time(let end):
+                    bytes.append(varint: end)
+                    bytes.append(candidate.priority)
+                case .session(_, let token):
+                    bytes.append(varint: 0)
+                    bytes.append(candidate.priority)
+                    bytes.append(varint: token)
                 }
             }
         }
@@ -148,10 +154,15 @@ extension LeaseTable {
 extension AccountTable {
     fileprivate func encode(into bytes: inout [UInt8]) {
         bytes.append(varint: self.version)
-        bytes.append(varint: UInt64(self.records.count))
-        for (name, record) in self.records.sorted(by: { $0.key < $1.key }) {
+        bytes.append(varint: UInt64(self.accounts.count))
+        for (name, account) in self.accounts.sorted(by: { $0.key < $1.key }) {
             bytes.append(text: name)
-            bytes.append(text: record)
+            account.encode(into: &bytes)
+        }
+        bytes.append(varint: UInt64(self.models.count))
+        for (name, model) in self.models.sorted(by: { $0.key < $1.key }) {
+            bytes.append(text: name)
+            model.encode(into: &bytes)
         }
     }
 }
@@ -167,7 +178,8 @@ extension LeaseHistory {
                 case .revoked(let key, let holder, let token): (3, key, holder, token)
                 }
             bytes.append(kind)
-            for text in [key.namespace, key.model, key.name, holder.text] { bytes.append(text: text) }
+            bytes.append(key)
+            bytes.append(text: holder.text)
             bytes.append(varint: token.rawValue)
             bytes.append(varint: entry.date)
         }

@@ -1,39 +1,60 @@
-/// The accounts in the replicated state. Only the API server interprets their records.
+/// What an account may do. docs/leases/api.md lists the permissions.
+package enum Role: String, Sendable, CaseIterable, Codable {
+    /// A Juju application or one of its units.
+    case agent
+    case user
+    case `operator`
+    case admin
+
+    /// Whether this role has all permissions of `other`. The order of the cases decides this.
+    package func includes(_ other: Role) -> Bool { Self.allCases.drop { $0 != other }.contains(self) }
+}
+
+package enum StoredAccount: Sendable, Hashable, Codable {
+    /// `models` are the numbers of the models that the account can use, beginning with its default model.
+    case active(Role, tokenHash: String, models: [UInt64])
+    /// Hides an administrator with the same name in the `cluster.json` of any controller.
+    case removedAdministrator
+}
+
+package struct StoredModel: Sendable, Hashable, Codable {
+    /// The model in the keys of its leases.
+    package var uuid: String
+    /// Identifies the model in grants. The first model has 0. A number is never used again, so old grants do not apply to a new model.
+    package var number: UInt64
+    /// Tenures up to this token belong to a removed model with the same UUID.
+    package var tokensAbove: UInt64
+
+    package init(uuid: String, number: UInt64, tokensAbove: UInt64) {
+        self.uuid = uuid
+        self.number = number
+        self.tokensAbove = tokensAbove
+    }
+}
+
+/// The accounts and models in the replicated state. The API server decides which changes are allowed.
 package struct AccountTable: Sendable, Hashable, Codable {
-    /// How often the accounts were changed.
+    /// How often the table was changed.
     package internal(set) var version: UInt64 = 0
-    /// The record of each account, by the account's name. Both are ASCII.
-    package internal(set) var records: [String: String] = [:]
+    package internal(set) var accounts: [String: StoredAccount] = [:]
+    package internal(set) var models: [String: StoredModel] = [:]
 
     package init() {}
 
-    /// Returns the operation that sets or removes a record. The operation has no effect if another one changes the accounts
-    /// first. Its result is then `notHeld`.
-    package func operation(_ id: OperationID, setting name: String, to record: String?) -> LeaseOperation {
-        LeaseOperation(
-            id: id,
-            notAfter: .zero,
-            command: .account(LeaseKey(namespace: "account", model: "cluster", name: name), record: record),
-            token: FencingToken(self.version + 1)
-        )
+    var count: Int { self.accounts.count + self.models.count }
+
+    /// Returns false if a command would add an account or a model to a full table.
+    package func hasSpace(for command: LeaseCommand) -> Bool {
+        guard self.count >= LeaseLimits.accounts else { return true }
+        return switch command {
+        case .changeAccount(let name, .some, _): self.accounts[name] != nil
+        case .changeModel(let name, .some, _): self.models[name] != nil
+        default: true
+        }
     }
 
-    /// Whether a record can be set. The one for `ClusterRules` does not count against the limit.
-    package func hasSpace(for name: String) -> Bool {
-        let count = self.records.count - (self.records[ClusterRules.recordName] == nil ? 0 : 1)
-        return count < LeaseLimits.accounts || self.records[name] != nil || name == ClusterRules.recordName
+    /// Only ASCII is allowed in names, because the comparison of other strings can differ between versions of Swift.
+    static func isValid(name: String) -> Bool {
+        name.utf8.allSatisfy { $0 < 0x80 } && LeaseLimits.violation(of: name, as: "name") == nil
     }
-
-    /// Applies a `LeaseCommand.account`. `version` is the token of its operation.
-    mutating func set(_ name: String, to record: String?, version: UInt64) -> Bool {
-        guard version == self.version + 1, Self.isValid(name), record.map(Self.isValid) ?? true,
-            record == nil || self.hasSpace(for: name)
-        else { return false }
-        self.version = version
-        self.records[name] = record
-        return true
-    }
-
-    /// Only ASCII is allowed, because the comparison of other strings can differ between versions of Swift.
-    static func isValid(_ text: String) -> Bool { text.utf8.allSatisfy { $0 < 0x80 } }
 }

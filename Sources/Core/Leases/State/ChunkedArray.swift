@@ -18,8 +18,6 @@ struct ChunkedArray<Element: Sendable>: Sendable {
         _modify { yield &self.chunks[index >> Self.chunkBits][index & (Self.chunkSize - 1)] }
     }
 
-    func prefetch(at index: Int) { self.chunks[index >> Self.chunkBits].prefetch(at: index & (Self.chunkSize - 1)) }
-
     mutating func append(_ element: Element) {
         if self.chunks.last?.count ?? Self.chunkSize == Self.chunkSize { self.chunks.append([]) }
         self.chunks[self.chunks.count - 1].append(element)

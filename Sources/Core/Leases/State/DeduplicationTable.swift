@@ -10,9 +10,6 @@ import Utilities
 /// Global time is divided into intervals of 64 ms. Outcomes that expire in the same interval are stored together, in
 /// blocks of 256. So the table finds expired outcomes without searching for them. A copy of the table shares the
 /// blocks with the original, and a later change copies only the changed block.
-///
-/// The operations of one call often have consecutive ids. If an entry is stored exactly `OperationID.offsetInGroup` places after
-/// the entry for the first id of its group, it is found from there. The hash table contains only the other entries.
 struct DeduplicationTable: Sendable {
     /// The stored outcome of one operation.
     struct Entry: Hashable, Sendable {
@@ -66,10 +63,8 @@ struct DeduplicationTable: Sendable {
 
     // MARK: Capacity
 
-    /// Whether the table can store `count` more outcomes of operations with this priority.
-    func hasCapacity(for priority: ResultPriority, count: Int = 1) -> Bool {
-        self.count + count <= priority.share(of: self.limit)
-    }
+    /// Whether the table can store another outcome of an operation with this priority.
+    func hasCapacity(for priority: ResultPriority) -> Bool { self.count < priority.share(of: self.limit) }
 
     /// Records that an operation was rejected because the table is full.
     ///
@@ -82,22 +77,18 @@ struct DeduplicationTable: Sendable {
 
     // MARK: Outcomes
 
-    subscript(_ id: OperationID) -> Entry? { self.find(id, hash: KeyedHash.process(id)) }
-
-    func find(_ id: OperationID, hash: UInt64) -> Entry? { self.position(of: id, hash: hash).map { self[$0] } }
+    subscript(_ id: OperationID) -> Entry? { self.position(of: id).map { self[$0] } }
 
     /// Stores the outcome of an operation that is not in the table yet.
-    mutating func insert(_ entry: Entry) { self.insert(entry, hash: KeyedHash.process(entry.id)) }
-
-    mutating func insert(_ entry: Entry, hash: UInt64) {
-        self.store(entry, hash: hash)
+    mutating func insert(_ entry: Entry) {
+        self.store(entry)
         self.count += 1
     }
 
     /// Stores an outcome for longer if `notAfter` is later than before. An operation can arrive again with a later
     /// `notAfter`, and must then still be recognized.
     mutating func prolong(_ id: OperationID, to notAfter: UInt64) {
-        guard let position = self.position(of: id, hash: KeyedHash.process(id)) else { return }
+        guard let position = self.position(of: id) else { return }
         let interval = Self.lastInterval(notAfter)
         guard interval > self.lastInterval(of: self[position]) else { return }
         // The entry stays in its block for now. When the interval of this block has passed, `removeExpired` moves the
@@ -121,12 +112,9 @@ struct DeduplicationTable: Sendable {
         let entries = self.blocks[block]
         self.blocks[block] = Block()
         for (offset, entry) in entries.enumerated() {
-            var hash: UInt64 { KeyedHash.process(entry.id) }
-            if Self.isIndexed(offset, in: entries) {
-                self.positions.remove(block << Self.blockBits + offset, hash: hash)
-            }
+            self.positions.remove(block << Self.blockBits + offset, hash: entry.id.indexHash)
             if self.lastInterval(of: entry) >= self.firstInterval {
-                self.store(entry, hash: hash)
+                self.store(entry)
             } else {
                 self.count -= 1
             }
@@ -136,24 +124,7 @@ struct DeduplicationTable: Sendable {
 
     // MARK: Positions
 
-    private func position(of id: OperationID, hash: UInt64) -> Int? {
-        let (offset, firstID) = (id.offsetInGroup, id.firstInGroup)
-        if offset > 0, let first = self.positions.find(hash - UInt64(offset), where: { self[$0].id == firstID }),
-            first & (1 << Self.blockBits - 1) + offset < self.blocks[first >> Self.blockBits].count,
-            self[first + offset].id == id
-        {
-            return first + offset
-        }
-        return self.positions.find(hash) { self[$0].id == id }
-    }
-
-    /// Whether an entry of a block must be in the hash table, because it cannot be found from the first entry of its group.
-    @inline(__always)
-    private static func isIndexed(_ index: Int, in block: Block) -> Bool {
-        let id = block[index].id
-        return id.offsetInGroup == 0 || index < id.offsetInGroup
-            || block[index - id.offsetInGroup].id != id.firstInGroup
-    }
+    private func position(of id: OperationID) -> Int? { self.positions.find(id.indexHash) { self[$0].id == id } }
 
     private subscript(_ position: Int) -> Entry {
         self.blocks[position >> Self.blockBits][position & (1 << Self.blockBits - 1)]
@@ -168,7 +139,7 @@ struct DeduplicationTable: Sendable {
 
     /// Stores an entry in a block of the interval in which it expires. The position of the entry consists of the index of
     /// the block and the index within the block.
-    private mutating func store(_ entry: Entry, hash: UInt64) {
+    private mutating func store(_ entry: Entry) {
         let lastInterval = self.lastInterval(of: entry)
         // This loop adds at most about 2,000 intervals, because the caller has checked that `notAfter` is not far ahead
         // of global time.
@@ -181,11 +152,8 @@ struct DeduplicationTable: Sendable {
             block = self.freeBlocks.popLast() ?? self.newBlock()
             self.intervals[index].append(block)
         }
+        self.positions.insert(block << Self.blockBits + self.blocks[block].count, hash: entry.id.indexHash)
         self.blocks[block].append(entry)
-        let last = self.blocks[block].count - 1
-        if Self.isIndexed(last, in: self.blocks[block]) {
-            self.positions.insert(block << Self.blockBits + last, hash: hash)
-        }
     }
 
     private mutating func newBlock() -> Int {
@@ -305,12 +273,11 @@ enum ResultPriority: Int, CaseIterable, Sendable {
     case extend
     case critical
 
-    init(_ kind: OperationEncoding.Kind, _ group: borrowing OperationGroup) {
-        let (isSingularController, isSession) = (group.isSingularController, group.isSession)
-        switch kind {
-        case .claim, .candidate: self = isSingularController ? .critical : .claim
-        case .extend: self = isSingularController || isSession ? .critical : .extend
-        case .revoke, .pin, .unpin, .resolve, .account: self = .critical
+    init(_ command: LeaseCommand) {
+        switch command {
+        case .claim(let key, _, _), .candidate(let key, _, _, _, _): self = key.isSingularController ? .critical : .claim
+        case .extend(let key, _, _): self = key.isSingularController || key.isSession ? .critical : .extend
+        default: self = .critical
         }
     }
 

@@ -1,5 +1,3 @@
-import Utilities
-
 extension LeaseState {
     /// Returns the first state of a new cluster that is restored from this one.
     ///
@@ -19,14 +17,10 @@ extension LeaseState {
                 end: .time(min(lease.remainingMilliseconds, LeaseLimits.longest)),
                 isRevoking: lease.isRevoking
             )
-            key.name.withBytes { name in
-                lease.holder.text.withBytes {
-                    _ = new.table.insert(name, in: key, hash: KeyedHash.process(key), holder: $0, record)
-                }
-            }
+            new.table.insert(key, holder: lease.holder, record)
         }
         new.accounts = self.accounts
-        new.accounts.records = self.accounts.records.filter { keepsAccount($0.key) }
+        new.accounts.accounts = self.accounts.accounts.filter { keepsAccount($0.key) }
         return new
     }
 }

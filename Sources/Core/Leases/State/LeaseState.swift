@@ -7,24 +7,7 @@ package import Utilities
 /// The state changes only when a log entry is applied. It never reads a clock. Copying the state is cheap, and the copy
 /// can be read on another thread.
 ///
-/// These are the rules for applying an entry:
-///
-/// - Each entry contains the global time at which the leader proposed it. The global time of the state advances to this
-///   value, unless it is already later.
-/// - A lease that is granted at time `t` for `d` ms ends at `t + d`. It can only expire when global time is *later*
-///   than that. The reason is that the times in log entries are rounded down to whole milliseconds. If a lease expired
-///   exactly at `t + d`, it could last up to one millisecond less than granted.
-/// - First, leases whose time has passed expire, sorted by end and then by token. Then the operations of the entry are
-///   applied in order. At most `LeaseLimits.expiriesPerBatch` leases expire with one entry. Any others expire with the
-///   next entries.
-/// - Each new grant gets the next fencing token. If the holder extends its lease or claims it again, the lease keeps
-///   its token and is never shortened.
-/// - A client can *pin* a lease, so that it does not expire.
-/// - A lease in a *session* ends with the session. If many leases end at once, they end with several entries, but a claim
-///   already gets them.
-/// - When a tenure ends, the same entry grants the lease to the best candidate, if there is one.
-/// - If the holder revokes its lease, the lease ends immediately. If an operator revokes it, the lease can no longer be
-///   extended, and ends when its time has passed, even if it is pinned. With `force`, it ends immediately.
+/// The folder `Rules` has one file for each group of rules. Begin with `LogEntries.swift`.
 package struct LeaseState: Sendable {
     package internal(set) var globalTime: GlobalTime = .zero
     /// The fencing token of the newest grant. Before the first grant, this is the value from `init`.
@@ -32,20 +15,30 @@ package struct LeaseState: Sendable {
     var table = LeaseTable()
     var results = DeduplicationTable()
     package internal(set) var history = LeaseHistory()
-    package internal(set) var accounts = AccountTable() { didSet { self.rules = ClusterRules(in: self.accounts) } }
-    /// Nil while an upgraded cluster follows the rules of release 0.5.
-    package private(set) var rules: ClusterRules?
+    package internal(set) var accounts = AccountTable()
+    /// The cluster adds this number to the log index in each cursor of a watch, so that the cursors of two clusters differ.
+    package internal(set) var cursorBase: UInt64 = 0
+    /// A secret, so that a client cannot compute the id under which an operation of another model is stored.
+    var salt: UInt64 = 0
+    /// The events of the log entry that is being applied. Empty between entries.
+    var events: [LeaseEvent] = []
     /// Statistics about extensions: how much time was left when a lease was extended, in seconds. Each controller
     /// collects its own values, and snapshots do not contain them.
     package internal(set) var extensionSlack = Distribution(bounds: Distribution.leaseSeconds)
     /// The leases whose holders the latest log entry has asked to give them up, or the sessions of these leases. Snapshots omit this.
     package internal(set) var newlyRevoking: [LeaseKey] = []
-    /// The `LeaseBatch.durationPercent` of the latest entry with operations, for `assess`. Snapshots do not contain it.
+    /// The `LeaseBatch.durationPercent` of the latest entry with operations. Snapshots do not contain it.
     var durationPercent = 100
 
     /// Creates the state that a new cluster has before the first log entry. All fencing tokens of the cluster will be
     /// larger than `lastToken`.
     package init(lastToken: FencingToken = FencingToken(0)) { self.lastToken = lastToken }
+
+    /// Sets the numbers that distinguish a new cluster from all others. Call this before the first log entry.
+    package mutating func beginCluster(cursorBase: UInt64, salt: UInt64) {
+        self.cursorBase = cursorBase
+        self.salt = salt
+    }
 
     /// Copies `extensionSlack` from the state that this one replaces. Call this after reading a snapshot, because
     /// snapshots do not contain these statistics.
@@ -84,7 +77,7 @@ extension LeaseState {
 
     /// The number of candidates for a lease.
     package func candidateCount(_ key: LeaseKey) -> Int {
-        (self.table.candidates.byLease[key] ?? []).count { self.tenureEnd(of: $0, for: key) != nil }
+        (self.table.candidates.byLease[key] ?? []).count { self.tenureEnd(of: $0) != nil }
     }
 
     /// Returns the first candidates for a lease, in the order in which they would get it.
@@ -92,7 +85,7 @@ extension LeaseState {
         var first: [RankedCandidate] = []
         for candidate in self.table.candidates.byLease[key] ?? [] {
             let index = first.lastIndex { $0.priority >= candidate.priority }.map { $0 + 1 } ?? 0
-            guard index < limit, self.tenureEnd(of: candidate, for: key) != nil else { continue }
+            guard index < limit, self.tenureEnd(of: candidate) != nil else { continue }
             first.insert(RankedCandidate(holder: candidate.holder, priority: candidate.priority), at: index)
             if first.count > limit { first.removeLast() }
         }
@@ -171,7 +164,7 @@ extension LeaseState {
         return leases
     }
 
-    private func lease(_ slot: Int) -> Lease {
+    func lease(_ slot: Int) -> Lease {
         let lease = self.table.leases[slot]
         return Lease(
             holder: self.table.holder(slot),

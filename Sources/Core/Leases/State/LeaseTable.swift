@@ -59,6 +59,8 @@ struct LeaseRecord: Sendable {
         get { self.word & Self.inSession != 0 }
         set { self.set(Self.inSession, newValue) }
     }
+    /// The slot of the lease's session, or nil if the lease has a time limit of its own.
+    var session: Int? { self.isInSession ? Int(self.end) : nil }
     /// Whether the lease ends when its time has passed. A pinned lease does so only if an operator has revoked it. A
     /// lease in a session ends with the session.
     var canEnd: Bool { !self.isInSession && (self.isRevoking || !self.isPinned) }
@@ -103,84 +105,30 @@ struct LeaseTable: Sendable {
 
     /// Returns the slot of a lease, or nil if the lease is free.
     func slot(of key: LeaseKey) -> Int? {
-        key.name.withBytes { self.slot(of: $0, in: key, hash: KeyedHash.process(key)) }
-    }
-
-    /// Returns the slot of a lease, or nil if the lease is free. `group` contains its namespace and model, and `hash`
-    /// is the `KeyedHash` of its complete key.
-    @inline(__always)
-    func slot(of name: UnsafeRawBufferPointer, in group: LeaseKey, hash: UInt64) -> Int? {
-        self.slotsByKey.find(hash) { self.isLease(self.leases[$0], name, in: group) }
-    }
-
-    @inline(__always)
-    private func isLease(_ lease: LeaseRecord, _ name: UnsafeRawBufferPointer, in group: LeaseKey) -> Bool {
-        self.hasName(lease, name) && self.groups.keys[Int(lease.group)].hasSameGroup(as: group)
-    }
-
-    @inline(__always)
-    private func hasName(_ lease: LeaseRecord, _ name: UnsafeRawBufferPointer) -> Bool {
-        self.names.withTexts(at: lease.names) { stored, _ in stored.hasSameBytes(as: name) }
-    }
-
-    /// Looks up several leases at once, and sets `slot` in each lookup that finds its lease.
-    ///
-    /// If `slot` is nil afterwards, the lease may still be held. The reason is that two leases can have the same hash,
-    /// and this method checks only the first one that the hash table finds. The caller must then search again with
-    /// `slot(of:in:hash:)`.
-    ///
-    /// This is faster than separate lookups. Each lookup reads three places in memory: the hash table, the lease and
-    /// its name. When there are many leases, these places are usually not in the processor's cache. Each loop below
-    /// starts to load one of the three places for all lookups. The processor can then do several of these slow reads at
-    /// the same time.
-    func findSlots(of lookups: inout [LeaseLookup], in groups: [OperationGroup]) {
-        for lookup in lookups { self.slotsByKey.prefetch(lookup.hash) }
-        for index in lookups.indices {
-            guard let slot = self.slotsByKey.find(lookups[index].hash, where: { _ in true }) else { continue }
-            lookups[index].slot = slot
-            self.leases.prefetch(at: slot)
+        self.slotsByKey.find(key.indexHash) { slot in
+            let lease = self.leases[slot]
+            return self.names.withTexts(at: lease.names) { name, _ in key.name.withBytes(name.hasSameBytes) }
+                && self.groups.keys[Int(lease.group)].hasSameNamespaceAndModel(as: key)
         }
-        for index in lookups.indices {
-            guard let slot = lookups[index].slot else { continue }
-            lookups[index].lease = self.leases[slot]
-            self.names.prefetch(at: lookups[index].lease.names)
-        }
-        // Most lookups have the same namespace and model as the previous one, so compare these only once.
-        var sameGroups: (wanted: Int, stored: UInt32)?
-        for index in lookups.indices where lookups[index].slot != nil {
-            let (lookup, lease) = (lookups[index], lookups[index].lease)
-            let isKnownGroup = sameGroups?.wanted == lookup.group && sameGroups?.stored == lease.group
-            if self.hasName(lease, lookup.name),
-                isKnownGroup || self.groups.keys[Int(lease.group)].hasSameGroup(as: groups[lookup.group].key)
-            {
-                sameGroups = (lookup.group, lease.group)
-            } else {
-                lookups[index].slot = nil
+    }
+
+    /// Returns the position in `sorted` at which a lease is stored, or must be inserted. This is faster if `group` is the number of the
+    /// key's namespace and model.
+    private func position(of key: LeaseKey, group: UInt32?) -> SortedSlots.Position {
+        key.name.withBytes { name in
+            self.sorted.position { slot in
+                let lease = self.leases[slot]
+                if lease.group != group, !self.groups.keys[Int(lease.group)].hasSameNamespaceAndModel(as: key) {
+                    return self.groups.keys[Int(lease.group)] < key
+                }
+                return self.names.withTexts(at: lease.names) { stored, _ in stored.compareBytes(with: name) < 0 }
             }
         }
     }
 
-    /// Whether the key of the lease in `slot` is smaller than the key with `name` in `group`. This is faster if `number` is the number
-    /// of that namespace and model.
-    @inline(__always)
-    private func isBefore(_ slot: Int, _ name: UnsafeRawBufferPointer, in group: LeaseKey, number: UInt32?) -> Bool {
-        let lease = self.leases[slot]
-        if lease.group != number, !self.groups.keys[Int(lease.group)].hasSameGroup(as: group) {
-            return self.groups.keys[Int(lease.group)] < group
-        }
-        return self.names.withTexts(at: lease.names) { stored, _ in stored.compareBytes(with: name) < 0 }
-    }
-
-    /// Returns the position in `sorted` at which a lease is stored, or must be inserted.
-    @inline(never)
-    private func position(of name: UnsafeRawBufferPointer, in group: LeaseKey, number: UInt32?) -> SortedSlots.Position
-    {
-        self.sorted.position { self.isBefore($0, name, in: group, number: number) }
-    }
-
     /// Calls `body` with the slots in the order of their keys, beginning at `first`, until `body` returns false.
     func forEach(from first: LeaseKey, _ body: (Int) -> Bool) {
-        self.sorted.forEach(from: first.name.withBytes { self.position(of: $0, in: first, number: nil) }, body)
+        self.sorted.forEach(from: self.position(of: first, group: nil), body)
     }
 
     func key(_ slot: Int) -> LeaseKey {
@@ -201,12 +149,10 @@ struct LeaseTable: Sendable {
         self.names.withTexts(at: self.leases[slot].names) { Holder(text: String(decoding: $1, as: UTF8.self)) }
     }
 
-    @inline(__always)
-    func isHeld(_ slot: Int, by holder: UnsafeRawBufferPointer) -> Bool {
+    /// Whether the lease has the name and the instance of `holder`.
+    func isHeld(_ slot: Int, by holder: Holder) -> Bool {
         self.names.withTexts(at: self.leases[slot].names) { _, current in
-            // The texts are usually the same. Then the search for a value is not necessary.
-            current.hasSameBytes(as: holder)
-                || Holder.identity(in: current).hasSameBytes(as: Holder.identity(in: holder))
+            holder.text.withBytes { Holder.identity(in: current).hasSameBytes(as: Holder.identity(in: $0)) }
         }
     }
 
@@ -218,12 +164,6 @@ struct LeaseTable: Sendable {
 
     // MARK: Changing leases
 
-    /// Whether the `Holder.text` of the lease in `slot` is exactly `text`, including the value.
-    @inline(__always)
-    func hasHolderText(_ slot: Int, _ text: UnsafeRawBufferPointer) -> Bool {
-        self.names.withTexts(at: self.leases[slot].names) { $1.hasSameBytes(as: text) }
-    }
-
     /// The data of a new lease, except for its name and its holder.
     struct NewLease {
         var token: UInt64
@@ -233,19 +173,14 @@ struct LeaseTable: Sendable {
     }
 
     /// Adds a lease, which must be free, and returns its slot.
-    mutating func insert(
-        _ name: UnsafeRawBufferPointer,
-        in group: LeaseKey,
-        hash: UInt64,
-        holder: UnsafeRawBufferPointer,
-        _ new: NewLease
-    ) -> Int {
+    @discardableResult
+    mutating func insert(_ key: LeaseKey, holder: Holder, _ new: NewLease) -> Int {
         var lease = LeaseRecord(
             token: new.token,
             end: 0,
             isRevoking: new.isRevoking,
-            group: self.groups.use(group),
-            names: self.names.insert(name, holder: holder)
+            group: self.groups.use(key),
+            names: key.name.withBytes { name in holder.text.withBytes { self.names.insert(name, holder: $0) } }
         )
         lease.priority = new.priority
         switch new.end {
@@ -254,14 +189,7 @@ struct LeaseTable: Sendable {
             lease.end = UInt64(session)
             lease.isInSession = true
         }
-        if !self.pins.isEmpty {
-            let key = LeaseKey(
-                namespace: group.namespace,
-                model: group.model,
-                name: String(decoding: name, as: UTF8.self)
-            )
-            lease.isPinned = self.pins[key] != nil
-        }
+        lease.isPinned = self.pins[key] != nil
         let slot: Int
         if self.firstFree == Self.noSlot {
             slot = self.leases.count
@@ -271,11 +199,9 @@ struct LeaseTable: Sendable {
             self.firstFree = self.leases[slot].end
             self.leases[slot] = lease
         }
-        self.slotsByKey.insert(slot, hash: hash)
-        self.sorted.insert(slot, at: self.position(of: name, in: group, number: lease.group))
-        self.count += 1
-        self.countByNamespace.add(group)
-        self.changeUsage(by: 1, for: lease, in: group)
+        self.slotsByKey.insert(slot, hash: key.indexHash)
+        self.sorted.insert(slot, at: self.position(of: key, group: lease.group))
+        self.changeCounts(by: 1, key, holder)
         if case .session(let session) = new.end {
             if self.sessions[session] == nil { self.setVersion(self.leases[session].token, ofSession: session) }
             self.sessions[session]?.add(slot, token: new.token, inSession: session, self.leases)
@@ -298,26 +224,17 @@ struct LeaseTable: Sendable {
     }
 
     /// Removes a lease. Its slot can then be used for another lease.
-    mutating func remove(_ slot: Int) {
+    mutating func remove(_ slot: Int, _ key: LeaseKey) {
         let lease = self.leases[slot]
-        if lease.isInSession { self.sessions[Int(lease.end)]?.leaseRemoved() }
-        let group = self.groups.keys[Int(lease.group)]
-        let (position, hash) = self.names.withTexts(at: lease.names) { name, _ in
-            let hash = KeyedHash.process.hash(name, in: KeyedHash.process.prefix(group))
-            return (
-                self.sorted.positionNearLastChange(of: slot) ?? self.position(of: name, in: group, number: lease.group),
-                hash
-            )
-        }
-        self.changeUsage(by: -1, for: lease, in: group)
-        self.sorted.remove(at: position)
+        assert(self.sessions[slot] == nil, "a session outlasts its leases")
+        if let session = lease.session { self.sessions[session]?.leaseRemoved() }
+        self.changeCounts(by: -1, key, self.holder(slot))
+        self.sorted.remove(at: self.sorted.positionNearLastChange(of: slot) ?? self.position(of: key, group: lease.group))
         self.names.remove(at: lease.names)
         self.groups.release(Int(lease.group))
         self.leases[slot] = LeaseRecord(token: 0, end: self.firstFree)
         self.firstFree = UInt64(slot)
-        self.count -= 1
-        self.countByNamespace.add(group, -1)
-        self.slotsByKey.remove(slot, hash: hash)
+        self.slotsByKey.remove(slot, hash: key.indexHash)
         guard self.count == 0 else { return }
         // No lease is left, so release the memory. `leases` becomes smaller only here.
         self.leases = ChunkedArray()
@@ -326,29 +243,28 @@ struct LeaseTable: Sendable {
         self.firstFree = Self.noSlot
     }
 
-    private mutating func changeUsage(by change: Int, for lease: LeaseRecord, in group: LeaseKey) {
-        self.names.withTexts(at: lease.names) { name, holder in
-            let bytes = Usage.recordBytes + group.namespace.utf8.count + name.count + holder.count
-            self.usage.add(Usage(leases: change, bytes: change * bytes), for: holder, model: group.model)
-        }
+    private mutating func changeCounts(by change: Int, _ key: LeaseKey, _ holder: Holder) {
+        self.count += change
+        self.countByNamespace.add(key, change)
+        let usage = Usage(leases: change, bytes: change * Usage.bytes(of: key, holder.text))
+        self.usage.add(usage, for: holder.text, model: key.model)
     }
 
     // MARK: Sessions
 
+    /// Whether the lease in `slot` is a session that has ended, but still contains leases.
+    func isEndingSession(_ slot: Int) -> Bool { !self.endingSessions.isEmpty && self.sessions[slot]?.isEnding == true }
+
     /// Whether leases can be added to the session in `slot`.
-    func isOpenSession(_ slot: Int) -> Bool {
-        !self.leases[slot].isRevoking && (self.endingSessions.isEmpty || self.sessions[slot]?.isEnding != true)
-    }
+    func isOpenSession(_ slot: Int) -> Bool { !self.leases[slot].isRevoking && !self.isEndingSession(slot) }
 
     /// Returns the slot of the session to which a holder's instance belongs. Nil if the session has ended, if an operator
     /// has revoked it, or if the holder has no instance.
-    func session(of holder: UnsafeRawBufferPointer, model: String) -> Int? {
-        let holder = Holder.identity(in: holder)
-        guard let separator = holder.firstIndex(of: Holder.separator) else { return nil }
-        let instance = UnsafeRawBufferPointer(rebasing: holder[(separator + 1)...])
-        let group = LeaseKey(namespace: LeaseNamespace.session, model: model, name: "")
-        let hash = KeyedHash.process.hash(instance, in: KeyedHash.process.prefix(group))
-        return self.slot(of: instance, in: group, hash: hash).flatMap { self.isOpenSession($0) ? $0 : nil }
+    func session(of holder: Holder, model: String) -> Int? {
+        guard let instance = holder.instance,
+            let slot = self.slot(of: LeaseKey(namespace: LeaseNamespace.session, model: model, name: instance))
+        else { return nil }
+        return self.isOpenSession(slot) ? slot : nil
     }
 
     /// Returns the session of a lease if this session has ended, and nil otherwise.
@@ -458,11 +374,11 @@ struct LeaseTable: Sendable {
         }
         for (entity, change) in removed.map({ ($0, -1) }) + added.map({ ($0, 1) }) {
             let usage = Usage(pins: change, bytes: change * Usage.bytes(of: key, entity))
-            entity.withBytes { self.usage.add(usage, for: $0, model: key.model) }
+            self.usage.add(usage, for: entity, model: key.model)
         }
         if old.isEmpty != entities.isEmpty {
             if entities.isEmpty {
-                self.groups.release(self.groups.insert(key).number)
+                if let group = self.groups.number(of: key) { self.groups.release(group) }
                 self.pinnedKeysByModel[key.model]?.remove(key)
                 if self.pinnedKeysByModel[key.model] == [] { self.pinnedKeysByModel[key.model] = nil }
             } else {
@@ -485,23 +401,5 @@ struct LeaseTable: Sendable {
         self.usage.dropOwners()
         self.expiries = ExpiryQueue()
         self.names.dropFreeCells()
-    }
-}
-
-/// One of several leases that `LeaseTable.findSlots` looks up.
-struct LeaseLookup {
-    let name: UnsafeRawBufferPointer
-    /// The index of the lease's namespace and model in the argument `groups` of `LeaseTable.findSlots`.
-    let group: Int
-    let hash: UInt64
-    var slot: Int?
-    /// A copy of the lease in `slot` at the time of the lookup. Later, the caller uses it to check whether the slot
-    /// still contains the same lease.
-    var lease = LeaseRecord(token: 0, end: 0)
-
-    init(_ name: UnsafeRawBufferPointer, group: Int, hash: UInt64) {
-        self.name = name
-        self.group = group
-        self.hash = hash
     }
 }

@@ -58,11 +58,6 @@ struct LeaseTexts: Sendable {
         }
     }
 
-    func prefetch(at position: UInt32) {
-        let (block, offset) = Self.split(position)
-        self.blocks[block].prefetch(at: offset / 8)
-    }
-
     mutating func remove(at position: UInt32) {
         let words = self.withTexts(at: position) { name, holder in Self.words(name.count, holder.count) }
         self.freeCells[words].append(position)

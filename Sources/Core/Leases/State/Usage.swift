@@ -31,16 +31,18 @@ package struct Usage: Sendable, Hashable, AdditiveArithmetic {
 struct UsageTable: Sendable {
     private(set) var bytes = 0
     /// The keys are hashes, which need less memory than names.
-    private var byOwner: [UInt64: Usage] = [:]
+    private var byOwner: [Int: Usage] = [:]
 
-    private static func key(_ name: UnsafeRawBufferPointer, _ model: String) -> UInt64 {
-        let prefix = KeyedHash.process.prefix(LeaseKey(namespace: "", model: model, name: ""))
-        return KeyedHash.process.hash(UnsafeRawBufferPointer(rebasing: Holder.ownerBytes(of: name)), in: prefix)
+    private static func key(_ name: String, _ model: String) -> Int {
+        var hasher = Hasher()
+        hasher.combine(bytesOf: model)
+        name.withBytes { hasher.combine(bytes: UnsafeRawBufferPointer(rebasing: Holder.ownerBytes(of: $0))) }
+        return hasher.finalize()
     }
 
-    subscript(name: String, model: String) -> Usage { name.withBytes { self.byOwner[Self.key($0, model)] } ?? .zero }
+    subscript(name: String, model: String) -> Usage { self.byOwner[Self.key(name, model)] ?? .zero }
 
-    mutating func add(_ change: Usage, for name: UnsafeRawBufferPointer, model: String) {
+    mutating func add(_ change: Usage, for name: String, model: String) {
         let key = Self.key(name, model)
         let usage = (self.byOwner[key] ?? .zero) + change
         assert(usage.bytes >= 0)
@@ -66,17 +68,17 @@ extension LeaseState {
         case .claim(let key, let holder, _), .candidate(let key, let holder, _, _, _):
             let new = Usage(leases: 1, bytes: Usage.bytes(of: key, holder.text))
             guard let slot = self.table.slot(of: key), !self.hasEnded(slot) else { return new }
-            guard case .candidate = command, !holder.text.withBytes({ self.table.isHeld(slot, by: $0) }) else {
+            guard case .candidate = command, !self.table.isHeld(slot, by: holder) else {
                 // A revoke can be applied first. The claim then replaces the current holder's text.
                 let current = self.table.names.withTexts(at: self.table.leases[slot].names) { $1.count }
                 return Usage(bytes: max(holder.text.utf8.count - current, 0))
             }
-            guard let old = self.table.candidates.find(holder, for: key)?.candidate, old.isCounted else { return new }
+            guard let old = self.table.candidates.find(holder, for: key)?.candidate else { return new }
             return Usage(bytes: max(holder.text.utf8.count - old.holder.text.utf8.count, 0))
         case .pin(let key, let entity):
             return self.pins(key).contains(where: entity.hasSameBytes)
                 ? .zero : Usage(pins: 1, bytes: Usage.bytes(of: key, entity))
-        case .extend, .revoke, .unpin, .resolve, .account: return .zero
+        case .extend, .revoke, .unpin, .resolve, .changeAccount, .changeModel: return .zero
         }
     }
 }

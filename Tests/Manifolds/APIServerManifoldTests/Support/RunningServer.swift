@@ -7,6 +7,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
+import PeerLink
 import RPC
 import Utilities
 
@@ -99,7 +100,7 @@ struct RunningServer {
             host: "127.0.0.1",
             port: self.port,
             path: path,
-            protocolName: String(path.dropFirst()),
+            protocolName: PeerLinks.protocolName,
             tls: tls,
             group: MultiThreadedEventLoopGroup.singleton,
             configure: configure

@@ -71,12 +71,12 @@ struct TestServices {
     @discardableResult
     func setAccount(_ name: String, _ role: Role?) -> String {
         let token = Account.randomToken()
-        var table = self.services.accounts.current.table
         let account = role.map { APIAccount(name: name, role: $0, tokenHash: Account.hash(of: token)) }
-        if case .account(_, let record) = self.services.accounts.current.operation(setting: name, to: account).command {
-            _ = table.set(name, to: record, version: table.version + 1)
-        }
-        self.services.accounts.update(table)
+        let command = self.services.accounts.current.command(settingAccount: name, to: account)
+        var state = LeaseState()
+        state.accounts = self.services.accounts.current.table
+        _ = state.apply(LeaseBatch(clock: .zero, operations: [LeaseOperation(id: .random(), notAfter: GlobalTime(milliseconds: 1), command: command)]))
+        self.services.accounts.update(state.accounts)
         return token
     }
 

@@ -2,43 +2,18 @@ import Testing
 
 @testable import Leases
 
-@Suite struct ClusterRulesTests {
+/// Tests rules that concern several sessions, models or kinds of operations at once.
+@Suite struct SharedStateTests {
     private let worker = Holder("worker", instance: "host")
     private let session = key("host", namespace: "session")
-
-    private func switchOperation(_ scene: Scene) -> LeaseOperation {
-        let record = ClusterRules(cursorBase: 0, salt: 5).record
-        var operation = scene.state.accounts.operation(
-            OperationID(high: 9, low: 9),
-            setting: ClusterRules.recordName,
-            to: record
-        )
-        operation.notAfter = scene.state.globalTime.advanced(byMilliseconds: 5_000)
-        return operation
-    }
 
     private func candidacy(_ holder: Holder, _ milliseconds: UInt64, _ name: String = "db") -> LeaseCommand {
         .candidate(key(name), holder: holder, milliseconds: milliseconds, priority: 0, requestsHandover: false)
     }
 
-    @Test("only the switch and later snapshots have versions that release 0.5 refuses")
-    func versions() {
+    @Test("a new session does not inherit the candidacies of its name", arguments: [false, true])
+    func sessions(usesSnapshot: Bool) throws {
         var scene = Scene()
-        let operation = self.switchOperation(scene)
-        #expect(
-            scene.state.encodedSnapshot()[4] == 4 && LeaseBatch(clock: .zero, operations: [operation]).encoded()[2] == 7
-        )
-        #expect(scene.apply(operation).0 == .accountChanged && scene.state.encodedSnapshot()[4] == 6)
-    }
-
-    @Test(
-        "after the switch, a new session does not inherit the candidacies of its name",
-        arguments: [false, true],
-        [false, true]
-    )
-    func sessions(isSwitched: Bool, usesSnapshot: Bool) throws {
-        var scene = Scene()
-        if isSwitched { _ = scene.apply(self.switchOperation(scene)) }
         scene.claim(by: "first")
         let open = LeaseCommand.claim(self.session, holder: self.worker, milliseconds: 5_000)
         for command in [
@@ -49,26 +24,21 @@ import Testing
         }
         if usesSnapshot { scene.state = try LeaseState(decoding: scene.state.encodedSnapshot()) }
         scene.revoke(by: "first")
-        #expect(scene.state.lease(key("db"))?.holder == (isSwitched ? "standby" : self.worker))
+        #expect(scene.state.lease(key("db"))?.holder == "standby")
     }
 
-    @Test("guarantee 3: an operation from before the switch is not applied again, and later ids belong to one model")
+    @Test("guarantee 3: the id of an operation belongs to one model")
     func ids() {
         var scene = Scene()
-        let early = scene.operation(.claim(key("db"), holder: "a", milliseconds: 5_000))
-        _ = scene.apply(early)
-        scene.revoke(by: "a")
-        _ = scene.apply(self.switchOperation(scene))
-        #expect(scene.apply(early).1.isEmpty)
-        var late = scene.operation(early.command)
-        #expect(scene.apply(late).1.count == 1)
-        #expect(scene.apply(.resolve(key("db", model: "blue"), late.id, notAfter: late.notAfter)) == .resolved(.never))
-        late.command = .claim(key("db", model: "red"), holder: "a", milliseconds: 5_000)
-        #expect(scene.apply(late).1.count == 1)
+        var claim = scene.operation(.claim(key("db"), holder: "a", milliseconds: 5_000))
+        #expect(scene.apply(claim).1.count == 1)
+        #expect(scene.apply(.resolve(key("db", model: "blue"), claim.id, notAfter: claim.notAfter)) == .resolved(.never))
+        claim.command = .claim(key("db", model: "red"), holder: "a", milliseconds: 5_000)
+        #expect(scene.apply(claim).1.count == 1)
     }
 
     @Test(
-        "replicas with and without snapshots agree across the switch, and count the predicted bytes",
+        "replicas with and without snapshots agree, and count the predicted bytes",
         arguments: 1...10 as ClosedRange<UInt64>
     )
     func random(seed: UInt64) throws {
@@ -84,11 +54,12 @@ import Testing
                 .unpin(key(name), entity: random.pick([instance, nil])),
             ])
             #expect(scene.tick(step * 200) == restored.tick(step * 200))
-            let operation = step == 100 ? self.switchOperation(scene) : scene.operation(command)
+            let operation = scene.operation(command)
             let mostBytes = scene.state.bytes + scene.state.growth(by: operation.command).bytes
             #expect(scene.apply(operation) == restored.apply(operation) && scene.state.digest == restored.state.digest)
             restored.state = try LeaseState(decoding: restored.state.encodedSnapshot())
-            if step > 110 { #expect(scene.state.bytes <= mostBytes && scene.state.bytes == restored.state.bytes) }
+            #expect(scene.state.bytes <= mostBytes && scene.state.bytes == restored.state.bytes)
+            #expect(scene.state.violatedInvariant == nil)
         }
         for name in ["a", "b"] { scene.unpin(name, by: nil) }
         scene.tick(100_000)
@@ -136,7 +107,6 @@ import Testing
             as [(UInt64, UInt64)]
         {
             var state = LeaseState(lastToken: FencingToken(5_000))
-            state.begin(with: ClusterRules(cursorBase: 1, salt: 1))
             for date in [date, 9] { _ = state.apply(LeaseBatch(clock: at(1), date: date, operations: [])) }
             #expect(state.lastToken == FencingToken(expected))
         }

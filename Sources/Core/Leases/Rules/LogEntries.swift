@@ -1,0 +1,63 @@
+// How a log entry changes the state. `docs/contributing/architecture.md` lists the file for each rule of leases.
+
+extension LeaseState {
+    /// Applies one log entry. Returns a result for each operation, and an event for each lease that got or lost its
+    /// holder, both in order.
+    ///
+    /// Global time first advances to the time of the entry, and leases expire. Then the operations are applied in order.
+    ///
+    /// - Parameter answering: whether to return the results. Pass false if this controller does not reply to the
+    ///   callers. `results` is then empty.
+    package mutating func apply(
+        _ batch: LeaseBatch,
+        answering: Bool = true
+    ) -> (results: [OperationResult], events: [LeaseEvent]) {
+        self.newlyRevoking = []
+        if self.globalTime == .zero { self.startTokens(at: batch.date) }
+        if !batch.operations.isEmpty { self.durationPercent = batch.durationPercent }
+        self.advanceTime(to: batch.clock)
+        var results: [OperationResult] = []
+        for operation in batch.operations {
+            if let key = operation.command.key { self.endTenureIfSessionHasEnded(key) }
+            let decision = self.applyOnce(operation)
+            if answering { results.append(self.result(of: operation, decision)) }
+        }
+        for event in self.events { self.history.append(event, date: batch.date) }
+        return (results, exchange(&self.events, with: []))
+    }
+
+    /// Decodes a log entry and applies it. If the entry cannot be decoded, throws an error and changes nothing.
+    package mutating func apply(
+        entry bytes: [UInt8],
+        answering: Bool = true
+    ) throws(LeaseCodecError) -> (results: [OperationResult], events: [LeaseEvent]) {
+        self.apply(try LeaseBatch(decoding: bytes), answering: answering)
+    }
+
+    /// Raises the tokens of a new cluster to the microseconds since 1970, because its files may have started a cluster before.
+    ///
+    /// - Parameter date: the leader's wall clock, in milliseconds since 1970.
+    private mutating func startTokens(at date: UInt64) {
+        // Half of all tokens remain even if the clock is far ahead.
+        self.lastToken = max(self.lastToken, FencingToken(min(date, FencingToken.largest / 2_000) * 1_000))
+    }
+
+    /// Advances global time, unless it is already later. Then ends the leases whose time has passed, sorted by end and by token.
+    ///
+    /// A lease expires only when global time is *later* than its end, because the times in log entries are rounded down to
+    /// milliseconds. If more than `LeaseLimits.expiriesPerBatch` leases must end, the others follow with the next entries.
+    private mutating func advanceTime(to clock: GlobalTime) {
+        let previous = exchange(&self.globalTime, with: max(self.globalTime, clock))
+        let now = self.globalTime.milliseconds
+        self.removeEndedCandidacies(since: previous)
+        self.results.removeExpired(now: now)
+        self.table.advance(to: now)
+        // Continue with the sessions that have ended with earlier entries. A replica that has restored a snapshot finds them in
+        // the expiry queue again, so they must come first on all replicas.
+        self.continueEndingSessions()
+        while self.events.count < LeaseLimits.expiriesPerBatch, let slot = self.table.firstExpired(before: now) {
+            assert(self.table.leases[slot].canEnd && self.table.endTime(of: slot) < now, "a lease must not end early")
+            self.endTenure(slot, isRevoked: self.table.leases[slot].isRevoking)
+        }
+    }
+}

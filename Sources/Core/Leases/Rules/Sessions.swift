@@ -1,0 +1,48 @@
+// All leases in a session end with it, except pinned ones.
+
+import HeapModule
+
+extension LeaseState {
+    mutating func endSession(_ slot: Int, isRevoked: Bool) {
+        self.table.beginEnding(slot, isRevoked: isRevoked)
+        self.continueEndingSessions()
+    }
+
+    /// Ends the leases of sessions that have ended, and then these sessions themselves. Stops when there are
+    /// `LeaseLimits.expiriesPerBatch` events, and continues with the next log entry. The other leases already count as free.
+    mutating func continueEndingSessions() {
+        while self.events.count < LeaseLimits.expiriesPerBatch, let session = self.table.endingSessions.min {
+            let isRevoked = self.table.sessions[session.slot]?.isRevoked == true
+            if let slot = self.table.newestLease(inSession: session.slot) {
+                self.leaveEndedSession(slot, isRevoked: isRevoked)
+            } else {
+                self.table.removeEndedSession()
+                self.endTenure(session.slot, isRevoked: isRevoked)
+            }
+        }
+    }
+
+    /// Call this before an operation, so that it finds the lease free even if `continueEndingSessions` has not reached it yet.
+    mutating func endTenureIfSessionHasEnded(_ key: LeaseKey) {
+        guard !self.table.endingSessions.isEmpty, let slot = self.table.slot(of: key),
+            let session = self.table.endedSession(of: slot)
+        else { return }
+        self.leaveEndedSession(slot, isRevoked: session.isRevoked)
+    }
+
+    private mutating func leaveEndedSession(_ slot: Int, isRevoked: Bool) {
+        if self.table.leases[slot].isPinned {
+            self.table.removeFromSession(slot)
+        } else {
+            self.endTenure(slot, isRevoked: isRevoked)
+        }
+    }
+
+    /// Call this when a lease is taken away from its holder. If the lease is in a session, the new version tells the holder to
+    /// check its leases; see `SessionRecord.version`.
+    mutating func changeSessionVersion(afterLossOf slot: Int) {
+        guard let session = self.table.leases[slot].session else { return }
+        self.lastToken.rawValue += 1
+        self.table.setVersion(self.lastToken.rawValue, ofSession: session)
+    }
+}
