@@ -229,7 +229,7 @@ let package = Package(
         // Core: no I/O, clock, task, lock or logger
         library("Sources/Core/Leases", [deque, heap]),
         library("Sources/Core/Holding"),
-        library("Sources/Core/LeaseQueue", ["Fairness", "Leases"]),
+        library("Sources/Core/LeaseQueue", ["Consensus", "Fairness", "Leases"]),
         library("Sources/Core/Forwarding", ["Fairness", "Leases", heap]),
         library("Sources/Core/Consensus", [deque, raft]),
 
@@ -386,7 +386,7 @@ let package = Package(
 
         // Tests: Core
         tests("Tests/Core/LeasesTests", ["Leases"]),
-        tests("Tests/Core/LeaseQueueTests", ["LeaseQueue", "Leases"]),
+        tests("Tests/Core/LeaseQueueTests", ["Consensus", "LeaseQueue", "Leases"]),
         tests(
             "Tests/Core/FlowControlTests",
             ["Fairness", "Forwarding", "LeaseQueue", "Leases"],

@@ -9,7 +9,7 @@ import Utilities
 final class RaftMeter: Sendable {
     private struct State {
         var statistics: RaftStatistics
-        /// Computes the global time on the leader. `nil` while `LeaderClock` is stopped.
+        /// Computes the global time on the leader. `nil` unless this controller serves as the leader.
         var clock: ClockBase?
         /// The time at which a log entry last advanced the global time on this controller.
         var lastClockChange: Uptime
@@ -97,7 +97,7 @@ final class RaftMeter: Sendable {
 
     /// Sets the leader's clock. The statistics show how far the replicated global time is behind this clock.
     ///
-    /// - Parameter clock: `nil` while `LeaderClock` is stopped.
+    /// - Parameter clock: `nil` unless this controller serves as the leader.
     func clockChanged(_ clock: ClockBase?) { self.state.withLock { $0.clock = clock } }
 
     func leaderChanged(_ leader: Leader?, term: UInt64) {

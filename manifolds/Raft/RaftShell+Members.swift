@@ -12,9 +12,9 @@ import Utilities
 extension RaftShell {
     func changeMembers(_ change: MemberChange, _ completion: @escaping (MemberChangeFailure?) -> Void) {
         guard !self.isClosed, self.node.status.role == .leader else { return completion(.notLeader) }
-        self.lastTag += 1
-        self.memberChanges[self.lastTag] = completion
-        self.handle(.changeMembers(change, tag: self.lastTag))
+        self.lastChangeTag += 1
+        self.memberChanges[self.lastChangeTag] = completion
+        self.handle(.changeMembers(change, tag: self.lastChangeTag))
     }
 
     func failMemberChanges() {

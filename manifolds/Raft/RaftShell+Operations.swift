@@ -12,34 +12,25 @@ import Utilities
 // Proposes operations as log entries, and returns their outcomes.
 
 extension RaftShell {
-    /// The operation hub calls this when its queue is no longer empty. If this controller is the leader, proposes the
-    /// queued operations. If another controller is the leader, rejects them. If there is no leader, they stay in the
-    /// queue.
+    /// The operation hub calls this when its queue is no longer empty.
     func operationsAvailable() {
         guard !self.isClosed else { return }
-        if let leader = self.otherLeader {
-            self.parts.operations.rejectAll(Rejection(.notLeader, leader: leader))
-        } else {
-            self.proposeNextBatch()
-        }
+        if let rejection = self.proposer.rejection { self.parts.operations.rejectAll(rejection) }
+        self.proposeNextBatch()
     }
 
     /// Proposes a log entry so that the global time advances. The entry is empty if no operations are queued.
-    ///
-    /// Does nothing if this controller is not the leader. Proposes no empty entry while another one is in flight,
-    /// because that entry advances the global time too.
     func tickClock() {
         self.reportLag()
         self.proposeNextBatch()
-        if self.mayPropose, self.inFlight.isEmpty { self.propose(SubmissionBatch()) }
+        if !self.isClosed, let proposal = self.proposer.tick(now: .sinceBoot(), date: Self.date) { self.propose(proposal) }
     }
 
-    /// Proposes the queued operations as one log entry, if this controller is the leader and `Pipeline` allows it.
+    /// Proposes the queued operations as one log entry, or sets a timer if `Proposer` allows that only later.
     func proposeNextBatch() {
-        let queued = self.parts.operations.count
-        guard self.mayPropose, queued > 0,
-            let time = self.inFlight.nextProposal(queued: queued, limit: self.parts.limits.operations)
-        else { return }
+        let (queue, limits) = (self.parts.operations, self.parts.limits)
+        let queued = queue.count
+        guard !self.isClosed, let time = self.proposer.nextProposal(queued: queued) else { return }
         let now = Uptime.sinceBoot()
         guard time <= now else {
             guard self.proposalTimer == nil else { return }
@@ -50,38 +41,17 @@ extension RaftShell {
             return
         }
         self.proposalTimer.take()?.cancel()
-        let batch = self.parts.operations.nextBatch(
-            limit: self.parts.limits.operations,
-            byteLimit: self.parts.limits.bytes,
-            now: now
-        )
-        if !batch.submissions.isEmpty { self.propose(batch) }
+        let batch = queue.nextBatch(limit: limits.operations, byteLimit: limits.bytes, now: now)
+        if let proposal = self.proposer.propose(batch, now: now, date: Self.date) { self.propose(proposal) }
     }
 
-    private var mayPropose: Bool {
-        !self.isClosed && !self.isDraining && self.visibleStatus.isServing
-    }
+    /// The wall clock, in milliseconds since 1970.
+    private static var date: UInt64 { UInt64(max(Date().timeIntervalSince1970, 0) * 1_000) }
 
-    private func propose(_ batch: SubmissionBatch) {
-        let now = Uptime.sinceBoot()
-        guard let clock = self.clock.globalTime(at: now) else {
-            return batch.submissions.reply(.rejected(Rejection(.tryAgain)))
-        }
-        let operations = batch.operations
-        let entry = LeaseBatch(
-            clock: clock,
-            date: UInt64(max(Date().timeIntervalSince1970, 0) * 1_000),
-            durationPercent: batch.durationPercent,
-            operations: operations
-        ).encoded()
-        self.parts.meter.proposed(
-            operations: operations.count,
-            reads: batch.submissions.count - operations.count,
-            bytes: entry.count
-        )
-        self.lastTag += 1
-        self.inFlight.add(batch.submissions, tag: self.lastTag, now: now)
-        self.handle(.propose(entry, tag: self.lastTag))
+    private func propose(_ proposal: Proposer.Proposal) {
+        let entry = proposal.batch.encoded()
+        self.parts.meter.proposed(operations: proposal.batch.operations.count, reads: proposal.reads, bytes: entry.count)
+        self.handle(.propose(entry, tag: proposal.tag))
     }
 
     /// Publishes the events of an applied log entry, and replies to the callers that wait for it.
@@ -100,7 +70,7 @@ extension RaftShell {
         )
         self.waiters.applied(index)
         let now = Uptime.sinceBoot()
-        let batch = tag.flatMap { self.inFlight.remove($0) }
+        let batch = tag.flatMap { self.proposer.applied($0) }
         self.parts.meter.applied(output, after: batch.map { now - $0.proposedAt }, now: now)
         batch?.submissions.reply(output.results, index: index)
     }
@@ -113,18 +83,6 @@ extension RaftShell {
             self.isComputingDigest = false
             self.parts.meter.computed(StateDigest(index: index, value: UInt32(truncatingIfNeeded: $0)))
         }
-    }
-
-    /// Replies to the callers of a batch that could not be proposed, or whose outcome is unknown.
-    func failed(_ tag: UInt64, _ failure: ProposalFailure) {
-        let outcome: OperationOutcome =
-            switch failure {
-            case .notLeader(let leader): .rejected(Rejection(.notLeader, leader: leader.flatMap { self.leader($0) }))
-            case .overloaded, .tooLarge: .rejected(Rejection(.overloaded))
-            case .draining: .rejected(Rejection(.stopping))
-            case .unknown: .unknown(Rejection(.tryAgain))
-            }
-        self.inFlight.remove(tag)?.submissions.reply(outcome)
     }
 
     /// Calls `completion` with true when this controller has applied the log entry at `index`. If the deadline passes
@@ -153,7 +111,7 @@ extension RaftShell {
                 "controller \(leader)\(leader == status.id ? " (this one)" : "") is the leader of term \(status.term)",
                 metadata: ["event": "leader-changed", "leader": "\(leader)", "term": "\(status.term)"]
             )
-        } else if status.leader == nil, let previous, !self.isDraining {
+        } else if status.leader == nil, let previous, !self.proposer.isDraining {
             logger.warning(
                 "there is no leader: controller \(previous.id) was the leader of term \(previous.term)",
                 metadata: ["event": "leader-lost"]
@@ -166,17 +124,11 @@ extension RaftShell {
         self.isPublished = false
         self.logLeader(status)
         if status.role != .leader { self.reportLag() }
-        self.parts.meter.leaderChanged(status.leader.flatMap { self.leader($0) }, term: status.term)
-        if status.isServing {
-            let globalTime = self.node.machine.replica.globalTime
-            self.clock.start(term: status.term, globalTime: globalTime, now: .sinceBoot())
-        } else {
-            self.clock.stop()
-        }
-        self.parts.meter.clockChanged(self.clock.base)
-        if let leader = self.otherLeader {
-            self.parts.operations.rejectAll(Rejection(.notLeader, leader: leader))
-        }
+        let members = self.node.configuration
+        self.parts.meter.leaderChanged(members.leader(status.leader), term: status.term)
+        self.proposer.statusChanged(status, members: members, globalTime: self.node.machine.replica.globalTime, now: .sinceBoot())
+        self.parts.meter.clockChanged(self.proposer.clock)
+        if let rejection = self.proposer.rejection { self.parts.operations.rejectAll(rejection) }
     }
 
     /// Sends the current status to other workers if it has changed. Called after every event, but most events, such as
@@ -200,7 +152,7 @@ extension RaftShell {
         self.isPublished = true
         self.visibleStatus.commitIndex = commitIndex
         self.visibleStatus.appliedIndex = appliedIndex
-        var status = RaftStatus(self.visibleStatus, leader: self.visibleStatus.leader.flatMap { self.leader($0) })
+        var status = RaftStatus(self.visibleStatus, leader: self.node.configuration.leader(self.visibleStatus.leader))
         if status.role == .follower, self.node.configuration[self.visibleStatus.id]?.isVoter != true {
             status.role = .standby
         }
@@ -226,15 +178,6 @@ extension RaftShell {
         if self.health == .diskSlow, previous == .healthy {
             self.parts.logger.warning("writes to the disk are slow", metadata: ["event": "disk-slow"])
         }
-    }
-
-    private var otherLeader: Leader? {
-        guard let leader = self.visibleStatus.leader, leader != self.visibleStatus.id else { return nil }
-        return self.leader(leader)
-    }
-
-    private func leader(_ id: ServerID) -> Leader? {
-        self.node.configuration[id].map { Leader(id: $0.id.rawValue, address: $0.address) }
     }
 }
 

@@ -54,12 +54,9 @@ final class RaftShell {
     var visibleStatus: NodeStatus
     /// The leader according to the latest event in the log.
     var loggedLeader: (id: ServerID, term: Term)?
-    var inFlight = Pipeline()
-    var lastTag: UInt64 = 0
-    /// Proposes the queued operations at the time that `inFlight` allows.
+    var proposer: Proposer
+    /// Proposes the queued operations at the time that `proposer` allows.
     var proposalTimer: Scheduled<Void>?
-    var clock = LeaderClock()
-    var isDraining = false
     /// Completes when the log is closed. `nil` until `close` is called.
     private var closeFuture: EventLoopFuture<Void>?
     var isClosed: Bool { self.closeFuture != nil }
@@ -75,6 +72,7 @@ final class RaftShell {
     var members: ClusterConfiguration?
     /// The callers that wait for a change of the members, by tag.
     var memberChanges: [UInt64: (MemberChangeFailure?) -> Void] = [:]
+    var lastChangeTag: UInt64 = 0
     /// The health that other workers have last received.
     var health = NodeHealth.healthy
     var isComputingDigest = false
@@ -97,6 +95,7 @@ final class RaftShell {
         parts.events.publish(
             LeaseEvents(index: node.machine.replica.cursorBase + node.status.appliedIndex, events: [], gap: false)
         )
+        self.proposer = Proposer(operationLimit: parts.limits.operations)
         self.node = node
         self.parts = parts
     }
@@ -117,7 +116,7 @@ final class RaftShell {
     /// Stops proposing operations, and transfers the leadership to another controller. The future completes when the
     /// transfer has succeeded or failed, or immediately if this controller is not the leader.
     func drain() -> EventLoopFuture<Void> {
-        self.isDraining = true
+        self.proposer.isDraining = true
         return self.handOver(.drain)
     }
 
@@ -141,7 +140,7 @@ final class RaftShell {
         self.timer = nil
         self.proposalTimer.take()?.cancel()
         self.parts.operations.detach(self.parts.consumer)
-        self.inFlight.removeAll().reply(.unknown(Rejection(.stopping)))
+        self.proposer.stop().flush()
         self.waiters.failAll()
         self.failMemberChanges()
         self.endHandovers()
@@ -261,7 +260,7 @@ final class RaftShell {
         case .write(let write, let ticket): self.parts.disk.write(write, ticket)
         case .send(let message, let peer): self.send(message, to: peer)
         case .applied(let index, let tag, let output): self.applied(index, tag, output)
-        case .proposalFailed(let tag, let failure): self.failed(tag, failure)
+        case .proposalFailed(let tag, let failure): self.proposer.failed(tag, failure, members: self.node.configuration).flush()
         case .changeEnded(let tag, let failure):
             self.publishMembers()
             self.memberChanges.removeValue(forKey: tag)?(failure)

@@ -69,14 +69,9 @@ final class SimulatedController {
     var operations = OperationQueue<Submission>()
     /// How many outcomes are missing for each request of a follower.
     var missingOutcomes: [UInt64: Int] = [:]
-    var inFlight = Pipeline()
-    var nextTag: UInt64 = 0
-    /// Computes the global time for new log entries. Nil while the controller does not serve as the leader.
-    var leaseClock: ClockBase?
+    var proposer = Proposer(operationLimit: 1)
     /// The virtual time of the next call of `Simulation.tick`, which can propose an empty entry.
     var nextTick: UInt64 = 0
-    /// Whether the controller is about to stop. It first transfers its leadership to another controller.
-    var isStopping = false
 
     init(index: Int, server: Server, clock: SimulatedClock, disk: SimulatedDisk) {
         self.index = index

@@ -1,5 +1,6 @@
 package import Consensus
 import DequeModule
+import LeaseQueue
 import Utilities
 
 /// The disk of a simulated controller. Writes are queued until `sync` carries them out in order.
@@ -181,8 +182,7 @@ extension Simulation {
             )
         }
         controller.isFailing = false
-        controller.isStopping = false
-        controller.leaseClock = nil
+        controller.proposer = Proposer(operationLimit: self.batchLimit)
         let longest = self.now >= self.healAt ? 100 : self.random.choose([150, 150, 800, 3000] as [UInt64])
         let restart = self.now + self.random.pick(5...longest)
         self.queue.schedule(.restart(controller.index, startCount: controller.startCount), at: restart)

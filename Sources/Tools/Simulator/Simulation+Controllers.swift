@@ -81,7 +81,7 @@ extension Simulation {
             case .takeSnapshot(let index): try self.takeSnapshot(index, controller)
             case .transferEnded(let succeeded):
                 if succeeded { self.report.totals[.transfers] += 1 }
-                if controller.isStopping { return try self.crash(controller) }
+                if controller.proposer.isDraining { return try self.crash(controller) }
             case .halt(let reason):
                 guard controller.isFailing else { throw Violation("\(controller.server.id) halted: \(reason)") }
                 return try self.crash(controller)
@@ -169,7 +169,7 @@ extension Simulation {
         }
         controller.lastApplied = index
         try self.updatePrograms(controller)
-        if let tag, let waiting = controller.inFlight.remove(tag)?.submissions {
+        if let tag, let waiting = controller.proposer.applied(tag)?.submissions {
             guard waiting.count == output.results.count else {
                 throw Violation("\(id) returned entry \(index) for proposal \(tag), which is another one")
             }

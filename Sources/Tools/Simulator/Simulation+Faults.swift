@@ -1,4 +1,5 @@
 import Consensus
+import LeaseQueue
 import Leases
 import Utilities
 
@@ -132,7 +133,7 @@ extension Simulation {
             let isLeader = target == leader.server.id
             try self.drive(leader, .transferLeadership(to: isLeader ? nil : target))
         case 15..<22:
-            leader.isStopping = true
+            leader.proposer.isDraining = true
             self.queue.schedule(.stop(leader.index, startCount: leader.startCount), at: self.now + 4000)
             try self.drive(leader, .drain)
         default: break

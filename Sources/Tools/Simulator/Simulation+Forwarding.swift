@@ -13,7 +13,8 @@ extension Simulation {
         controller.outbox = Outbox(limits: self.outboxLimits, seed: self.random.next())
         controller.requests = PendingRequests(firstID: self.random.next())
         controller.operations = OperationQueue(limits: self.limits)
-        (controller.inFlight, controller.missingOutcomes) = (Pipeline(), [:])
+        controller.proposer = Proposer(operationLimit: self.batchLimit)
+        controller.missingOutcomes = [:]
         (controller.deliveries, controller.nextDeadline) = (Locked([]), .max)
     }
 

@@ -3,51 +3,42 @@ import LeaseQueue
 import Leases
 import Utilities
 
-/// The work of a leader: it queues the operations of clients and proposes them.
+/// Connects a controller's `Proposer` to its queue, its clock and its node, as `RaftShell` does in a real controller.
 extension Simulation {
     func statusChanged(_ status: NodeStatus, _ controller: SimulatedController) {
-        if status.isServing {
-            // Global time stops while there is no leader. So the new leader continues from the global time of its lease
-            // state.
-            guard let state = controller.node?.machine.state else { return }
-            controller.leaseClock = ClockBase(globalTime: state.globalTime, now: self.reading(controller))
-            self.scheduleTick(controller)
-        } else {
-            controller.leaseClock = nil
-        }
-        if status.role != .leader { controller.operations.removeAll().reply(.rejected(Rejection(.notLeader))) }
+        guard let members = controller.node?.configuration, let globalTime = controller.node?.machine.state.globalTime
+        else { return }
+        controller.proposer.statusChanged(status, members: members, globalTime: globalTime, now: self.reading(controller))
+        if status.isServing { self.scheduleTick(controller) }
     }
 
     func failed(_ tag: UInt64, _ failure: ProposalFailure, _ controller: SimulatedController) {
-        let outcome: OperationOutcome =
-            switch failure {
-            case .unknown where self.options.sabotage != .hurriedNever: .unknown(Rejection(.tryAgain))
-            case .notLeader, .draining: .rejected(Rejection(.notLeader))
-            case .unknown, .overloaded, .tooLarge: .rejected(Rejection(.overloaded))
-            }
+        guard let members = controller.node?.configuration else { return }
         if controller.node?.isTransferringLeadership == true { controller.lastFailedProposal = self.now }
-        controller.inFlight.remove(tag)?.submissions.reply(outcome)
+        let reported = failure == .unknown && self.options.sabotage == .hurriedNever ? .overloaded : failure
+        controller.proposer.failed(tag, reported, members: members).flush()
     }
 
-    /// When the leader may propose its queued operations. Nil if there are none, or if it must wait for an entry in flight.
+    /// The virtual time at which the leader may propose its queued operations; see `Proposer.nextProposal`.
     func nextProposal(_ controller: SimulatedController) -> Uptime? {
-        guard !controller.operations.isEmpty, controller.leaseClock != nil else { return nil }
-        return controller.inFlight.nextProposal(queued: controller.operations.count, limit: self.batchLimit)
+        controller.proposer.nextProposal(queued: controller.operations.count).map {
+            self.uptime + ($0 - self.reading(controller))
+        }
     }
 
     func proposeQueued(_ controller: SimulatedController) throws(Violation) {
+        if let rejection = controller.proposer.rejection { controller.operations.removeAll().reply(.rejected(rejection)) }
         guard let time = self.nextProposal(controller), time <= self.uptime else { return }
         let batch = controller.operations.takeBatch(limit: self.batchLimit, byteLimit: self.byteLimit, now: self.uptime)
-        if !controller.inFlight.isEmpty { self.report.totals[.pipelinedEntries] += 1 }
-        if !batch.submissions.isEmpty { try self.propose(batch, controller) }
+        if !controller.proposer.isIdle { self.report.totals[.pipelinedEntries] += 1 }
+        try self.propose(controller.proposer.propose(batch, now: self.reading(controller), date: self.now), controller)
     }
 
-    /// Proposes an empty entry, so that global time advances and leases expire. This is not necessary while another
-    /// entry waits for its result.
     func tick(_ controller: SimulatedController) throws(Violation) {
-        guard controller.leaseClock != nil, controller.nextTick <= self.now, self.now < self.quietAt else { return }
+        guard controller.proposer.clock != nil, controller.nextTick <= self.now, self.now < self.quietAt else { return }
         try self.checkLag(controller)
-        if controller.inFlight.isEmpty { try self.propose(SubmissionBatch(), controller) }
+        try self.proposeQueued(controller)
+        try self.propose(controller.proposer.tick(now: self.reading(controller), date: self.now), controller)
         self.scheduleTick(controller)
     }
 
@@ -59,7 +50,7 @@ extension Simulation {
     private func checkLag(_ controller: SimulatedController) throws(Violation) {
         // A transfer that has begun with slow disks has a long time limit, which can end well after the faults.
         guard self.now > max(self.healAt + 6_000, controller.lastFailedProposal + 2 * self.tickInterval),
-            let clock = controller.leaseClock,
+            let clock = controller.proposer.clock, !controller.proposer.isDraining,
             let state = controller.node?.machine.state, self.leader === controller
         else { return }
         let lag = state.globalTime.milliseconds(until: clock.globalTime(at: self.reading(controller)))
@@ -76,24 +67,16 @@ extension Simulation {
         self.queue.schedule(.tick(controller.index, startCount: controller.startCount), at: controller.nextTick)
     }
 
-    private func propose(
-        _ waiting: SubmissionBatch,
-        _ controller: SimulatedController
-    ) throws(Violation) {
-        guard let clock = controller.leaseClock else { return }
-        let batch = LeaseBatch(
-            clock: self.options.sabotage == .laggingClock && self.now > self.healAt
-                ? (controller.node?.machine.state.globalTime ?? .zero).advanced(byMilliseconds: 1)
-                : clock.globalTime(at: self.reading(controller)),
-            durationPercent: max(self.faults.durationPercent, waiting.durationPercent),
-            operations: waiting.operations
-        )
-        controller.nextTag += 1
-        controller.inFlight.add(waiting.submissions, tag: controller.nextTag, now: self.uptime)
-        if self.options.sabotage == .failingProposals, self.now > self.healAt {
-            return self.failed(controller.nextTag, .draining, controller)
+    private func propose(_ proposal: Proposer.Proposal?, _ controller: SimulatedController) throws(Violation) {
+        guard var proposal else { return }
+        proposal.batch.durationPercent = max(proposal.batch.durationPercent, self.faults.durationPercent)
+        switch self.options.sabotage {
+        case .failingProposals where self.now > self.healAt: return self.failed(proposal.tag, .draining, controller)
+        case .laggingClock where self.now > self.healAt:
+            proposal.batch.clock = (controller.node?.machine.state.globalTime ?? .zero).advanced(byMilliseconds: 1)
+        default: break
         }
-        try self.drive(controller, .propose(batch.encoded(), tag: controller.nextTag))
+        try self.drive(controller, .propose(proposal.batch.encoded(), tag: proposal.tag))
     }
 
     /// Returns the current time of the controller's own clock. A leader computes global time from it.

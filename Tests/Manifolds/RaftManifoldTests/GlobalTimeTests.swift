@@ -23,21 +23,17 @@ import Utilities
     )
     func noStarvation(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
-        var leaderClock = LeaderClock()
         let replica = LeaseReplica()
         let meter = RaftMeter(Self.status, now: .seconds(100))
         var now = Uptime.seconds(100)
-        leaderClock.start(term: 2, globalTime: .zero, now: now)
-        meter.clockChanged(leaderClock.base)
+        let leaderClock = ClockBase(globalTime: .zero, now: now)
+        meter.clockChanged(leaderClock)
         let key = LeaseKey(namespace: "n", model: "m", name: "due")
         var freedAt: Uptime?
         var slowest = Duration.zero
         for number in 0..<4_000 as Range<UInt64> {
             // Each entry is proposed as soon as the previous one is applied, so the log is never idle.
-            guard let clock = leaderClock.globalTime(at: now) else {
-                Issue.record("the leader's clock is not running")
-                return
-            }
+            let clock = leaderClock.globalTime(at: now)
             let command: LeaseCommand =
                 number == 0
                 ? .claim(key, holder: "a", milliseconds: 5_000)
@@ -73,21 +69,6 @@ import Utilities
         #expect(freedAt - .seconds(100) > .seconds(5), "seed \(seed)")
         #expect(freedAt - .seconds(105) <= slowest + slowest + .milliseconds(2), "seed \(seed)")
         #expect(meter.statistics(Self.status, replica, now: now).expiries[.other] == 1)
-    }
-
-    @Test("global time stops without a leader, and the next leader continues from the last value")
-    func leaderChange() {
-        var first = LeaderClock()
-        first.start(term: 2, globalTime: .zero, now: .seconds(10))
-        let last = first.globalTime(at: .seconds(15))
-        #expect(last == GlobalTime(milliseconds: 5_000))
-        first.stop()
-        #expect(first.globalTime(at: .seconds(20)) == nil)
-        // The next leader's clock can have any value, here 3,677 s.
-        var second = LeaderClock()
-        second.start(term: 3, globalTime: GlobalTime(milliseconds: 5_000), now: .seconds(3_600 + 77))
-        #expect(second.globalTime(at: .seconds(3_600 + 77)) == last)
-        #expect(second.globalTime(at: .seconds(3_600 + 78)) == GlobalTime(milliseconds: 6_000))
     }
 
     @Test("a leader's lag is measured by its clock, and a follower's lag by the time since the last change")

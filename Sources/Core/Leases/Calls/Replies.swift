@@ -37,6 +37,11 @@ package struct ReplyBatcher: Sendable {
 
     package init() {}
 
+    /// Collects the same outcome for all submissions.
+    package init(_ outcome: OperationOutcome, to submissions: [Submission]) {
+        for submission in submissions { self.reply(outcome, to: submission.address) }
+    }
+
     package mutating func reply(_ outcome: consuming OperationOutcome, to address: ReplyAddress) {
         let id = ObjectIdentifier(address.receiver)
         let position = self.positions[id] ?? self.groups.count
@@ -53,11 +58,7 @@ package struct ReplyBatcher: Sendable {
 
 extension [Submission] {
     /// Gives all submissions the same outcome.
-    package func reply(_ outcome: OperationOutcome) {
-        var batcher = ReplyBatcher()
-        for submission in self { batcher.reply(outcome, to: submission.address) }
-        batcher.flush()
-    }
+    package func reply(_ outcome: OperationOutcome) { ReplyBatcher(outcome, to: self).flush() }
 
     /// Delivers the results of the log entry at `index`. `results` has one element for each submission that is not a read.
     package func reply(_ results: [OperationResult], index: UInt64) {

@@ -1,0 +1,114 @@
+package import Consensus
+package import Leases
+
+/// Decides when a leader proposes a log entry, which global time the entry has, and what the callers of a failed proposal receive.
+///
+/// The Raft worker and the simulator both use it. All times come from the controller's own clock.
+package struct Proposer: Sendable {
+    /// A log entry to pass to Raft, which returns `tag` together with the result.
+    package struct Proposal: Sendable {
+        package let tag: UInt64
+        package var batch: LeaseBatch
+        /// The number of reads that wait for this entry. They take no space in it.
+        package let reads: Int
+    }
+
+    /// Computes the global time. Nil unless this controller serves as the leader.
+    package private(set) var clock: ClockBase?
+    /// The answer to all queued operations while another controller is the leader. Without a leader, they stay in the queue.
+    package private(set) var rejection: Rejection?
+    /// Set this when the controller begins to stop. It then proposes nothing more.
+    package var isDraining = false
+
+    private let operationLimit: Int
+    private var term: UInt64 = 0
+    private var pipeline = Pipeline()
+    private var lastTag: UInt64 = 0
+
+    /// - Parameter operationLimit: the maximum number of operations in one entry.
+    package init(operationLimit: Int) { self.operationLimit = operationLimit }
+
+    /// Whether all proposed entries have a result.
+    package var isIdle: Bool { self.pipeline.isEmpty }
+
+    private var mayPropose: Bool { self.clock != nil && !self.isDraining }
+
+    /// Starts or stops the clock. Global time stops while there is no leader, so a new one continues from `globalTime`, the time
+    /// of its lease state.
+    package mutating func statusChanged(
+        _ status: NodeStatus,
+        members: ClusterConfiguration,
+        globalTime: GlobalTime,
+        now: Duration
+    ) {
+        if !status.isServing {
+            self.clock = nil
+        } else if self.clock == nil || self.term != status.term {
+            self.clock = ClockBase(globalTime: globalTime, now: now)
+        }
+        self.term = status.term
+        let otherLeader = status.leader == status.id ? nil : members.leader(status.leader)
+        self.rejection = otherLeader.map { Rejection(.notLeader, leader: $0) }
+    }
+
+    /// Returns the earliest time for an entry with queued operations. Nil if there are none, or if they must wait for another event.
+    package func nextProposal(queued: Int) -> Duration? {
+        guard self.mayPropose, queued > 0 else { return nil }
+        return self.pipeline.nextProposal(queued: queued, limit: self.operationLimit)
+    }
+
+    /// Returns an entry for submissions from the queue, or nil if there are none. Call this only when `nextProposal` allows it.
+    ///
+    /// - Parameter date: the wall clock, in milliseconds since 1970.
+    package mutating func propose(_ waiting: SubmissionBatch, now: Duration, date: UInt64) -> Proposal? {
+        guard let clock = self.clock else { preconditionFailure("only a leader takes submissions from the queue") }
+        return waiting.submissions.isEmpty ? nil : self.add(waiting, clock: clock, now: now, date: date)
+    }
+
+    /// Returns an empty entry, so that global time advances and leases expire. Returns nil while another entry is in flight, because
+    /// that one advances the time too.
+    package mutating func tick(now: Duration, date: UInt64) -> Proposal? {
+        guard let clock = self.clock, self.mayPropose, self.isIdle else { return nil }
+        return self.add(SubmissionBatch(), clock: clock, now: now, date: date)
+    }
+
+    private mutating func add(_ waiting: SubmissionBatch, clock: ClockBase, now: Duration, date: UInt64) -> Proposal {
+        let batch = LeaseBatch(
+            clock: clock.globalTime(at: now),
+            date: date,
+            durationPercent: waiting.durationPercent,
+            operations: waiting.operations
+        )
+        self.lastTag += 1
+        self.pipeline.add(waiting.submissions, tag: self.lastTag, now: now)
+        return Proposal(tag: self.lastTag, batch: batch, reads: waiting.submissions.count - batch.operations.count)
+    }
+
+    /// Ends a proposal that was applied, and returns the submissions that wait for its results.
+    package mutating func applied(_ tag: UInt64) -> Pipeline.Entry? { self.pipeline.remove(tag) }
+
+    /// Ends a proposal that has failed or whose outcome is unknown, and returns the replies to its callers.
+    package mutating func failed(_ tag: UInt64, _ failure: ProposalFailure, members: ClusterConfiguration) -> ReplyBatcher {
+        let outcome: OperationOutcome =
+            switch failure {
+            case .notLeader(let leader): .rejected(Rejection(.notLeader, leader: members.leader(leader)))
+            case .overloaded, .tooLarge: .rejected(Rejection(.overloaded))
+            case .draining: .rejected(Rejection(.stopping))
+            case .unknown: .unknown(Rejection(.tryAgain))
+            }
+        return ReplyBatcher(outcome, to: self.pipeline.remove(tag)?.submissions ?? [])
+    }
+
+    /// Ends all proposals because Raft stops, and returns the replies to their callers. Another leader may still commit the entries.
+    package mutating func stop() -> ReplyBatcher {
+        self.clock = nil
+        return ReplyBatcher(.unknown(Rejection(.stopping)), to: self.pipeline.removeAll())
+    }
+}
+
+extension ClusterConfiguration {
+    /// Returns the id and the address of a leader. Nil if it is unknown, or not a member.
+    package func leader(_ id: ServerID?) -> Leader? {
+        self.servers.first { $0.id == id }.map { Leader(id: $0.id.rawValue, address: $0.address) }
+    }
+}

@@ -1,0 +1,56 @@
+import Consensus
+import LeaseQueue
+import Leases
+import Testing
+
+@Suite struct ProposerTests {
+    private var proposer = Proposer(operationLimit: 10)
+    private let members = ClusterConfiguration(servers: (1...3).map { Server(id: ServerID($0), address: "host-\($0):1") })
+
+    /// Tells the proposer of controller 1 who leads.
+    private mutating func setLeader(_ leader: UInt64?, term: Term, globalTime: UInt64 = 0, now: Duration) {
+        let status = NodeStatus(
+            id: ServerID(1),
+            role: leader == 1 ? .leader : .follower,
+            term: term,
+            leader: leader.map(ServerID.init),
+            commitIndex: 0,
+            appliedIndex: 0,
+            isServing: leader == 1
+        )
+        self.proposer.statusChanged(status, members: self.members, globalTime: GlobalTime(milliseconds: globalTime), now: now)
+    }
+
+    @Test("global time stops without a leader, and the next leader continues from the last value")
+    mutating func clock() {
+        self.setLeader(1, term: 2, now: .seconds(10))
+        // A repeated status must not set the clock back.
+        self.setLeader(1, term: 2, now: .seconds(12))
+        #expect(self.proposer.clock?.globalTime(at: .seconds(15)).milliseconds == 5_000)
+        self.setLeader(nil, term: 3, now: .seconds(15))
+        #expect(self.proposer.clock == nil)
+        self.setLeader(1, term: 3, globalTime: 5_000, now: .seconds(77))
+        let entry = self.proposer.tick(now: .seconds(78), date: 9)?.batch
+        #expect(entry == LeaseBatch(clock: GlobalTime(milliseconds: 6_000), date: 9, operations: []))
+    }
+
+    @Test("queued operations wait without a leader, and are rejected when another controller leads")
+    mutating func follower() {
+        self.setLeader(nil, term: 2, now: .zero)
+        #expect(self.proposer.rejection == nil && self.proposer.nextProposal(queued: 1) == nil)
+        self.setLeader(2, term: 2, now: .zero)
+        #expect(self.proposer.rejection == Rejection(.notLeader, leader: Leader(id: 2, address: "host-2:1")))
+    }
+
+    @Test("a leader proposes no empty entry while another one is in flight, and nothing while it stops")
+    mutating func ticks() throws {
+        self.setLeader(1, term: 2, now: .zero)
+        let first = self.proposer.tick(now: .seconds(1), date: 0)
+        let second = self.proposer.tick(now: .seconds(2), date: 0)
+        #expect(second == nil)
+        _ = self.proposer.applied(try #require(first).tag)
+        self.proposer.isDraining = true
+        let third = self.proposer.tick(now: .seconds(3), date: 0)
+        #expect(third == nil && self.proposer.nextProposal(queued: 1) == nil)
+    }
+}
