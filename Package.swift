@@ -177,6 +177,7 @@ let package = Package(
         .target(name: "CProcess", path: "Sources/Support/C/CProcess"),
         .systemLibrary(name: "CChecksum", path: "Sources/Support/C/CChecksum"),
         .target(name: "Utilities", path: "Sources/Support/Utilities", swiftSettings: settings),
+        library("Sources/Support/APIMessages"),
         library("Sources/Support/Checksum", ["CChecksum"]),
         library("Sources/Support/Fairness", [deque, heap]),
         library("Sources/Support/CommandLineSupport", [argumentParser]),
@@ -213,12 +214,12 @@ let package = Package(
         ),
         library(
             "Sources/Supervision/AgentCommands",
-            ["CommandLineSupport", "JSON", "Systemd", argumentParser, nioCore, nioPosix]
+            ["APIMessages", "CommandLineSupport", "JSON", "Systemd", argumentParser, nioCore, nioPosix]
         ),
         library(
             "Sources/Supervision/EngineAgent",
             [
-                "AgentCommands", "CommandLineSupport", "CProcess", "DependencyEngine", "DependencyEngineTools", "JSON",
+                "APIMessages", "AgentCommands", "CommandLineSupport", "CProcess", "DependencyEngine", "DependencyEngineTools", "JSON",
                 "CAgent", "CCrash", "EnginePlugins", "Listening", "Processes", "ProcessWorkers", "Prometheus",
                 "Systemd",
                 argumentParser,
@@ -236,7 +237,7 @@ let package = Package(
         // Client
         library(
             "Sources/Client/HoldfastClient",
-            ["Holding", "JSON", "RPC", "Timing", logging, metrics, nioCore, nioPosix, nioSSL]
+            ["APIMessages", "Holding", "JSON", "RPC", "Timing", logging, metrics, nioCore, nioPosix, nioSSL]
         ),
         library(
             "Sources/Client/HoldfastLeadership",
@@ -253,7 +254,7 @@ let package = Package(
         library(
             "Sources/Controller/HoldfastResources",
             [
-                "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding", "JSON", "LeaseQueue", "Leases",
+                "APIMessages", "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding", "JSON", "LeaseQueue", "Leases",
                 "PeerLink", "Timing", nioCore,
             ]
         ),
@@ -289,13 +290,13 @@ let package = Package(
         manifold("LeaseManager", ["Forwarding", "Leases", deque, heap, nioCore, nioPosix]),
         manifold("LeaseTransport", ["Forwarding", "LeaseRoutes", "Leases", "PeerLink"]),
         manifold("RaftForwarder", ["Forwarding", "LeaseRoutes", "Leases", "PeerLink"]),
-        manifold("Metrics", ["Forwarding", "LeaseQueue", "Leases", "Prometheus"]),
+        manifold("Metrics", ["APIMessages", "Forwarding", "LeaseQueue", "Leases", "Prometheus"]),
         manifold("HealthMonitor", ["ClusterIdentity", "Leases"]),
-        manifold("Overview", ["ClusterIdentity", "Leases", "PeerLink", "JSON", "RPC"]),
+        manifold("Overview", ["APIMessages", "ClusterIdentity", "Leases", "PeerLink", "JSON", "RPC"]),
         manifold(
             "APIServer",
             [
-                "ClusterIdentity", "Dashboard", "Fairness", "Leases", "PeerLink", "JSON", "RPC", "RPCServer", deque,
+                "APIMessages", "ClusterIdentity", "Dashboard", "Fairness", "Leases", "PeerLink", "JSON", "RPC", "RPCServer", deque,
                 nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
@@ -312,7 +313,7 @@ let package = Package(
         executable(
             "Sources/Programs/holdfast",
             [
-                "AgentCommands", "CommandLineSupport", "CProcess", "HoldfastClient", "Processes", "JSON", "RPC",
+                "APIMessages", "AgentCommands", "CommandLineSupport", "CProcess", "HoldfastClient", "Processes", "JSON", "RPC",
                 "Systemd", argumentParser, nioCore, nioPosix,
             ],
             linking: forQuickStart

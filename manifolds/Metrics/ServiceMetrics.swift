@@ -1,3 +1,4 @@
+import APIMessages
 import Forwarding
 import FoundationEssentials
 import HoldfastResources

@@ -1,3 +1,4 @@
+import APIMessages
 import Consensus
 import DependencyEngine
 import HoldfastResources

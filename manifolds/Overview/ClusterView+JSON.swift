@@ -1,4 +1,3 @@
-import Consensus
 import HoldfastResources
 import JSON
 import RPC
@@ -28,26 +27,6 @@ extension ClusterView {
             ]
         }
         return .object(json)
-    }
-
-    var statuses: JSONValue {
-        .array(
-            self.controllers.map { controller -> JSONValue in
-                let report = self.report(of: controller)
-                let problem =
-                    report == nil
-                    ? "controller \(self.id) gets no reports from it\(self.linkAddress(of: controller.id))"
-                    : report?.health.flatMap(NodeHealth.init)?.problem
-                return [
-                    "id": .number(controller.id), "address": .string(controller.address),
-                    "reachable": .bool(report != nil),
-                    "role": .text(report?.role), "term": .number(report?.term), "version": .text(report?.version),
-                    "problem": .text(problem), "caught-up": report?.isCaughtUp.map(JSONValue.bool) ?? .null,
-                    "stable": report?.isStable.map(JSONValue.bool) ?? .null,
-                    "links": report?.links.map { .array($0.map(\.json)) } ?? .null,
-                ]
-            }
-        )
     }
 
     private func age(_ time: Uptime) -> JSONValue { .int((self.now - time).wholeMilliseconds) }

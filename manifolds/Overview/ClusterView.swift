@@ -1,4 +1,6 @@
+import APIMessages
 import ClusterIdentity
+import Consensus
 import HoldfastResources
 import Utilities
 
@@ -105,6 +107,27 @@ struct ClusterView: Sendable {
             return self.controllers.contains {
                 $0.lastHeard > earliest && self.report(of: $0)?.link(to: link.id)?.connected == true
             }
+        }
+    }
+
+    var reports: [MemberReport] {
+        self.controllers.map { controller in
+            guard let report = self.report(of: controller) else {
+                let problem = "controller \(self.id) gets no reports from it\(self.linkAddress(of: controller.id))"
+                return MemberReport(id: controller.id, address: controller.address, reachable: false, problem: problem)
+            }
+            return MemberReport(
+                id: controller.id,
+                address: controller.address,
+                reachable: true,
+                role: report.role,
+                term: report.term,
+                version: report.version,
+                problem: report.health.flatMap(NodeHealth.init)?.problem,
+                isCaughtUp: report.isCaughtUp,
+                isStable: report.isStable,
+                links: report.links
+            )
         }
     }
 

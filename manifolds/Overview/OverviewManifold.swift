@@ -1,3 +1,4 @@
+import APIMessages
 import ClusterIdentity
 package import DependencyEngine
 import FoundationEssentials
@@ -70,7 +71,7 @@ struct OverviewWorker: Worker, ClusterOverview {
         (self.identity, self.links, self.workers, self.measure) = (identity, links, workers, measure)
     }
 
-    var statuses: [UInt8] { (self.view.watched.current?.statuses ?? []).serialized }
+    var reports: [MemberReport] { self.view.watched.current?.reports ?? [] }
 
     var linkStatuses: [LinkStatus] {
         self.identity.controllers.filter { $0.id != self.identity.id }.map {

@@ -1,3 +1,4 @@
+import APIMessages
 import Holding
 import JSON
 import NIOCore
@@ -119,11 +120,11 @@ final class ControllerConnector: Sendable {
     private func found(lastID: Int64, on connection: ControllerConnection) {
         guard self.lastID.withLock({ exchange(&$0, with: max($0, lastID)) }) < lastID else { return }
         self.loop.start {
-            guard let status = try? await connection.call(facade: "Cluster", version: 1, method: "Status") else {
+            guard let status = try? await connection.call(API.status, NoFields()) else {
                 return self.lastID.withLock { $0 = 0 }
             }
             guard self.lastID.withLock({ $0 }) <= lastID else { return }
-            await self.search.handle(.members(status["controllers"]?.array?.compactMap { $0["address"]?.string } ?? []))
+            await self.search.handle(.members(status.controllers.map(\.address)))
         }
     }
 

@@ -1,4 +1,4 @@
-import JSON
+import APIMessages
 import RPC
 import Utilities
 
@@ -63,37 +63,43 @@ public struct ControllerStatus: Sendable, Hashable {
         }
     }
 
-    fileprivate init(address: String, _ response: JSONValue) {
-        func number(_ value: JSONValue?) -> UInt64? {
-            value?.int.flatMap { UInt64(exactly: $0) } ?? value?.string.flatMap { UInt64($0) }
-        }
+    fileprivate init(address: String, _ status: ClusterStatus) {
         self.address = address
-        self.isReachable = response["reachable"] != false
-        self.id = number(response["id"])
-        self.role = response["role"]?.string ?? "unknown"
-        self.term = number(response["term"])
-        self.commitIndex = number(response["commit-index"])
-        self.appliedIndex = number(response["applied-index"])
-        self.leaderID = number(response["leader"]?["id"])
-        self.leaderAddress = response["leader"]?["address"]?.string
-        self.clusterID = response["cluster-id"]?.string
-        self.hasChangedMembers = response["last-id"] != nil
-        self.problem = response["problem"]?.string
-        self.isCaughtUp = response["caught-up"] == true
-        self.isStable = response["stable"] != false
-        self.standbys = response["standbys"]?.array?.compactMap(number) ?? []
-        self.missingLinks = response["links"]?.array?.filter { $0["connected"] == false }.reduce(
-            into: [UInt64: String]()
-        ) {
-            $0[number($1["id"]) ?? 0] = $1["address"]?.string
-        }
-        self.reports = (response["reports"]?.array ?? []).map {
-            ControllerStatus(address: $0["address"]?.string ?? "", $0)
-        }
-        self.version = response["version"]?.string
-        for member in response["controllers"]?.array ?? [] {
-            if let address = member["address"]?.string { self.memberIDs[address] = number(member["id"]) }
-        }
+        self.isReachable = true
+        self.id = status.id
+        self.role = status.role
+        self.term = status.term
+        self.commitIndex = status.commitIndex
+        self.appliedIndex = status.appliedIndex
+        self.leaderID = status.leader?.id
+        self.leaderAddress = status.leader?.address
+        self.clusterID = status.clusterID
+        self.version = status.version
+        self.problem = status.problem
+        self.hasChangedMembers = status.lastID != nil
+        self.isCaughtUp = status.isCaughtUp
+        self.isStable = status.isStable
+        self.standbys = status.standbys ?? []
+        self.missingLinks = status.links.map(Self.missing)
+        self.reports = (status.reports ?? []).map(ControllerStatus.init)
+        for member in status.controllers { self.memberIDs[member.address] = member.id }
+    }
+
+    private init(_ report: MemberReport) {
+        self.address = report.address
+        self.isReachable = report.reachable
+        self.id = report.id
+        self.role = report.role ?? "unknown"
+        self.term = report.term
+        self.version = report.version
+        self.problem = report.problem
+        self.isCaughtUp = report.isCaughtUp == true
+        self.isStable = report.isStable != false
+        self.missingLinks = report.links.map(Self.missing)
+    }
+
+    private static func missing(_ links: [LinkStatus]) -> [UInt64: String] {
+        Dictionary(links.filter { !$0.connected }.map { ($0.id, $0.address) }) { first, _ in first }
     }
 }
 
@@ -153,12 +159,7 @@ extension LeaseClient {
     private func status(of address: String) async -> ControllerStatus {
         do {
             let connection = try await self.connector.connect(through: address)
-            let response = try await connection.call(
-                facade: "Cluster",
-                version: 1,
-                method: "Status",
-                timeout: LeaseClient.defaultTimeout
-            )
+            let response = try await connection.call(API.status, NoFields(), timeout: LeaseClient.defaultTimeout)
             await connection.close()
             var status = ControllerStatus(address: address, response)
             status.isBehindBalancer = connection.isShared
@@ -197,13 +198,8 @@ extension LeaseClient {
             self.connector.hasSharedAddress.withLock({ $0 }) == true,
             let connection = try? await self.connector.connect(through: configured[others.count % configured.count])
         {
-            let status = try await connection.call(
-                facade: "Cluster",
-                version: 1,
-                method: "Status",
-                timeout: LeaseClient.defaultTimeout
-            )
-            if status["address"]?.string == address { return connection }
+            let status = try await connection.call(API.status, NoFields(), timeout: LeaseClient.defaultTimeout)
+            if status.address == address { return connection }
             others.append(connection)
         }
         return try await self.connector.connect(to: address)

@@ -1,3 +1,4 @@
+package import APIMessages
 package import Utilities
 
 /// Statistics of this controller's API server. Values described with "at present" are current values. All others are

@@ -1,5 +1,5 @@
+package import APIMessages
 package import FoundationEssentials
-package import JSON
 
 /// What the worker `health-monitor` has last measured. Values that it could not measure are `nil`.
 package struct Health: Sendable {
@@ -18,22 +18,6 @@ package struct Health: Sendable {
     package init() {}
 }
 
-/// The state of the connection to another controller.
-package struct LinkStatus: Sendable, Hashable, Codable {
-    package var id: UInt64
-    /// The other controller's address for this connection, as `host:port`.
-    package var address: String
-    package var connected: Bool
-
-    package init(id: UInt64, address: String, connected: Bool) {
-        (self.id, self.address, self.connected) = (id, address, connected)
-    }
-
-    package var json: JSONValue {
-        .members(["id": .number(self.id), "address": .string(self.address), "connected": .bool(self.connected)])
-    }
-}
-
 /// The state of all controllers, their alarms and their history. Thread-safe.
 package protocol ClusterOverview: Sendable {
     /// Waits for a newer state than the one with this cursor, which takes at most about a second, and returns it as JSON. Returns `nil`
@@ -42,8 +26,8 @@ package protocol ClusterOverview: Sendable {
     /// - Parameter showsErrors: whether alarms contain error messages.
     func next(after cursor: Int64?, showsErrors: Bool) async -> [UInt8]?
 
-    /// What each controller has last reported, as a JSON list for `Cluster.Status`.
-    var statuses: [UInt8] { get }
+    /// What each controller has last reported.
+    var reports: [MemberReport] { get }
     /// This controller's links to all other members, at this moment.
     var linkStatuses: [LinkStatus] { get }
     /// The missing links to members that are known to run.

@@ -1,3 +1,4 @@
+import APIMessages
 import ArgumentParser
 import CommandLineSupport
 import FoundationEssentials
@@ -35,8 +36,10 @@ struct NewTokenOptions: ParsableArguments {
 
     @OptionGroup var output: OutputOptions
 
-    /// Calls a method that gives the account a new token, and prints or saves the token.
-    func call(_ method: String, _ parameters: JSONObject = [:]) async throws -> Int32 {
+    /// Gives the account a new token, and prints or saves the token.
+    ///
+    /// - Parameter declaration: the account to add, without its token. Nil to replace the token of an existing account.
+    func setToken(adding declaration: NewAccount? = nil) async throws -> Int32 {
         let own = try ClientConfiguration.loadFromEnvironment()
         let saved = self.save.flatMap { try? ClientConfiguration.load(path: $0) }
         if let path = self.save, FileManager.default.fileExists(atPath: path), !Self.isEmptyAndPrivate(path) {
@@ -48,32 +51,33 @@ struct NewTokenOptions: ParsableArguments {
         }
         try self.save.map(checkWritable)
         let keptModel =
-            method == "Rotate" ? saved?.model : try await self.keptModel(of: saved, declaration: parameters, as: own)
+            if let declaration { try await self.keptModel(of: saved, declaration: declaration, as: own) } else { saved?.model }
         var new = own
         new.token =
             try self.tokenFile.map(Self.readToken)
             ?? (0..<64).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
-        var parameters = parameters
-        parameters["name"] = .string(self.name)
-        parameters["token"] = .string(new.token)
-        var answer: ChangedAccount
+        func send(_ token: String, as configuration: ClientConfiguration) async throws -> AccountDescription {
+            guard var declaration else { return try await call(API.rotateToken, NewToken(name: self.name, token: token), as: configuration) }
+            declaration.token = token.isEmpty && self.tokenFile == nil ? nil : token
+            return try await call(API.addAccount, declaration, as: configuration)
+        }
+        var answer: AccountDescription
         do {
             do {
-                answer = try await callAccounts(method, parameters, as: own).decoded()
+                answer = try await send(new.token, as: own)
             } catch let error as LeaseClientError
                 where error.protocolCode == "already exists" && self.tokenFile == nil
                 && (self.save == nil || saved != nil)
             {
                 // The command was repeated. It succeeds if the account matches the options and the saved token.
                 new.token = saved?.token ?? ""
-                parameters["token"] = .text(saved?.token)
-                answer = try await callAccounts(method, parameters, as: own).decoded()
+                answer = try await send(new.token, as: own)
             } catch let error as LeaseClientError where error.code == .unauthorized && self.isName(of: own.account) {
                 // The new token may have ended this command's own connection. Repeating the call shows whether it works.
                 guard !error.message.hasPrefix("permission denied"),
-                    let repeated = try? await callAccounts(method, parameters, as: new)
+                    let repeated = try? await send(new.token, as: new)
                 else { throw error }
-                answer = try repeated.decoded()
+                answer = repeated
                 answer.changed = true
             }
         } catch let error as LeaseClientError where error.isTransient {
@@ -89,7 +93,7 @@ struct NewTokenOptions: ParsableArguments {
             answer,
             new,
             saved: saved,
-            isRotation: method == "Rotate",
+            isRotation: declaration == nil,
             isOwn: answer.account == own.account
         )
         return ExitStatus.success
@@ -97,7 +101,7 @@ struct NewTokenOptions: ParsableArguments {
 
     /// Prints the result, and saves the account's configuration if it has changed.
     private func report(
-        _ answer: ChangedAccount,
+        _ answer: AccountDescription,
         _ configuration: ClientConfiguration,
         saved: ClientConfiguration?,
         isRotation: Bool,
@@ -150,17 +154,14 @@ struct NewTokenOptions: ParsableArguments {
 
     /// Returns the model in an existing file, unless that model no longer exists. Throws if the declaration has another default model,
     /// because the clients of this file would then claim other leases than they hold.
-    private func keptModel(of saved: ClientConfiguration?, declaration: JSONObject, as own: ClientConfiguration)
+    private func keptModel(of saved: ClientConfiguration?, declaration: NewAccount, as own: ClientConfiguration)
         async throws -> String?
     {
         guard let saved, !saved.model.isEmpty else { return saved?.model }
-        let models = try await callAccounts("List", [:], as: own, facade: "Model")["models"]?.array ?? []
-        func name(of model: JSONValue) -> String? {
-            models.first { $0["name"] == model || $0["uuid"] == model }?["name"]?.string
-        }
-        guard let old = name(of: .string(saved.model)) else { return nil }
-        if declaration["role"] != "admin",
-            let new = name(of: declaration["models"]?.array?.first ?? "controller"), new != old
+        let models = try await call(API.listModels, NoFields(), as: own).models
+        func name(of model: String) -> String? { models.first { $0.name == model || $0.uuid == model }?.name }
+        guard let old = name(of: saved.model) else { return nil }
+        if declaration.role != "admin", let new = name(of: declaration.models?.first ?? "controller"), new != old
         {
             throw CommandError(
                 "\(self.save ?? "") has the default model \(old), not \(new): change --model, or delete the file"
@@ -189,23 +190,14 @@ struct NewTokenOptions: ParsableArguments {
     }
 }
 
-private func callAccounts(
-    _ method: String,
-    _ parameters: JSONObject,
-    as configuration: ClientConfiguration,
-    facade: String = "Account"
-)
-    async throws -> JSONValue
-{
+private func call<Parameters, Response>(
+    _ method: APIMethod<Parameters, Response>,
+    _ parameters: Parameters,
+    as configuration: ClientConfiguration
+) async throws -> Response {
     let client = try LeaseClient(configuration)
     await client.waitForNames()
-    return try await client.call(
-        facade: facade,
-        version: 1,
-        method: method,
-        params: .object(parameters),
-        timeout: .seconds(15)
-    )
+    return try await client.call(method, parameters, timeout: .seconds(15))
 }
 
 struct AddAccount: ClusterCommand {
@@ -234,9 +226,7 @@ struct AddAccount: ClusterCommand {
     var model: [String] = []
 
     func execute() async throws -> Int32 {
-        var parameters: JSONObject = ["role": .string(self.role.rawValue)]
-        if !self.model.isEmpty { parameters["models"] = .array(self.model.map(JSONValue.string)) }
-        return try await self.options.call("Add", parameters)
+        try await self.options.setToken(adding: NewAccount(name: self.options.name, role: self.role.rawValue, models: self.model))
     }
 }
 
@@ -250,7 +240,7 @@ struct RotateToken: ClusterCommand {
 
     @OptionGroup var options: NewTokenOptions
 
-    func execute() async throws -> Int32 { try await self.options.call("Rotate") }
+    func execute() async throws -> Int32 { try await self.options.setToken() }
 }
 
 struct RemoveAccount: ClusterCommand {
@@ -267,11 +257,11 @@ struct RemoveAccount: ClusterCommand {
 
     func execute() async throws -> Int32 {
         do {
-            let answer = try await callAccounts("Remove", ["name": .string(self.name)], as: .loadFromEnvironment())
-            try self.output.print(answer, text: "removed \(answer["account"]?.string ?? self.name)")
+            let answer = try await call(API.removeAccount, AccountName(name: self.name), as: .loadFromEnvironment())
+            try self.output.print(message: answer, text: "removed \(answer.account)")
         } catch let error as LeaseClientError where error.protocolCode == "not found" {
             try self.output.print(
-                ["account": .string(self.name), "changed": false],
+                message: AccountDescription(account: self.name, changed: false),
                 text: "unchanged: \(error.message)"
             )
         }
@@ -285,21 +275,9 @@ struct ListAccounts: ClusterCommand {
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        let answer = try await callAccounts("List", [:], as: .loadFromEnvironment())
-        let rows = (answer["accounts"]?.array ?? []).map { account in
-            let models = account["models"]?.array?.compactMap { $0["name"]?.string }.joined(separator: ", ")
-            return [account["account"]?.string ?? "", account["role"]?.string ?? "", models ?? "(all)"]
-        }
-        try self.output.print(answer, text: Terminal.table(["ACCOUNT", "ROLE", "MODELS"], rows))
+        let answer = try await call(API.listAccounts, NoFields(), as: .loadFromEnvironment())
+        let rows = answer.accounts.map { [$0.account, $0.role ?? "", $0.models?.map(\.name).joined(separator: ", ") ?? "(all)"] }
+        try self.output.print(message: answer, text: Terminal.table(["ACCOUNT", "ROLE", "MODELS"], rows))
         return ExitStatus.success
     }
-}
-
-/// The response to `Account.Add` and `Account.Rotate`.
-private struct ChangedAccount: Decodable {
-    struct Model: Decodable { let uuid: String }
-
-    let account: String
-    let models: [Model]?
-    var changed: Bool?
 }

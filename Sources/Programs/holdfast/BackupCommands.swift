@@ -1,3 +1,4 @@
+import APIMessages
 import ArgumentParser
 import CommandLineSupport
 import FoundationEssentials
@@ -87,43 +88,33 @@ struct RecoverCommand: ClusterCommand {
 /// A backup that a controller has created for one connection.
 private struct RemoteBackup {
     let connection: ControllerConnection
-    private let description: JSONValue
+    private let description: CreatedBackup
 
     init(on connection: ControllerConnection, isLocal: Bool) async throws {
         self.connection = connection
-        self.description = try await connection.call(
-            facade: "Backup",
-            version: 1,
-            method: "Create",
-            params: ["local": .bool(isLocal)]
-        )
+        self.description = try await connection.call(API.createBackup, BackupRequest(local: isLocal))
     }
 
-    var index: Int64 { self.description["index"]?.int ?? 0 }
-    var term: Int64 { self.description["term"]?.int ?? 0 }
+    var index: UInt64 { self.description.index }
+    var term: UInt64 { self.description.term }
 
     func save(to path: String, _ output: OutputOptions) async throws {
         var snapshot = Data()
-        while snapshot.count < self.description["bytes"]?.int ?? 0 {
-            let answer = try await self.connection.call(
-                facade: "Backup",
-                version: 1,
-                method: "Read",
-                params: ["offset": .int(Int64(snapshot.count))]
-            )
-            guard let part = answer["data"]?.string.flatMap({ Data(base64Encoded: $0) }), !part.isEmpty else {
+        while snapshot.count < self.description.bytes {
+            let answer = try await self.connection.call(API.readBackup, BackupPosition(offset: snapshot.count))
+            guard let part = Data(base64Encoded: answer.data), !part.isEmpty else {
                 throw CommandError("the controller has sent an incomplete backup: try again")
             }
             snapshot += part
         }
         let header = BackupHeader(
-            model: self.description["model"]?.string ?? "",
+            model: self.description.model,
             seconds: UInt64(max(Date().timeIntervalSince1970, 0))
         )
         umask(0o077)
         try writeDurably(Data(header.line.utf8) + snapshot, to: path)
         try output.print(
-            ["file": .string(path), "index": .int(self.index), "bytes": .int(Int64(snapshot.count))],
+            ["file": .string(path), "index": .int(Int64(clamping: self.index)), "bytes": .int(Int64(snapshot.count))],
             text: "wrote the state up to entry \(self.index) to \(path)"
         )
     }

@@ -1,3 +1,4 @@
+import APIMessages
 import ArgumentParser
 import CommandLineSupport
 import FoundationEssentials
@@ -146,11 +147,10 @@ struct RotateAuthority: ClusterCommand {
         for file in [path, self.caFile ?? path] { try checkWritable(file) }
         let answers = try await withClient { client in
             // The configuration of the client may not list all controllers.
-            let members =
-                try await client.call(facade: "Cluster", version: 1, method: "Status")["controllers"]?.array ?? []
+            let members = try await client.call(API.status, NoFields()).controllers
             var controllers: [ControllerConnection] = []
             for member in members {
-                do { controllers.append(try await client.controller(member["address"]?.string ?? "")) } catch {
+                do { controllers.append(try await client.controller(member.address)) } catch {
                     throw CommandError("nothing was changed, because all controllers must be running: \(error)")
                 }
             }

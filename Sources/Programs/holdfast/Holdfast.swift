@@ -86,6 +86,10 @@ extension OutputOptions {
     func print(_ json: JSONValue, text: @autoclosure () -> String) throws {
         try self.print(json: json.description, text: text())
     }
+
+    func print(message: some Encodable, text: @autoclosure () -> String) throws {
+        try self.print(JSONValue(encoding: message), text: text())
+    }
 }
 
 /// Creates a client with the user's configuration file, passes it to `body`, and then closes it.

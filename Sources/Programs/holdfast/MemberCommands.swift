@@ -1,3 +1,4 @@
+import APIMessages
 import ArgumentParser
 import CommandLineSupport
 import FoundationEssentials
@@ -34,20 +35,20 @@ struct NewControllerOptions: ParsableArguments {
 
     /// Adds a controller, and prints its join token or writes its files.
     func add(_ address: String, _ client: LeaseClient) async throws {
-        let answer = try await client.callLeader("Add", ["address": .string(address)])
+        let answer = try await client.callLeader(API.addMember, NewMember(address: address))
         var token = client.configuration
-        token.account = answer["account"]?.string ?? ""
-        token.token = answer["token"]?.string ?? ""
+        token.account = answer.account ?? ""
+        token.token = answer.token ?? ""
         let statuses = await client.saveMembers()
         if statuses.contains(where: \.isReachable) { token.controllers = statuses.filter(\.isReachable).map(\.address) }
         if let directory = self.directory { return try await join(token, directory: directory, self.output) }
         let text = try JSONEncoder().encode(token).base64EncodedString()
-        let id = answer["id"] ?? .null
+        let id = answer.id ?? 0
         Terminal.printError(
             "added controller \(id). On its host, run 'holdfast cluster join - --directory /var/lib/holdfast/\(id)' and paste this "
                 + "token. Keep it secret: it works once, and gives full control of the cluster"
         )
-        try self.output.print(["id": id, "join-token": .string(text)], text: text)
+        try self.output.print(.members(["id": .number(id), "join-token": .string(text)]), text: text)
     }
 }
 
@@ -118,10 +119,7 @@ struct RemoveController: ClusterCommand {
 
     func execute() async throws -> Int32 {
         try await withClient { client in
-            try await client.callLeader(
-                "Remove",
-                ["id": .int(Int64(clamping: self.id)), "force": .bool(self.force)]
-            )
+            try await client.callLeader(API.removeMember, MemberRemoval(id: self.id, force: self.force))
             await client.saveMembers()
         }
         try self.output.print(.members(["id": .number(self.id)]), text: "removed controller \(self.id)")
@@ -150,10 +148,7 @@ struct ReplaceController: ClusterCommand {
     func execute() async throws -> Int32 {
         try await withClient { client in
             let leader = try await client.controller(client.waitForLeader().address)
-            let members = try await leader.call(facade: "Cluster", version: 1, method: "Status")[
-                "controllers"
-            ]?.array
-            guard let old = members?.first(where: { $0["id"] == .number(self.id) }) else {
+            guard let old = try await leader.call(API.status, NoFields()).controllers.first(where: { $0.id == self.id }) else {
                 throw CommandError(
                     "there is no controller \(self.id): 'holdfast status' shows all, and 'holdfast cluster add' adds one"
                 )
@@ -165,20 +160,17 @@ struct ReplaceController: ClusterCommand {
                 )
             }
             let address =
-                self.address ?? ["address", "peer-address"].compactMap { old[$0]?.string }.joined(separator: ",")
+                self.address ?? [old.address, old.peerAddress].compactMap(\.self).joined(separator: ",")
             // Remove the old controller only if the new one can be added.
             try self.options.directory.map(checkNewDirectory)
-            try await client.callLeader(
-                "Add",
-                ["address": .string(address), "check": true, "id": .int(Int64(clamping: self.id))]
-            )
-            let removal: JSONValue = ["id": .int(Int64(clamping: self.id))]
-            do { try await client.callLeader("Remove", removal) } catch let error as LeaseClientError
+            try await client.callLeader(API.addMember, NewMember(address: address, check: true, id: self.id))
+            let removal = MemberRemoval(id: self.id)
+            do { try await client.callLeader(API.removeMember, removal) } catch let error as LeaseClientError
                 where error.protocolCode == "refused"
             {
                 // If the controller has just stopped, the leader still counts it as working.
                 try await Task.sleep(for: .seconds(3))
-                try await client.callLeader("Remove", removal)
+                try await client.callLeader(API.removeMember, removal)
             }
             Terminal.printError("removed controller \(self.id)")
             try await self.options.add(address, client)
@@ -202,7 +194,7 @@ struct TransferCommand: ClusterCommand {
         let leader = try await withClient { client in
             var leader = try await client.waitForLeader().id
             if leader != self.id {
-                try await client.callLeader("Transfer", .members(["id": .number(self.id)]))
+                try await client.callLeader(API.transferLeadership, LeadershipTransfer(id: self.id))
                 leader = try await client.waitForLeader().id
             }
             return leader
@@ -291,15 +283,15 @@ extension LeaseClient {
 
     /// Calls a method of the `Members` facade. Repeats the call for up to twenty seconds while it certainly had no effect.
     @discardableResult
-    fileprivate func callLeader(_ method: String, _ parameters: JSONValue) async throws
-        -> JSONValue
+    fileprivate func callLeader<Parameters, Response>(_ method: APIMethod<Parameters, Response>, _ parameters: Parameters) async throws
+        -> Response
     {
         let deadline = ContinuousClock.now + .seconds(20)
         while true {
             let leader = try await self.waitForLeader()
             let connection = try await self.controller(leader.address)
             do {
-                return try await connection.call(facade: "Members", version: 1, method: method, params: parameters)
+                return try await connection.call(method, parameters)
             } catch let error as LeaseClientError where .now < deadline && error.code == .refused && error.isTransient {
                 try await Task.sleep(for: .milliseconds(100))
             }
@@ -337,9 +329,9 @@ private func checkNewDirectory(_ path: String) throws {
 /// Uses a join token, and writes the files of the new controller.
 private func join(_ token: ClientConfiguration, directory: String, _ output: OutputOptions) async throws {
     let remedy = "run 'holdfast cluster replace \(token.account.drop { !$0.isNumber })' for a new token"
-    let answer: JSONValue
+    let answer: MemberFiles
     do {
-        answer = try await LeaseClient(token).call(facade: "Join", version: 1, method: "Join", timeout: .seconds(20))
+        answer = try await LeaseClient(token).call(API.join, NoFields(), timeout: .seconds(20))
     } catch let error as LeaseClientError where error.code == .unauthorized {
         throw CommandError(
             "the token was already used, or its controller was removed. If you have joined with it, start that directory. If those files "
@@ -349,18 +341,18 @@ private func join(_ token: ClientConfiguration, directory: String, _ output: Out
     umask(0o077)
     do {
         try FileManager.default.createDirectory(atPath: "\(directory)/data/identity", withIntermediateDirectories: true)
-        for file in answer["files"]?.object ?? [:] where !file.key.contains("..") {
-            try writeDurably(Data((file.value.string ?? "").utf8), to: "\(directory)/\(file.key)")
+        for file in answer.files where !file.key.contains("..") {
+            try writeDurably(Data(file.value.utf8), to: "\(directory)/\(file.key)")
         }
     } catch {
         throw CommandError("cannot write to \(directory): check the free space, and \(remedy)")
     }
-    let id = answer["id"] ?? .null
+    let id = answer.id
     let isForUnit = URL(filePath: directory).standardized.path == "/var/lib/holdfast/\(id)"
     let start =
         isForUnit ? "systemctl enable --now holdfastd@\(id)" : "holdfastd run --config \(directory)/holdfastd.json"
     try output.print(
-        ["id": id, "directory": .string(directory)],
+        .members(["id": .number(id), "directory": .string(directory)]),
         text: "wrote the files of controller \(id). Start it with: \(start)"
     )
 }

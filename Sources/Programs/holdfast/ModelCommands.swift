@@ -1,7 +1,7 @@
+import APIMessages
 import ArgumentParser
 import CommandLineSupport
 import HoldfastClient
-import JSON
 
 struct ModelCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -19,15 +19,14 @@ struct ModelOptions: ParsableArguments {
     @OptionGroup var output: OutputOptions
 
     /// Calls a method of the `Model` facade. `state` describes the result.
-    func call(_ method: String, _ more: [String: String?] = [:], state: String) async throws -> Int32 {
-        let parameters = JSONValue(more.compactMapValues(\.self).merging(["model": self.model]) { $1 })
-        let answer = try await withClient {
-            try await $0.call(facade: "Model", version: 1, method: method, params: parameters, timeout: .seconds(15))
-        }
-        try self.output.print(
-            answer,
-            text: "\(answer["changed"] == true ? "changed" : "unchanged"): the model \(self.model) \(state)"
-        )
+    func call<Parameters, Response>(
+        _ method: APIMethod<Parameters, Response>,
+        _ parameters: Parameters,
+        changed: (Response) -> Bool?,
+        state: String
+    ) async throws -> Int32 {
+        let answer = try await withClient { try await $0.call(method, parameters, timeout: .seconds(15)) }
+        try self.output.print(message: answer, text: "\(changed(answer) == true ? "changed" : "unchanged"): the model \(self.model) \(state)")
         return ExitStatus.success
     }
 }
@@ -39,7 +38,7 @@ struct AddModel: ClusterCommand {
     @Option(help: "The UUID, for example that of a model in Juju. (default: a random one)")
     var uuid: String?
 
-    func execute() async throws -> Int32 { try await self.options.call("Add", ["uuid": self.uuid], state: "exists") }
+    func execute() async throws -> Int32 { try await self.options.call(API.addModel, NewModel(model: self.options.model, uuid: self.uuid), changed: \.changed, state: "exists") }
 }
 
 struct RemoveModel: ClusterCommand {
@@ -50,7 +49,7 @@ struct RemoveModel: ClusterCommand {
 
     @OptionGroup var options: ModelOptions
 
-    func execute() async throws -> Int32 { try await self.options.call("Remove", state: "is removed") }
+    func execute() async throws -> Int32 { try await self.options.call(API.removeModel, ModelName(model: self.options.model), changed: \.changed, state: "is removed") }
 }
 
 struct GrantModel: ClusterCommand {
@@ -61,7 +60,7 @@ struct GrantModel: ClusterCommand {
     var account: String
 
     func execute() async throws -> Int32 {
-        try await self.options.call("Grant", ["name": self.account], state: "is granted to \(self.account)")
+        try await self.options.call(API.grantModel, ModelGrant(model: self.options.model, name: self.account), changed: \.changed, state: "is granted to \(self.account)")
     }
 }
 
@@ -78,13 +77,12 @@ struct RevokeModel: ClusterCommand {
     func execute() async throws -> Int32 {
         do {
             return try await self.options.call(
-                "Revoke",
-                ["name": self.account],
+                API.revokeModel, ModelGrant(model: self.options.model, name: self.account), changed: \.changed,
                 state: "is not granted to \(self.account)"
             )
         } catch let error as LeaseClientError where ["not found", "model not found"].contains(error.protocolCode) {
             try self.options.output.print(
-                ["account": .string(self.account), "changed": false],
+                message: AccountDescription(account: self.account, changed: false),
                 text: "unchanged: \(error.message)"
             )
             return ExitStatus.success
@@ -98,9 +96,9 @@ struct ListModels: ClusterCommand {
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        let answer = try await withClient { try await $0.call(facade: "Model", version: 1, method: "List") }
-        let rows = (answer["models"]?.array ?? []).map { model in ["name", "uuid"].map { model[$0]?.string ?? "" } }
-        try self.output.print(answer, text: Terminal.table(["MODEL", "UUID"], rows))
+        let answer = try await withClient { try await $0.call(API.listModels, NoFields()) }
+        let rows = answer.models.map { [$0.name, $0.uuid ?? ""] }
+        try self.output.print(message: answer, text: Terminal.table(["MODEL", "UUID"], rows))
         return ExitStatus.success
     }
 }

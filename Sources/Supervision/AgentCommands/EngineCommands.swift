@@ -1,3 +1,4 @@
+import APIMessages
 public import ArgumentParser
 import CommandLineSupport
 import FoundationEssentials
@@ -36,10 +37,10 @@ public protocol EngineAddress: ParsableArguments, Sendable {
 }
 
 extension EngineAddress {
-    fileprivate func response(_ method: String, _ parameters: [String: String?]) async throws -> (
+    fileprivate func response(_ method: EngineMethod, _ request: EngineRequest) async throws -> (
         JSONValue, heading: String
     ) {
-        let (result, address) = try await self.call(method, parameters.compactMapValues(\.self))
+        let (result, address) = try await self.call(method.rawValue, JSONValue(encoding: request).decoded())
         return (
             try JSONValue.parse(result, limits: JSONLimits(maximumBytes: .max, maximumDepth: 256)),
             address.map { "\($0)\n" } ?? ""
@@ -52,9 +53,10 @@ struct EngineOptions<Address: EngineAddress>: ParsableArguments {
     @OptionGroup var output: OutputOptions
 
     /// Calls a method of the engine and prints the response.
-    func printResponse(_ method: String, _ params: [String: String] = [:], text: (JSONValue) -> String) async throws {
-        let (response, heading) = try await self.address.response(method, params)
-        try self.output.print(json: response.description, text: "\(heading)\(text(response))")
+    func printResponse<Response: Decodable>(_ method: EngineMethod, _ request: EngineRequest = EngineRequest(), text: (Response) -> String) async throws {
+        let (json, heading) = try await self.address.response(method, request)
+        let response: Response = try json.decoded()
+        try self.output.print(json: json.description, text: "\(heading)\(text(response))")
     }
 }
 
@@ -89,26 +91,22 @@ struct ReportCommand<Address: EngineAddress>: AsyncParsableCommand {
     @OptionGroup var options: EngineOptions<Address>
 
     @concurrent func run() async throws {
-        try await self.options.printResponse("Report") { report in
-            let rows = (report["manifolds"]?.array ?? []).map { worker -> [String] in
-                func text(_ key: String) -> String? { worker[key]?.string }
-                func number(_ key: String) -> String { worker[key]?.int.map { "\($0)" } ?? "" }
-                let origin = text("origin") ?? "built in"
-                let name = (text("name") ?? "") + (origin == "built in" ? "" : " [\(origin)]")
-                let retry = worker["retry-in-ms"]?.int.map { seconds(.milliseconds($0)) } ?? ""
-                let hasWarning = worker["abandoned"] != 0 || worker["failing-nested"] != nil
-                let details = (hasWarning ? nil : text("last-error")) ?? text("reason") ?? Self.details(worker)
-                return [name, text("state") ?? "", number("start-count"), number("failure-count"), retry, details]
+        try await self.options.printResponse(.report) { (report: WorkerList) in
+            let rows = report.manifolds.map { worker -> [String] in
+                let origin = worker.origin ?? "built in"
+                let name = worker.name + (origin == "built in" ? "" : " [\(origin)]")
+                let retry = worker.retryInMilliseconds.map { seconds(.milliseconds($0)) } ?? ""
+                let hasWarning = worker.abandoned != 0 || worker.failingNested != nil
+                let details = (hasWarning ? nil : worker.lastError) ?? worker.reason ?? Self.details(worker)
+                return [name, worker.state, "\(worker.startCount)", "\(worker.failureCount)", retry, details]
             }
             let header = ["WORKER", "STATE", "STARTS", "FAILURES", "NEXT TRY", "LAST ERROR, REASON OR DETAILS"]
             return Terminal.table(header, rows)
         }
     }
 
-    private static func details(_ worker: JSONValue) -> String {
-        if let missing = worker["details-missing"]?.string { return missing }
-        let details = worker["details"]?.object ?? JSONObject()
-        return details.map { "\($0.key) \($0.value.string ?? "")" }.sorted().joined(separator: ", ")
+    private static func details(_ worker: WorkerList.Worker) -> String {
+        worker.detailsMissing ?? (worker.details ?? [:]).map { "\($0.key) \($0.value)" }.sorted().joined(separator: ", ")
     }
 }
 
@@ -122,20 +120,12 @@ struct PluginsCommand<Address: EngineAddress>: AsyncParsableCommand {
 
     @OptionGroup var options: EngineOptions<Address>
 
-    @concurrent func run() async throws { try await self.options.printResponse("Plugins", text: Self.text) }
+    @concurrent func run() async throws { try await self.options.printResponse(.plugins, text: Self.text) }
 
-    private static func text(_ plugins: JSONValue) -> String {
-        guard let directory = plugins["directory"]?.string else { return "no plugin directory is configured" }
-        let loaded = (plugins["loaded"]?.array ?? []).map { plugin in
-            let workers = plugin["manifolds"]?.array?.compactMap(\.string) ?? []
-            return [
-                plugin["name"]?.string ?? "", plugin["needs-restart"] == true ? "changed, needs a restart" : "loaded",
-                workers.joined(separator: ", "),
-            ]
-        }
-        let refused = (plugins["refused"]?.array ?? []).map { plugin in
-            [plugin["name"]?.string ?? "", "refused", plugin["reason"]?.string ?? ""]
-        }
+    private static func text(_ plugins: PluginReport) -> String {
+        guard let directory = plugins.directory else { return "no plugin directory is configured" }
+        let loaded = plugins.loaded.map { [$0.name, $0.needsRestart ? "changed, needs a restart" : "loaded", $0.manifolds.joined(separator: ", ")] }
+        let refused = plugins.refused.map { [$0.name, "refused", $0.reason] }
         return "\(directory)\n" + Terminal.table(["PLUGIN", "STATE", "WORKERS OR REASON"], loaded + refused)
     }
 }
@@ -169,13 +159,10 @@ struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
 
     @concurrent func run() async throws {
         let (response, _) = try await self.address.response(
-            "Graph",
-            [
-                "format": self.format.rawValue, "focus": self.focus, "edges": self.reduce ? "reduced" : nil,
-                "nested": self.fold ? "folded" : nil,
-            ]
+            .graph,
+            EngineRequest(format: self.format.rawValue, focus: self.focus, edges: self.reduce ? "reduced" : nil, nested: self.fold ? "folded" : nil)
         )
-        try self.output.write(response["text"]?.string ?? "")
+        try self.output.write(response.decoded(as: EngineText.self).text)
     }
 }
 
@@ -219,13 +206,10 @@ struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
 
     @concurrent func run() async throws {
         let (response, heading) = try await self.address.response(
-            "Timeline",
-            [
-                "window": self.window?.defaultValueDescription ?? "start",
-                "format": self.format == .svg ? "svg" : "json",
-            ]
+            .timeline,
+            EngineRequest(format: self.format == .svg ? "svg" : "json", window: self.window?.defaultValueDescription ?? "start")
         )
-        let text = response["text"]?.string ?? ""
+        let text = try response.decoded(as: EngineText.self).text
         switch self.format {
         case .text: try self.output.write("\(heading)\(text)")
         case .json: try self.output.write((response["timeline"] ?? [:]).description)
@@ -240,7 +224,7 @@ struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
 protocol WorkerCommand: AsyncParsableCommand {
     associatedtype Address: EngineAddress
 
-    static var method: String { get }
+    static var method: EngineMethod { get }
     /// The text that is printed after the worker's name, for example "is parked". If it is `nil`, the text from the
     /// response is printed instead.
     static var result: String? { get }
@@ -258,9 +242,11 @@ extension WorkerCommand {
     static var result: String? { nil }
 
     @concurrent func run() async throws {
-        let worker = self.options.worker
-        return try await self.options.engine.printResponse(Self.method, ["name": worker]) { response in
-            Self.result.map { "\(worker) \($0)" } ?? response["text"]?.string ?? ""
+        let request = EngineRequest(name: self.options.worker)
+        if let result = Self.result {
+            try await self.options.engine.printResponse(Self.method, request) { (_: NoFields) in "\(self.options.worker) \(result)" }
+        } else {
+            try await self.options.engine.printResponse(Self.method, request) { (response: EngineText) in response.text }
         }
     }
 }
@@ -272,7 +258,7 @@ struct EngineWhy<Address: EngineAddress>: WorkerCommand {
             abstract: "Explain why a worker is not running."
         )
     }
-    static var method: String { "Why" }
+    static var method: EngineMethod { .why }
     @OptionGroup var options: WorkerOptions<Address>
 }
 
@@ -283,7 +269,7 @@ struct EngineImpact<Address: EngineAddress>: WorkerCommand {
             abstract: "Show which workers a bounce would stop and start, and for how long. Changes nothing."
         )
     }
-    static var method: String { "Impact" }
+    static var method: EngineMethod { .impact }
     @OptionGroup var options: WorkerOptions<Address>
 }
 
@@ -294,7 +280,7 @@ struct EngineBounce<Address: EngineAddress>: WorkerCommand {
             abstract: "Restart a worker and the workers that depend on it."
         )
     }
-    static var method: String { "Bounce" }
+    static var method: EngineMethod { .bounce }
     static var result: String? { "is being bounced" }
     @OptionGroup var options: WorkerOptions<Address>
 }
@@ -306,7 +292,7 @@ struct EnginePark<Address: EngineAddress>: WorkerCommand {
             abstract: "Stop a worker and the workers that depend on it, until it is resumed."
         )
     }
-    static var method: String { "Park" }
+    static var method: EngineMethod { .park }
     static var result: String? { "is parked" }
     @OptionGroup var options: WorkerOptions<Address>
 }
@@ -315,7 +301,7 @@ struct EngineResume<Address: EngineAddress>: WorkerCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(commandName: "resume", abstract: "Start a parked worker again.")
     }
-    static var method: String { "Resume" }
+    static var method: EngineMethod { .resume }
     static var result: String? { "is resumed" }
     @OptionGroup var options: WorkerOptions<Address>
 }
@@ -330,7 +316,7 @@ struct EngineFail<Address: EngineAddress>: WorkerCommand {
             shouldDisplay: false
         )
     }
-    static var method: String { "Fail" }
+    static var method: EngineMethod { .fail }
     static var result: String? { "was made to fail" }
     @OptionGroup var options: WorkerOptions<Address>
 }

@@ -1,3 +1,4 @@
+import APIMessages
 public import ArgumentParser
 import CCrash
 public import DependencyEngine
@@ -10,30 +11,6 @@ import Utilities
 ///
 /// Thread-safe, but call `reload()` from only one task at a time. `docs/agents/plugins.md` is the guide.
 public struct AgentPlugins: Sendable {
-    /// The response to `engine plugins`.
-    struct Report: Encodable, Sendable {
-        struct Loaded: Encodable, Sendable {
-            var name: String
-            var manifolds: [String]
-            var checksum: String
-            var needsRestart = false
-
-            enum CodingKeys: String, CodingKey {
-                case name, manifolds, checksum
-                case needsRestart = "needs-restart"
-            }
-        }
-
-        struct Refused: Encodable, Sendable {
-            var name: String
-            var reason: String
-        }
-
-        var directory: String?
-        var loaded: [Loaded] = []
-        var refused: [Refused] = []
-    }
-
     private let directory: PluginDirectory
     private let engine: Engine
     private let faults: FaultHistory?
@@ -41,7 +18,7 @@ public struct AgentPlugins: Sendable {
     private let settings: Watched<PluginSettings>
     /// An agent that was not linked for shared objects can still run external programs.
     private let loader: Result<PluginLoader, PluginHostError>
-    private let state: Locked<Report>
+    private let state: Locked<PluginReport>
 
     /// Installs the plugins next to the engine's own manifolds. Throws only if the directory cannot be used; see `rejections`.
     public init(
@@ -59,7 +36,7 @@ public struct AgentPlugins: Sendable {
         self.loader = Result(catching: PluginHost.current).map {
             PluginLoader(host: $0, logger: logger, settings: settings)
         }
-        self.state = Locked(Report(directory: directory))
+        self.state = Locked(PluginReport(directory: directory))
         do { try await self.update() } catch { throw ConfigurationError("\(error)") }
     }
 
@@ -71,7 +48,7 @@ public struct AgentPlugins: Sendable {
         if !self.rejections.isEmpty { throw ConfigurationError(self.rejections.joined(separator: "\n")) }
     }
 
-    var report: Report { self.state.withLock { $0 } }
+    var report: PluginReport { self.state.withLock { $0 } }
 
     /// Adds, replaces and removes workers, so that they match the directory. If a changed file is rejected, its workers stay.
     public func reload() async {
@@ -89,7 +66,7 @@ public struct AgentPlugins: Sendable {
             for worker in plugin.manifolds { try? await self.engine.uninstall(worker) }
             self.logger.notice("plugin \(plugin.name) was removed")
         }
-        var report = Report(directory: self.directory.path)
+        var report = PluginReport(directory: self.directory.path)
         // Programs come last, because they can need the workers of shared objects.
         for name in names.filter({ $0.hasSuffix(".so") }) + names.filter({ !$0.hasSuffix(".so") }) {
             var loaded = old.first { $0.name == name }
@@ -108,8 +85,8 @@ public struct AgentPlugins: Sendable {
         }
     }
 
-    private func install(_ name: String, in directory: PluginDirectory, replacing old: Report.Loaded?, files: [String])
-        async throws -> Report.Loaded
+    private func install(_ name: String, in directory: PluginDirectory, replacing old: PluginReport.Loaded?, files: [String])
+        async throws -> PluginReport.Loaded
     {
         let isProgram = name.hasSuffix(ProgramPlugin.suffix)
         let file = try PluginFile(
@@ -140,7 +117,7 @@ public struct AgentPlugins: Sendable {
             throw PluginRejection(plugin: name, reason: .notInstalled(error))
         }
         self.logger.notice("plugin \(name) was loaded, with \(graph.names.abbreviated())")
-        return Report.Loaded(name: name, manifolds: graph.names, checksum: checksum)
+        return PluginReport.Loaded(name: name, manifolds: graph.names, checksum: checksum)
     }
 
     private func load(_ file: PluginFile, names: [String: String]) throws -> Graph {
@@ -158,9 +135,9 @@ public struct AgentPlugins: Sendable {
         return try loader.load(file, names: names).graph
     }
 
-    private func reject(_ name: String, _ error: any Error) -> Report.Refused {
+    private func reject(_ name: String, _ error: any Error) -> PluginReport.Refused {
         self.logger.error("\(error)", metadata: ["event": "plugin-rejected", "plugin": "\(name)"])
-        return Report.Refused(name: name, reason: "\(error)")
+        return PluginReport.Refused(name: name, reason: "\(error)")
     }
 }
 

@@ -1,3 +1,4 @@
+import APIMessages
 public import DependencyEngine
 import DependencyEngineTools
 import FoundationEssentials
@@ -28,14 +29,15 @@ public struct EngineControl: Sendable {
     /// Runs `Report`, `Plugins`, `Why`, `Impact`, `Graph`, `Timeline`, `Fail`, `Bounce`, `Park` or `Resume`. The parameters and the result are JSON objects.
     public func call(_ method: String, parameters: [UInt8]) async throws(Failure) -> [UInt8] {
         do {
-            guard let parameters = try JSONValue.parse(parameters).object else {
-                throw Failure.notValid("parameters must be an object")
+            guard let method = EngineMethod(rawValue: method) else {
+                throw Failure(code: "not implemented", message: "no such request - method Engine(1).\(method) is not implemented")
             }
-            return Array(try await self.execute(method, parameters))
+            guard let request: EngineRequest = try? JSONValue.parse(parameters).decoded() else {
+                throw Failure.notValid("parameters must be an object with strings")
+            }
+            return Array(try await self.execute(method, request))
         } catch let error as Failure {
             throw error
-        } catch let error as JSONError {
-            throw .notValid("\(error)")
         } catch EngineError.unknownManifold(let name) {
             throw Failure(
                 code: "not found",
@@ -48,43 +50,43 @@ public struct EngineControl: Sendable {
         }
     }
 
-    private func execute(_ method: String, _ parameters: JSONObject) async throws -> Data {
+    private func execute(_ method: EngineMethod, _ request: EngineRequest) async throws -> Data {
         var name: String {
             get throws(Failure) {
-                if let name = parameters["name"]?.string, !name.isEmpty { return name }
+                if let name = request.name, !name.isEmpty { return name }
                 throw .notValid("\"name\" must be the name of a worker")
             }
         }
         let encoder = JSONEncoder()
         switch method {
-        case "Report": return try encoder.encode(await self.engine.detailedReport(within: .seconds(1)))
-        case "Plugins": return try encoder.encode(self.plugins?.report ?? AgentPlugins.Report())
-        case "Why":
+        case .report: return try encoder.encode(await self.engine.detailedReport(within: .seconds(1)))
+        case .plugins: return try encoder.encode(self.plugins?.report ?? PluginReport())
+        case .why:
             let explanation = try await self.engine.why(name)
             let crash = self.faults?.lastCrash(of: explanation).map { "\n\($0)" } ?? ""
             return try encoder.encode(Why(explanation: explanation, text: explanation.text + crash))
-        case "Impact":
+        case .impact:
             let impact = try await self.engine.impact(name)
             return try encoder.encode(ImpactAnswer(impact: impact, text: impact.text))
-        case "Timeline":
-            let window = try Self.window(parameters["window"]?.string ?? "start")
+        case .timeline:
+            let window = try Self.window(request.window ?? "start")
             let timeline = await self.engine.timeline()
-            switch parameters["format"]?.string ?? "json" {
+            switch request.format ?? "json" {
             case "json": return try encoder.encode(TimelineAnswer(timeline: timeline, text: timeline.text(window)))
-            case "svg": return try encoder.encode(["format": "svg", "text": timeline.svg(window)])
+            case "svg": return try encoder.encode(EngineText(text: timeline.svg(window), format: "svg"))
             default: throw Failure.notValid("\"format\" must be \"json\" or \"svg\"")
             }
-        case "Graph":
-            guard let format = GraphFormat(rawValue: parameters["format"]?.string ?? "mermaid") else {
+        case .graph:
+            guard let format = GraphFormat(rawValue: request.format ?? "mermaid") else {
                 throw Failure.notValid("\"format\" must be \"dot\", \"mermaid\" or \"svg\"")
             }
             var report = await self.engine.report()
-            let focus = parameters["focus"]?.string
-            if parameters["nested"] == "folded" { report = report.foldingNested(except: focus) }
+            let focus = request.focus
+            if request.nested == "folded" { report = report.foldingNested(except: focus) }
             if let focus { report = try report.focusing(on: focus) }
-            if parameters["edges"] == "reduced" { report = report.withoutImpliedEdges() }
-            return try encoder.encode(["format": format.rawValue, "text": report.graph(format)])
-        case "Fail":
+            if request.edges == "reduced" { report = report.withoutImpliedEdges() }
+            return try encoder.encode(EngineText(text: report.graph(format), format: format.rawValue))
+        case .fail:
             guard self.faultInjection else {
                 throw Failure(
                     code: "forbidden",
@@ -92,20 +94,15 @@ public struct EngineControl: Sendable {
                 )
             }
             try await self.engine.fail(name, InjectedFault())
-        case "Bounce": try await self.engine.bounce(name)
-        case "Park":
+        case .bounce: try await self.engine.bounce(name)
+        case .park:
             try await self.engine.park(name)
             guard try await self.save(name, { $0.park($1, at: Date()) }) else { throw Failure.notSaved }
-        case "Resume":
+        case .resume:
             // Save first, because the worker may crash the process as soon as it runs.
             let isSaved = try await self.save(name) { $0.resume($1) }
             try await self.engine.resume(name)
             guard isSaved else { throw Failure.notSaved }
-        default:
-            throw Failure(
-                code: "not implemented",
-                message: "no such request - method Engine(1).\(method) is not implemented"
-            )
         }
         return Data("{}".utf8)
     }

@@ -1,3 +1,4 @@
+import APIMessages
 import DependencyEngine
 import FoundationEssentials
 import Glibc
@@ -97,7 +98,7 @@ struct EngineSocket: Sendable {
                     message: "only the facade Engine is available here"
                 )
             }
-            if ["Fail", "Bounce", "Park", "Resume"].contains(method), let name = request["params"]?["name"]?.string {
+            if EngineMethod(rawValue: method)?.changesWorker == true, let name = request["params"]?["name"]?.string {
                 self.logger.notice(
                     "a client of the engine's socket requested to \(method.lowercased()) the worker \(name.prefix(200))",
                     metadata: ["event": "worker-changed"]

@@ -26,7 +26,7 @@ import Testing
         #expect(with["term"] == 3)
         #expect(with["commit-index"] == 12)
         #expect(with["applied-index"] == 11)
-        #expect(with["leader"] == ["id": 1, "address": "127.0.0.1:17070"])
+        #expect(with["leader"] == ["address": "127.0.0.1:17070", "id": 1])
         #expect(await failure { try await session.call("Cluster", 1, "Status", ["x": 1]) }?.code == "not valid")
     }
 

@@ -1,3 +1,4 @@
+import APIMessages
 import ClusterIdentity
 import DependencyEngine
 import HoldfastResources

@@ -1,6 +1,6 @@
+import APIMessages
 import ClusterIdentity
 import HoldfastResources
-import JSON
 import Leases
 import RPC
 import RPCServer
@@ -15,40 +15,28 @@ extension Facade {
         version: 1,
         audience: .users,
         role: .admin,
-        methods: [
-            "List": .task(.scan) { call async throws(RPCFailure) in
-                _ = try Fields(call.parameters, knowing: [])
+        typedMethods: [
+            .task(API.listAccounts, kind: .scan) { call, _ async throws(RPCFailure) in
                 let accounts = try await call.currentAccounts()
-                return .value([
-                    "accounts": .array(
-                        accounts.byName.values.sorted { $0.name < $1.name }.map { .object(accounts.json($0)) }
-                    )
-                ])
+                return AccountList(accounts: accounts.byName.values.sorted { $0.name < $1.name }.map(accounts.describe))
             },
-            "Add": .task { call async throws(RPCFailure) in
-                let fields = try Fields(call.parameters, knowing: ["name", "role", "token", "models"])
-                guard let role = Role(rawValue: try fields.requiredText("role", bytes: 1...64)) else {
+            .task(API.addAccount) { call, request async throws(RPCFailure) in
+                guard let role = Role(rawValue: request.role) else {
                     throw .notValid("\"role\" must be user, agent, operator or admin")
                 }
-                let tag = try fields.accountName(fields.requiredText("name", bytes: 1...128), isAgent: role == .agent)
+                guard request.name.utf8.count <= 128 else { throw .notValid("\"name\" must have at most 128 bytes") }
+                let tag = try Accounts.tag(of: request.name, isAgent: role == .agent)
                 guard !tag.hasPrefix(joinAccountPrefix) else {
                     throw .notValid("names such as \(tag) are reserved for join tokens")
                 }
-                let hash = fields.raw("token") == nil ? nil : try fields.tokenHash()
+                let hash = try request.token.map(Accounts.hash)
                 return try await call.changeAccount("add") { accounts throws(RPCFailure) in
-                    let models = try fields.models(for: role, in: accounts)
+                    let models = try accounts.models(named: request.models ?? [], for: role)
                     let name = role == .agent && models[0].number != 0 ? "\(tag):\(models[0].name)" : tag
                     // An account whose models were all removed can be declared again.
                     guard let old = accounts.byName[name], !accounts.models(of: old).isEmpty else {
-                        return (
-                            name,
-                            APIAccount(
-                                name: name,
-                                role: role,
-                                tokenHash: try fields.tokenHash(),
-                                models: models.map(\.number)
-                            )
-                        )
+                        guard let hash else { throw .notValid("\"token\" is required") }
+                        return (name, APIAccount(name: name, role: role, tokenHash: hash, models: models.map(\.number)))
                     }
                     let remedy: String? =
                         if old.role != role {
@@ -66,19 +54,17 @@ extension Facade {
                     return (name, old)
                 }
             },
-            "Rotate": .task { call async throws(RPCFailure) in
-                let fields = try Fields(call.parameters, knowing: ["name", "token"])
-                let hash = try fields.tokenHash()
+            .task(API.rotateToken) { call, request async throws(RPCFailure) in
+                let hash = try Accounts.hash(ofToken: request.token)
                 return try await call.changeAccount("rotate the token of") { accounts throws(RPCFailure) in
-                    var account = try fields.account(in: accounts)
+                    var account = try accounts.account(named: request.name)
                     account.tokenHash = hash
                     return (account.name, account)
                 }
             },
-            "Remove": .task { call async throws(RPCFailure) in
-                let fields = try Fields(call.parameters, knowing: ["name"])
-                return try await call.changeAccount("remove") { accounts throws(RPCFailure) in
-                    let name = try fields.account(in: accounts).name
+            .task(API.removeAccount) { call, request async throws(RPCFailure) in
+                try await call.changeAccount("remove") { accounts throws(RPCFailure) in
+                    let name = try accounts.account(named: request.name).name
                     guard name != call.client.account?.name else {
                         throw .notValid("an administrator cannot remove its own account: use another administrator's")
                     }
@@ -107,37 +93,36 @@ extension FacadeCall {
         _ verb: String,
         _ change: (Accounts) throws(RPCFailure) -> (name: String, new: APIAccount?)
     )
-        async throws(RPCFailure) -> RPCResult
+        async throws(RPCFailure) -> AccountDescription
     {
-        try await self.changeRecord { accounts throws(RPCFailure) in
+        try await self.changeRecord(\.changed) { accounts throws(RPCFailure) in
             let (name, new) = try change(accounts)
             let models =
                 new?.models ?? [0] == [0] ? "" : " of \(accounts.models(of: new).map(\.name).joined(separator: ", "))"
             return RecordChange(
                 command: accounts.byName[name] == new ? nil : accounts.command(settingAccount: name, to: new),
                 action: "\(verb) \(name)\(new.map { " (\($0.role.rawValue)\(models))" } ?? "")",
-                response: new.map(accounts.json) ?? ["account": .string(name)]
+                response: new.map(accounts.describe) ?? AccountDescription(account: name)
             )
         }
     }
 
     /// A change of one account or model.
-    struct RecordChange {
+    struct RecordChange<Response> {
         /// Nil if there is nothing to change.
         var command: LeaseCommand?
         /// Describes the change in the audit log.
         var action: String
-        var response: JSONObject
+        var response: Response
     }
 
-    /// Applies a change, and adds `changed` to its response. Calls `plan` again if another client has changed the table first.
-    func changeRecord(_ plan: (Accounts) throws(RPCFailure) -> RecordChange) async throws(RPCFailure) -> RPCResult {
+    /// Applies a change, and sets the field `changed` of its response. Calls `plan` again if another client has changed the table first.
+    func changeRecord<Response>(_ changed: WritableKeyPath<Response, Bool?>, _ plan: (Accounts) throws(RPCFailure) -> RecordChange<Response>) async throws(RPCFailure) -> Response {
         for _ in 1...100 {
             let accounts = try await self.currentAccounts()
             var change = try plan(accounts)
-            change.response["changed"] = .bool(change.command != nil)
-            let result = RPCResult.value(.object(change.response))
-            guard let command = change.command else { return result }
+            change.response[keyPath: changed] = change.command != nil
+            guard let command = change.command else { return change.response }
             guard accounts.table.hasSpace(for: command) else {
                 throw RPCFailure(
                     code: RPCFailure.quotaCode,
@@ -156,7 +141,7 @@ extension FacadeCall {
             case .applied(.accountChanged, _):
                 self.services.audit.record(.accountChanged, self.client, "\(action): applied")
                 _ = try? await self.currentAccounts()
-                return result
+                return change.response
             case .rejected(let rejection): throw .tryAgain(rejection)
             case .applied, .unknown:
                 self.services.audit.record(.accountChanged, self.client, "\(action): outcome unknown")
@@ -168,26 +153,25 @@ extension FacadeCall {
 }
 
 extension Accounts {
-    fileprivate func json(_ account: APIAccount) -> JSONObject {
-        var json: JSONObject = ["account": .string(account.name), "role": .string(account.role.rawValue)]
-        if account.role != .admin { json["models"] = .array(self.models(of: account).map { .object($0.json) }) }
-        return json
+    fileprivate func describe(_ account: APIAccount) -> AccountDescription {
+        let models = account.role == .admin ? nil : self.models(of: account).map(ModelDescription.init)
+        return AccountDescription(account: account.name, role: account.role.rawValue, models: models)
     }
-}
 
-extension Fields {
-    /// Returns the models in the field `models`, by default the first model.
-    fileprivate func models(for role: Role, in accounts: Accounts) throws(RPCFailure) -> [Model] {
-        guard self.raw("models") ?? [] != [] else { return [accounts.firstModel] }
+    /// Returns the models with these names, or the first model if there are no names.
+    fileprivate func models(named names: [String], for role: Role) throws(RPCFailure) -> [Model] {
+        guard !names.isEmpty else { return [self.firstModel] }
         guard role != .admin else { throw .notValid("administrators can use all models: name none") }
-        return try self.list("models", atMost: role == .agent ? 1 : Model.grantLimit).map { name throws(RPCFailure) in
-            guard let model = accounts.modelsByName[name.string ?? ""] else { throw .unknownModel(name.string ?? "") }
+        let limit = role == .agent ? 1 : Model.grantLimit
+        guard names.count <= limit else { throw .notValid("\"models\" must have at most \(limit) items, not \(names.count)") }
+        return try names.map { name throws(RPCFailure) in
+            guard let model = self.modelsByName[name] else { throw .unknownModel(name) }
             return model
         }
     }
 
     /// Returns the tag for a name, which can be a tag or a short name such as `alice`, `mysql` or `mysql/0`.
-    fileprivate func accountName(_ name: String, isAgent: Bool) throws(RPCFailure) -> String {
+    fileprivate static func tag(of name: String, isAgent: Bool) throws(RPCFailure) -> String {
         let prefix = isAgent ? name.contains("/") ? "unit-" : "application-" : "user-"
         let kinds: [EntityTag.Kind] = isAgent ? [.unit, .application] : [.user]
         let tags = [name, prefix + (isAgent ? name.replacing("/", with: "-") : name)].compactMap(EntityTag.init)
@@ -202,12 +186,11 @@ extension Fields {
         return tag.description
     }
 
-    func account(in accounts: Accounts) throws(RPCFailure) -> APIAccount {
-        let name = try self.requiredText("name", bytes: 1...256)
+    func account(named name: String) throws(RPCFailure) -> APIAccount {
         let (short, model) = (String(name.prefix { $0 != ":" }), String(name.drop { $0 != ":" }))
-        let tags = [false, true].compactMap { try? self.accountName(short, isAgent: $0) }
-        let found = tags.compactMap { accounts.byName[$0 + model] }
-        if found.isEmpty, model.isEmpty, let agent = accounts.byName.values.first(where: { tags.contains($0.tag) }) {
+        let tags = [false, true].compactMap { try? Self.tag(of: short, isAgent: $0) }
+        let found = tags.compactMap { self.byName[$0 + model] }
+        if found.isEmpty, model.isEmpty, let agent = self.byName.values.first(where: { tags.contains($0.tag) }) {
             throw RPCFailure(
                 code: "not found",
                 message: "there is no account \(name) in the first model: for another one, write \(agent.name)"
@@ -223,9 +206,8 @@ extension Fields {
         return account
     }
 
-    fileprivate func tokenHash() throws(RPCFailure) -> String {
-        let token = try self.requiredText("token", bytes: 64...64)
-        guard token.allSatisfy(\.isHexDigit) else { throw .notValid("\"token\" must be 64 random hexadecimal digits") }
+    fileprivate static func hash(ofToken token: String) throws(RPCFailure) -> String {
+        guard token.utf8.count == 64, token.allSatisfy(\.isHexDigit) else { throw .notValid("\"token\" must be 64 random hexadecimal digits") }
         return Account.hash(of: token)
     }
 }

@@ -1,3 +1,4 @@
+import APIMessages
 import HoldfastResources
 import JSON
 import Leases
@@ -11,18 +12,7 @@ extension Facade {
         version: 1,
         audience: .users,
         role: .operator,
-        methods: [
-            "Report": .engine("Report", knowing: []),
-            "Plugins": .engine("Plugins", knowing: []),
-            "Why": .engine("Why", knowing: ["name"], requiring: "name"),
-            "Impact": .engine("Impact", knowing: ["name"], requiring: "name"),
-            "Graph": .engine("Graph", knowing: ["format", "focus", "edges", "nested"]),
-            "Timeline": .engine("Timeline", knowing: ["window", "format"]),
-            "Fail": .engine("Fail", knowing: ["name"], requiring: "name", injectsFault: true),
-            "Bounce": .engine("Bounce", knowing: ["name"], requiring: "name"),
-            "Park": .engine("Park", knowing: ["name"], requiring: "name"),
-            "Resume": .engine("Resume", knowing: ["name"], requiring: "name"),
-        ]
+        methods: Dictionary(uniqueKeysWithValues: EngineMethod.allCases.map { ($0.rawValue, .engine($0)) })
     )
 }
 
@@ -34,42 +24,31 @@ extension Facade.Method {
     private static let answerLimits = JSONLimits(maximumBytes: 64 << 20, maximumDepth: 256)
 
     /// Creates a method that checks its parameters and passes the call to the engine.
-    ///
-    /// - Parameters:
-    ///   - known: the allowed parameters, which are all texts.
-    ///   - required: the parameter that must not be missing, if any.
-    ///   - injectsFault: whether the method is available only if the configuration allows fault injection.
-    fileprivate static func engine(
-        _ method: String,
-        knowing known: [String],
-        requiring required: String? = nil,
-        injectsFault: Bool = false
-    ) -> Self {
-        let isChange = engineChanges.contains(method)
-        return .task(isChange ? .ordinary : .scan) { call async throws(RPCFailure) in
+    fileprivate static func engine(_ method: EngineMethod) -> Self {
+        .task(method.changesWorker ? .ordinary : .scan) { call async throws(RPCFailure) in
             guard call.client.operatesCluster else { throw .permissionDenied("this requires the model controller") }
-            if injectsFault, !call.services.faultInjection {
+            if method == .fail, !call.services.faultInjection {
                 throw RPCFailure(
                     code: "forbidden",
                     message: "fault injection is off: set \"fault-injection\": true in the controller's configuration"
                 )
             }
+            let known = method.fields.map(\.rawValue)
             let fields = try Fields(call.parameters, knowing: known)
             for key in known { _ = try fields.text(key, bytes: Self.nameBytes) }
-            if let required { _ = try fields.requiredText(required, bytes: Self.nameBytes) }
-            if isChange {
+            let name = method.fields.contains(.name) ? try fields.requiredText("name", bytes: Self.nameBytes) : ""
+            if method.changesWorker {
                 // Log the request before it is carried out, because it can stop the API server.
-                let name = call.parameters["name"]?.string ?? ""
                 call.services.audit.record(
                     .workerChanged,
                     call.client,
-                    "requested to \(method.lowercased()) the worker \(name)"
+                    "requested to \(method.rawValue.lowercased()) the worker \(name)"
                 )
             }
             var parameters = call.parameters
             if case .null = parameters { parameters = .object(JSONObject()) }
             do {
-                let answer = try await call.services.engine.call(method, parameters: parameters.serialized)
+                let answer = try await call.services.engine.call(method.rawValue, parameters: parameters.serialized)
                 return .value(try JSONValue.parse(answer, limits: Self.answerLimits))
             } catch let error as EngineAccessError {
                 throw RPCFailure(code: error.code, message: error.message)

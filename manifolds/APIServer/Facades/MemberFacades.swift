@@ -1,8 +1,8 @@
+import APIMessages
 import ClusterIdentity
 import DependencyEngine
 import FoundationEssentials
 import HoldfastResources
-import JSON
 import Leases
 import RPC
 import RPCServer
@@ -15,20 +15,19 @@ extension Facade {
         version: 1,
         audience: .users,
         role: .admin,
-        methods: [
-            "Add": .task { call async throws(RPCFailure) in
-                let fields = try Fields(call.parameters, knowing: ["address", "check", "id"])
-                let new = ClusterController(id: 1, addresses: try fields.requiredText("address", bytes: 1...511)[...])
+        typedMethods: [
+            .task(API.addMember) { call, request async throws(RPCFailure) in
+                let new = ClusterController(id: 1, addresses: request.address[...])
                 // Fail now if the controller could not get its files later.
                 _ = try call.files(of: new, among: Members(controllers: [new], lastID: 1))
-                let (leaving, addresses) = (try fields.controllerID(), [new.address, new.peerAddress])
-                for other in call.services.identity.controllers where other.id != leaving {
+                let addresses = [new.address, new.peerAddress]
+                for other in call.services.identity.controllers where other.id != request.id {
                     guard addresses.contains(other.address) || addresses.contains(other.peerAddress) else { continue }
                     throw .refused(
                         "controller \(other.id) already has this address: remove it first, or choose another address"
                     )
                 }
-                guard try fields.flag("check") != true else { return .value([:]) }
+                guard request.check != true else { return AddedMember() }
                 try await call.changeMembers("add a controller at \(new.address)") {
                     raft async throws(AdministrationError) in
                     try await raft.add(address: new.address, peerAddress: new.peerAddress)
@@ -47,23 +46,20 @@ extension Facade {
                         "controller \(id) was added, but has no join token: run 'holdfast cluster replace \(id)'"
                     )
                 }
-                return .value(["id": .int(Int64(id)), "account": .string(account.name), "token": .string(token)])
+                return AddedMember(id: id, account: account.name, token: token)
             },
-            "Remove": .task { call async throws(RPCFailure) in
-                let fields = try Fields(call.parameters, knowing: ["id", "force"])
-                guard let id = try fields.controllerID() else { throw .notValid("\"id\" is missing") }
-                let isConfirmed = try fields.flag("force") ?? false
+            .task(API.removeMember) { call, request async throws(RPCFailure) in
+                let id = request.id
                 try await call.changeMembers("remove controller \(id)") { raft async throws(AdministrationError) in
-                    try await raft.remove(id, isConfirmed: isConfirmed)
+                    try await raft.remove(id, isConfirmed: request.force == true)
                 }
                 // A join token of a removed controller has no use, even if its account remains.
                 _ = try? await call.changeAccount("remove") { _ in ("\(joinAccountPrefix)\(id)", nil) }
-                return .value([:])
+                return NoFields()
             },
-            "Transfer": .task { call async throws(RPCFailure) in
-                let id = try Fields(call.parameters, knowing: ["id"]).controllerID()
-                try await call.changeMembers("transfer the leadership") { await $0.transferLeadership(to: id) }
-                guard call.services.raft.current?.status.role == .leader else { return .value([:]) }
+            .task(API.transferLeadership) { call, request async throws(RPCFailure) in
+                try await call.changeMembers("transfer the leadership") { await $0.transferLeadership(to: request.id) }
+                guard call.services.raft.current?.status.role == .leader else { return NoFields() }
                 throw .refused("the leader has not changed: choose a running follower that is up to date")
             },
         ]
@@ -74,9 +70,8 @@ extension Facade {
         name: "Join",
         version: 1,
         audience: .joiningHosts,
-        methods: [
-            "Join": .task { call async throws(RPCFailure) in
-                _ = try Fields(call.parameters, knowing: [])
+        typedMethods: [
+            .task(API.join) { call, _ async throws(RPCFailure) in
                 _ = try await call.currentAccounts()
                 let members = call.services.identity.members.current
                 guard let account = call.client.account,
@@ -88,8 +83,8 @@ extension Facade {
                 try await call.changeAccount("use the join token") { _ in (account.name, nil) }
                 // Without this file, the new controller would accept revoked tokens until it has received the log.
                 let accounts = try? JSONEncoder().encode(call.services.accounts.current.table)
-                files["data/accounts.json"] = accounts.map { .string(String(decoding: $0, as: UTF8.self)) }
-                return .value(["id": .int(Int64(new.id)), "files": .object(files)])
+                files["data/accounts.json"] = accounts.map { String(decoding: $0, as: UTF8.self) }
+                return MemberFiles(id: new.id, files: files)
             }
         ]
     )
@@ -100,9 +95,9 @@ extension Facade {
         version: 1,
         audience: .users,
         role: .admin,
-        methods: [
-            "Create": .task(.scan) { call async throws(RPCFailure) in
-                let isLocal = try Fields(call.parameters, knowing: ["local"]).flag("local") ?? false
+        typedMethods: [
+            .task(API.createBackup, kind: .scan) { call, request async throws(RPCFailure) in
+                let isLocal = request.local == true
                 // This waits until the replica is up to date, which needs a leader.
                 if !isLocal { _ = try await call.currentAccounts() }
                 guard
@@ -112,19 +107,16 @@ extension Facade {
                 }
                 call.client.backup.withLock { $0 = backup.snapshot }
                 call.services.audit.record(.backupTaken, call.client, "took a backup at entry \(backup.index)")
-                return .value([
-                    "bytes": .int(Int64(backup.snapshot.count)), "index": .int(Int64(clamping: backup.index)),
-                    "term": .int(Int64(clamping: backup.term)), "model": .string(call.services.identity.model),
-                ])
+                return CreatedBackup(bytes: backup.snapshot.count, index: backup.index, term: backup.term, model: call.services.identity.model)
             },
-            "Read": .task(.scan) { call async throws(RPCFailure) in
+            .task(API.readBackup, kind: .scan) { call, request async throws(RPCFailure) in
                 let backup = call.client.backup.withLock { $0 }
                 guard !backup.isEmpty else { throw .notValid("call Create on this connection first") }
-                let fields = try Fields(call.parameters, knowing: ["offset"])
-                let offset = Int(try fields.whole("offset", in: 0...Int64(backup.count - 1), unit: "bytes") ?? 0)
+                let offset = request.offset ?? 0
+                guard backup.indices.contains(offset) else { throw .notValid("\"offset\" must be from 0 to \(backup.count - 1) bytes") }
                 let part = backup[offset...].prefix(512 << 10)
                 if part.endIndex == backup.count { call.client.backup.withLock { $0 = [] } }
-                return .value(["data": .string(Data(part).base64EncodedString())])
+                return BackupPart(data: Data(part).base64EncodedString())
             },
         ]
     )
@@ -165,7 +157,7 @@ extension FacadeCall {
     }
 
     /// Creates the files of a new controller, by their paths in its directory.
-    fileprivate func files(of new: ClusterController, among members: Members) throws(RPCFailure) -> JSONObject {
+    fileprivate func files(of new: ClusterController, among members: Members) throws(RPCFailure) -> [String: String] {
         let identity = self.services.identity
         var cluster = identity.cluster
         (cluster.controllerID, cluster.controllers, cluster.lastID) = (new.id, members.controllers, members.lastID)
@@ -174,22 +166,16 @@ extension FacadeCall {
         else {
             throw .notValid("the address must be HOST:PORT, in ASCII")
         }
-        var files: JSONObject = ["data/joining": ""]
+        var files = ["data/joining": ""]
         do {
-            files["holdfastd.json"] = .string(try new.configuration())
+            files["holdfastd.json"] = try new.configuration()
             for (path, text) in try identity.certificates.identityFiles(for: cluster, now: Date()) {
-                files["data/\(path)"] = .string(text)
+                files["data/\(path)"] = text
             }
         } catch {
             throw .refused("\(error)")
         }
         return files
-    }
-}
-
-extension Fields {
-    fileprivate func controllerID() throws(RPCFailure) -> UInt64? {
-        try self.whole("id", in: 1...(1 << 53), unit: "").map(UInt64.init)
     }
 }
 

@@ -1,7 +1,7 @@
+import APIMessages
 import DependencyEngine
 import FoundationEssentials
 import HoldfastResources
-import JSON
 import Leases
 import RPC
 import RPCServer
@@ -13,47 +13,40 @@ extension Facade {
         version: 1,
         audience: .users,
         role: .user,
-        methods: [
-            "List": .task(.scan) { call async throws(RPCFailure) in
-                _ = try Fields(call.parameters, knowing: [])
-                return .value([
-                    "models": .array(
-                        try await call.currentAccounts().models(of: call.client.account).map { .object($0.json) }
-                    )
-                ])
+        typedMethods: [
+            .task(API.listModels, kind: .scan) { call, _ async throws(RPCFailure) in
+                ModelList(models: try await call.currentAccounts().models(of: call.client.account).map(ModelDescription.init))
             },
-            "Add": .task { call async throws(RPCFailure) in try await call.addModel() },
-            "Remove": .task(.scan) { call async throws(RPCFailure) in try await call.removeModel() },
-            "Grant": .task { call async throws(RPCFailure) in try await call.changeGrant(to: true) },
-            "Revoke": .task { call async throws(RPCFailure) in try await call.changeGrant(to: false) },
+            .task(API.addModel) { call, request async throws(RPCFailure) in try await call.add(request) },
+            .task(API.removeModel, kind: .scan) { call, request async throws(RPCFailure) in try await call.removeModel(request.model) },
+            .task(API.grantModel) { call, request async throws(RPCFailure) in try await call.change(request, isGranted: true) },
+            .task(API.revokeModel) { call, request async throws(RPCFailure) in try await call.change(request, isGranted: false) },
         ]
     )
 }
 
-extension Model {
-    var json: JSONObject { ["name": .string(self.name), "uuid": .string(self.uuid)] }
+extension ModelDescription {
+    init(_ model: Model) { self.init(name: model.name, uuid: model.uuid) }
 }
 
 extension FacadeCall {
-    /// Returns the parameters and the field `model`. Throws unless the caller is an administrator.
-    private func administratorFields(_ more: [String] = []) throws(RPCFailure) -> (Fields, model: String) {
+    private func requireAdministrator() throws(RPCFailure) {
         guard self.client.role == .admin else { throw .permissionDenied("this requires the role admin") }
-        let fields = try Fields(self.parameters, knowing: ["model"] + more)
-        return (fields, try fields.requiredText("model", bytes: 1...64))
     }
 
-    fileprivate func addModel() async throws(RPCFailure) -> RPCResult {
-        let (fields, name) = try self.administratorFields(["uuid"])
-        guard name.allSatisfy(\.isASCII), name.wholeMatch(of: /[a-z0-9][a-z0-9\-]*/) != nil,
+    fileprivate func add(_ request: NewModel) async throws(RPCFailure) -> ModelDescription {
+        try self.requireAdministrator()
+        let name = request.model
+        guard name.allSatisfy(\.isASCII), name.wholeMatch(of: /[a-z0-9][a-z0-9\-]{0,63}/) != nil,
             UUID(uuidString: name) == nil
         else {
             throw .notValid(
-                "the name of a model must consist of lower-case letters, digits and dashes, and must not be a UUID"
+                "the name of a model must consist of up to 64 lower-case letters, digits and dashes, and must not be a UUID"
             )
         }
-        let uuid = try fields.text("uuid", bytes: 36...36)?.lowercased()
+        let uuid = request.uuid?.lowercased()
         if let uuid, UUID(uuidString: uuid) == nil { throw .notValid("\"uuid\" must be a UUID") }
-        return try await self.changeRecord { accounts throws(RPCFailure) in
+        return try await self.changeRecord(\.changed) { accounts throws(RPCFailure) in
             let old = accounts.modelsByName[name] ?? uuid.flatMap { accounts.modelsByName[$0] }
             guard let raft = self.services.raft.current else { throw .tryAgain(Rejection(.tryAgain)) }
             let lastToken = raft.read { $0.lastToken.rawValue }
@@ -74,16 +67,16 @@ extension FacadeCall {
             return RecordChange(
                 command: old == nil ? accounts.command(settingModel: name, to: model) : nil,
                 action: "add the model \(name)",
-                response: model.json
+                response: ModelDescription(model)
             )
         }
     }
 
-    fileprivate func removeModel() async throws(RPCFailure) -> RPCResult {
-        let name = try self.administratorFields().model
-        return try await self.changeRecord { accounts throws(RPCFailure) in
+    fileprivate func removeModel(_ name: String) async throws(RPCFailure) -> ModelDescription {
+        try self.requireAdministrator()
+        return try await self.changeRecord(\.changed) { accounts throws(RPCFailure) in
             guard let model = accounts.modelsByName[name] else {
-                return RecordChange(action: "", response: ["name": .string(name)])
+                return RecordChange(action: "", response: ModelDescription(name: name))
             }
             guard model != accounts.firstModel else { throw .notValid("the first model cannot be removed") }
             guard let state = self.services.raft.current?.read({ $0.frozen }) else {
@@ -112,16 +105,17 @@ extension FacadeCall {
             return RecordChange(
                 command: accounts.command(settingModel: model.name, to: nil),
                 action: "remove the model \(model.name)",
-                response: model.json
+                response: ModelDescription(model)
             )
         }
     }
 
-    fileprivate func changeGrant(to isGranted: Bool) async throws(RPCFailure) -> RPCResult {
-        let (fields, name) = try self.administratorFields(["name"])
+    fileprivate func change(_ grant: ModelGrant, isGranted: Bool) async throws(RPCFailure) -> AccountDescription {
+        try self.requireAdministrator()
+        let name = grant.model
         return try await self.changeAccount(isGranted ? "grant \(name) to" : "revoke \(name) from") {
             accounts throws(RPCFailure) in
-            var account = try fields.account(in: accounts)
+            var account = try accounts.account(named: grant.name)
             guard let model = accounts.modelsByName[name] else { throw .unknownModel(name) }
             guard [.user, .operator].contains(account.role) else {
                 throw .notValid(

@@ -1,3 +1,4 @@
+import APIMessages
 import ClusterIdentity
 import Consensus
 import DependencyEngine
@@ -28,12 +29,7 @@ extension Facade {
         name: "Cluster",
         version: 1,
         audience: .everyone,
-        methods: [
-            "Status": .immediate { call throws(RPCFailure) in
-                _ = try Fields(call.parameters, knowing: [])
-                return call.services.clusterStatus
-            }
-        ]
+        typedMethods: [.immediate(API.status) { $0.services.clusterStatus }]
     )
 
     /// `Overview` version 1, with which the dashboard follows the state of all controllers.
@@ -60,33 +56,27 @@ extension Facade {
 }
 
 extension APIServices {
-    fileprivate var clusterStatus: JSONValue {
+    fileprivate var clusterStatus: ClusterStatus {
         let status = self.raft.current?.status
         let identity = self.identity
-        var answer: JSONObject = [
-            "id": .int(Int64(clamping: identity.id)), "address": .string(identity.address),
-            "role": .string((status?.role ?? .unknown).rawValue), "term": .int(Int64(clamping: status?.term ?? 0)),
-            "commit-index": .int(Int64(clamping: status?.commitIndex ?? 0)),
-            "applied-index": .int(Int64(clamping: status?.appliedIndex ?? 0)),
-            "controllers": .array(
-                identity.controllers.map { Self.controller($0.id, $0.address, peerAddress: $0.peerAddress) }
-            ),
-            "cluster-id": .string(identity.clusterID), "version": .string(self.version),
-        ]
-        answer["problem"] = status?.health.problem.map(JSONValue.string)
-        answer["caught-up"] = .bool(status?.isCaughtUp == true)
-        answer["stable"] = .bool(status?.isStable == true)
-        answer["standbys"] = status.map { .array($0.standbys.compactMap(JSONValue.number)) }
-        answer["links"] = self.overview?.current.map { .array($0.linkStatuses.map(\.json)) }
-        answer["reports"] = self.overview?.current.flatMap { try? JSONValue.parse($0.statuses) }
-        answer["last-id"] = identity.members.current.lastID.map { .int(Int64(clamping: $0)) }
-        if let leader = status?.leader { answer["leader"] = Self.controller(leader.id, leader.address) }
-        return .object(answer)
-    }
-
-    private static func controller(_ id: UInt64, _ address: String, peerAddress: String? = nil) -> JSONValue {
-        var controller: JSONObject = ["id": .int(Int64(clamping: id)), "address": .string(address)]
-        controller["peer-address"] = peerAddress.map(JSONValue.string)
-        return .object(controller)
+        return ClusterStatus(
+            id: identity.id,
+            address: identity.address,
+            clusterID: identity.clusterID,
+            version: self.version,
+            role: (status?.role ?? .unknown).rawValue,
+            term: status?.term ?? 0,
+            commitIndex: status?.commitIndex ?? 0,
+            appliedIndex: status?.appliedIndex ?? 0,
+            leader: status?.leader.map { MemberAddress(id: $0.id, address: $0.address) },
+            problem: status?.health.problem,
+            isCaughtUp: status?.isCaughtUp == true,
+            isStable: status?.isStable == true,
+            controllers: identity.controllers.map { MemberAddress(id: $0.id, address: $0.address, peerAddress: $0.peerAddress) },
+            standbys: status?.standbys,
+            lastID: identity.members.current.lastID,
+            links: self.overview?.current?.linkStatuses,
+            reports: self.overview?.current?.reports
+        )
     }
 }

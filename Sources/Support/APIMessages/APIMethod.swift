@@ -1,0 +1,23 @@
+/// A method of the API with the types of its parameters and its response. The server, the client library and the command share these types.
+///
+/// Lease calls are not among them, because `Codable` is too slow for these. `docs/leases/api.md` describes all methods.
+package struct APIMethod<Parameters: Codable & Sendable, Response: Codable & Sendable>: Sendable {
+    package let facade: String
+    package let name: String
+
+    /// The version of the facade.
+    package var version: Int { 1 }
+
+    init(_ facade: String, _ name: String) {
+        self.facade = facade
+        self.name = name
+    }
+}
+
+/// The list of all typed methods.
+package enum API {}
+
+/// Parameters or a response without fields.
+package struct NoFields: Codable, Sendable {
+    package init() {}
+}

@@ -1,0 +1,65 @@
+extension API {
+    package static let listAccounts = APIMethod<NoFields, AccountList>("Account", "List")
+    package static let addAccount = APIMethod<NewAccount, AccountDescription>("Account", "Add")
+    package static let rotateToken = APIMethod<NewToken, AccountDescription>("Account", "Rotate")
+    package static let removeAccount = APIMethod<AccountName, AccountDescription>("Account", "Remove")
+}
+
+package struct NewAccount: Codable, Sendable, Hashable {
+    package var name: String
+    package var role: String
+    /// Can be nil if the account already exists.
+    package var token: String?
+    /// The names of the models, beginning with the default one.
+    package var models: [String]?
+
+    package init(name: String, role: String, token: String? = nil, models: [String]? = nil) {
+        self.name = name
+        self.role = role
+        self.token = token
+        self.models = models
+    }
+}
+
+package struct NewToken: Codable, Sendable, Hashable {
+    package var name: String
+    package var token: String
+
+    package init(name: String, token: String) {
+        self.name = name
+        self.token = token
+    }
+}
+
+package struct AccountName: Codable, Sendable, Hashable {
+    package var name: String
+
+    package init(name: String) {
+        self.name = name
+    }
+}
+
+package struct AccountDescription: Codable, Sendable, Hashable {
+    package var account: String
+    /// Nil after a removal.
+    package var role: String?
+    /// Nil for administrators, who can use all models.
+    package var models: [ModelDescription]?
+    /// Whether the call has changed anything. Nil in a list.
+    package var changed: Bool?
+
+    package init(account: String, role: String? = nil, models: [ModelDescription]? = nil, changed: Bool? = nil) {
+        self.account = account
+        self.role = role
+        self.models = models
+        self.changed = changed
+    }
+}
+
+package struct AccountList: Codable, Sendable, Hashable {
+    package var accounts: [AccountDescription]
+
+    package init(accounts: [AccountDescription]) {
+        self.accounts = accounts
+    }
+}

@@ -1,0 +1,46 @@
+extension API {
+    package static let createBackup = APIMethod<BackupRequest, CreatedBackup>("Backup", "Create")
+    package static let readBackup = APIMethod<BackupPosition, BackupPart>("Backup", "Read")
+}
+
+package struct BackupRequest: Codable, Sendable, Hashable {
+    /// If true, the controller copies its own state and log without asking a leader.
+    package var local: Bool?
+
+    package init(local: Bool? = nil) {
+        self.local = local
+    }
+}
+
+package struct CreatedBackup: Codable, Sendable, Hashable {
+    package var bytes: Int
+    /// The last log entry in the backup.
+    package var index: UInt64
+    package var term: UInt64
+    /// The UUID of the cluster's first model.
+    package var model: String
+
+    package init(bytes: Int, index: UInt64, term: UInt64, model: String) {
+        self.bytes = bytes
+        self.index = index
+        self.term = term
+        self.model = model
+    }
+}
+
+package struct BackupPosition: Codable, Sendable, Hashable {
+    package var offset: Int?
+
+    package init(offset: Int? = nil) {
+        self.offset = offset
+    }
+}
+
+package struct BackupPart: Codable, Sendable, Hashable {
+    /// The bytes in Base64.
+    package var data: String
+
+    package init(data: String) {
+        self.data = data
+    }
+}

@@ -1,0 +1,129 @@
+/// The methods of the facade `Engine`. Every agent also serves them on its socket.
+package enum EngineMethod: String, CaseIterable, Sendable {
+    case report = "Report"
+    case plugins = "Plugins"
+    case why = "Why"
+    case impact = "Impact"
+    case graph = "Graph"
+    case timeline = "Timeline"
+    case fail = "Fail"
+    case bounce = "Bounce"
+    case park = "Park"
+    case resume = "Resume"
+
+    package var changesWorker: Bool { [.fail, .bounce, .park, .resume].contains(self) }
+
+    /// The fields of `EngineRequest` that the method accepts. If `name` is among them, it is required.
+    package var fields: [EngineRequest.CodingKeys] {
+        switch self {
+        case .report, .plugins: []
+        case .graph: [.format, .focus, .edges, .nested]
+        case .timeline: [.window, .format]
+        case .why, .impact, .fail, .bounce, .park, .resume: [.name]
+        }
+    }
+}
+
+/// The parameters of an `EngineMethod`.
+package struct EngineRequest: Codable, Sendable, Hashable {
+    /// The name of a worker.
+    package var name: String?
+    package var format: String?
+    package var focus: String?
+    package var edges: String?
+    package var nested: String?
+    package var window: String?
+
+    package init(name: String? = nil, format: String? = nil, focus: String? = nil, edges: String? = nil, nested: String? = nil, window: String? = nil) {
+        self.name = name
+        self.format = format
+        self.focus = focus
+        self.edges = edges
+        self.nested = nested
+        self.window = window
+    }
+
+    package enum CodingKeys: String, CodingKey {
+        case name, format, focus, edges, nested, window
+    }
+}
+
+/// The text for people in the responses to `Why`, `Impact`, `Graph` and `Timeline`.
+package struct EngineText: Codable, Sendable, Hashable {
+    package var text: String
+    /// The format of a picture.
+    package var format: String?
+
+    package init(text: String, format: String? = nil) {
+        self.text = text
+        self.format = format
+    }
+}
+
+/// The parts of an `EngineReport` that the command shows. The command does not link the engine, because it would then start more slowly.
+package struct WorkerList: Decodable, Sendable {
+    package struct Worker: Decodable, Sendable {
+        package let name: String
+        package let state: String
+        package let origin: String?
+        package let reason: String?
+        package let startCount: Int
+        package let failureCount: Int
+        package let lastError: String?
+        package let retryInMilliseconds: Int?
+        package let abandoned: Int
+        package let failingNested: Int?
+        package let details: [String: String]?
+        package let detailsMissing: String?
+
+        private enum CodingKeys: String, CodingKey {
+            case name, state, origin, reason, abandoned, details
+            case startCount = "start-count"
+            case failureCount = "failure-count"
+            case lastError = "last-error"
+            case retryInMilliseconds = "retry-in-ms"
+            case failingNested = "failing-nested"
+            case detailsMissing = "details-missing"
+        }
+    }
+
+    package let manifolds: [Worker]
+}
+
+/// The response to `Plugins`.
+package struct PluginReport: Codable, Sendable {
+    package struct Loaded: Codable, Sendable {
+        package var name: String
+        package var manifolds: [String]
+        package var checksum: String
+        package var needsRestart: Bool
+
+        package init(name: String, manifolds: [String], checksum: String, needsRestart: Bool = false) {
+            self.name = name
+            self.manifolds = manifolds
+            self.checksum = checksum
+            self.needsRestart = needsRestart
+        }
+
+        private enum CodingKeys: String, CodingKey {
+            case name, manifolds, checksum
+            case needsRestart = "needs-restart"
+        }
+    }
+
+    package struct Refused: Codable, Sendable {
+        package var name: String
+        package var reason: String
+
+        package init(name: String, reason: String) {
+            self.name = name
+            self.reason = reason
+        }
+    }
+
+    package var directory: String?
+    package var loaded: [Loaded] = []
+    package var refused: [Refused] = []
+
+    package init(directory: String? = nil) { self.directory = directory }
+}
