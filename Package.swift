@@ -414,7 +414,7 @@ let package = Package(
         tests(
             "Tests/Manifolds/ManifoldTests",
             [
-                "ClusterIdentity", "DependencyEngine", "Forwarding", "GlobalClockUpdaterManifold",
+                "APIMessages", "ClusterIdentity", "DependencyEngine", "DependencyEngineTesting", "Forwarding", "GlobalClockUpdaterManifold",
                 "HealthMonitorManifold", "HoldfastResources", "LeaderFlagManifold", "LeaseManagerManifold",
                 "LeaseQueue", "Leases", "LeaseTransportManifold", "MetricsClient", "MetricsManifold",
                 "OperationHubManifold", "OverviewManifold", "PeerLink", "PeerLinksManifold", "LeaseRoutes",

@@ -1,15 +1,15 @@
 package import DependencyEngine
 import HoldfastResources
 import Leases
-package import Timing
+import Timing
 import Utilities
 
 extension Manifold {
     /// Makes the global time advance while no operations arrive. The worker requires `leaderFlag`, so it runs only on
     /// the leader.
-    package static func globalClockUpdater(clock: any UptimeClock = .system) -> Manifold {
+    package static func globalClockUpdater() -> Manifold {
         Manifold("global-clock-updater", needs: .leaderFlag, .raft) { _, raft in
-            GlobalClockUpdaterWorker(raft: raft, clock: clock)
+            GlobalClockUpdaterWorker(raft: raft, clock: .engine)
         }
     }
 }

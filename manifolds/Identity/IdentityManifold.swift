@@ -13,9 +13,8 @@ extension Manifold {
     /// At the first start, the worker waits while a file cannot be read, or while a certificate is not valid at the current time,
     /// because the clock can be wrong after a boot. The engine shuts down after any other problem with the files. After a later
     /// start, the worker keeps the previous identity instead.
-    package static func identity(tls: @escaping @Sendable () -> TLSSettings) -> Manifold {
-        let last = LastIdentity()
-        return Manifold(.identity, needs: .dataDirectory) { directory in
+    package static func identity(last: LastIdentity, tls: @escaping @Sendable () -> TLSSettings) -> Manifold {
+        Manifold(.identity, needs: .dataDirectory) { directory in
             let identity = try last.load(from: directory)
             // The worker repeats this, and logs the error.
             _ = try? identity.certificates.apply(tls(), now: Date())
@@ -38,8 +37,11 @@ extension Manifold {
     }
 }
 
-private final class LastIdentity: Sendable {
+/// Remembers the identity between starts of the worker. Create one for the whole run of a controller.
+package final class LastIdentity: Sendable {
     private let identity = Locked<ControllerIdentity?>(nil)
+
+    package init() {}
 
     func load(from directory: DataDirectory) throws -> ControllerIdentity {
         try self.identity.withLock { last in

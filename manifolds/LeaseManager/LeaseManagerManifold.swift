@@ -4,18 +4,18 @@ import Forwarding
 import HoldfastResources
 import Leases
 import Synchronization
-package import Timing
+import Timing
 import Utilities
 
 extension Manifold {
     /// Sends lease operations to the leader, answers reads, and notifies clients when a lease becomes free or changes
     /// its holder.
-    package static func leaseManager(clock: any UptimeClock = .system) -> Manifold {
+    package static func leaseManager() -> Manifold {
         Manifold(.leaseManager, needs: .operations, .leaseTransport.deferred, .raft.deferred) {
             operations,
             transport,
             raft in
-            LeaseManagerWorker(operations: operations, transport: transport, raft: raft, clock: clock)
+            LeaseManagerWorker(operations: operations, transport: transport, raft: raft, clock: .engine)
         } provides: {
             $0
         }

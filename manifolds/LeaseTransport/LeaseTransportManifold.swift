@@ -4,7 +4,7 @@ import HoldfastResources
 import LeaseRoutes
 import Leases
 import PeerLink
-package import Timing
+import Timing
 import Utilities
 
 extension Manifold {
@@ -12,13 +12,13 @@ extension Manifold {
     /// determines how; see `LeaseTransportKind`.
     ///
     /// If the setting changes, this worker restarts, but the lease manager and Raft do not.
-    package static func leaseTransport(clock: any UptimeClock = .system) -> Manifold {
+    package static func leaseTransport() -> Manifold {
         Manifold(.leaseTransport, needs: .leaseTransportKind, .peerLinks) { kind, links in
             LeaseTransportWorker(
                 kind: kind,
                 route: LeaseRoute(kind, sending: .requests, over: links),
                 reconnects: { links.reconnects },
-                clock: clock
+                clock: .engine
             )
         } provides: {
             $0

@@ -75,7 +75,7 @@ struct MetricsWorker: Worker {
     init(registry: MetricRegistry, sources: MetricSources) {
         self.registry = registry
         self.sources = sources
-        self.page = CachedPage(clock: .system) { registry.text(format: $0) }
+        self.page = CachedPage(clock: .engine) { registry.text(format: $0) }
     }
 
     func run(_ context: WorkerContext) async throws {

@@ -3,19 +3,19 @@ import HoldfastResources
 import LeaseQueue
 import Leases
 import Synchronization
-package import Timing
+import Timing
 import Utilities
 
 extension Manifold {
     /// The queue of operations between the lease manager and Raft. It requires no other worker, so both can depend on
     /// it.
-    package static func operationHub(stateBytes: Int = LeaseLimits.defaultStateBytes, clock: any UptimeClock = .system)
+    package static func operationHub(stateBytes: Int = LeaseLimits.defaultStateBytes)
         -> Manifold
     {
         Manifold(.operations) { () -> OperationHubWorker in
             var limits = OperationLimits()
             limits.stateBytes = stateBytes
-            return OperationHubWorker(clock: clock, limits: limits)
+            return OperationHubWorker(clock: .engine, limits: limits)
         } provides: {
             $0
         }

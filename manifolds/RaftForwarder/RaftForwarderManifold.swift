@@ -4,7 +4,7 @@ import HoldfastResources
 import LeaseRoutes
 import Leases
 import PeerLink
-package import Timing
+import Timing
 import Utilities
 
 extension Manifold {
@@ -12,13 +12,13 @@ extension Manifold {
     ///
     /// It accepts both kinds of transport at the same time, because each controller can be configured differently; see
     /// `LeaseTransportKind`.
-    package static func raftForwarder(clock: any UptimeClock = .system) -> Manifold {
+    package static func raftForwarder() -> Manifold {
         Manifold("raft-forwarder", needs: .raft, .operations, .peerLinks) { raft, operations, links in
             RaftForwarder(
                 routes: LeaseTransportKind.allCases.map { LeaseRoute($0, sending: .responses, over: links) },
                 raft: raft,
                 operations: operations,
-                clock: clock
+                clock: .engine
             )
         }
     }

@@ -49,8 +49,7 @@ extension ControllerAgent {
         let engine = Engine(logger: logger, metrics: metrics.factory)
         // The workers are declared before the plugins are loaded, but run only afterwards.
         let (control, setControl) = Watched.make(EngineControl(engine))
-        // Only the transport depends on a reload. The other manifolds are declared once, because they keep state between starts.
-        let declared = Locked<Graph?>(nil)
+        let lastIdentity = LastIdentity()
         try await self.init(
             engine,
             settings: settings,
@@ -58,11 +57,7 @@ extension ControllerAgent {
             pluginDirectory: configuration.pluginDirectory?.path,
             logger: logger
         ) { settings in
-            let graph =
-                declared.withLock { $0 }
-                ?? Self.graph(settings, droppedLogLines: droppedLogLines, control: control, metrics: metrics)
-            declared.withLock { $0 = graph }
-            return graph.adding { Manifold.computed(.leaseTransportKind, needs: settings.leaseTransport) { $0 } }
+            Self.graph(settings, lastIdentity: lastIdentity, droppedLogLines: droppedLogLines, control: control, metrics: metrics)
         }
         if configuration.requiresPlugins { try self.control.plugins?.requireAll() }
         self.control.faultInjection = configuration.faultInjection
@@ -72,6 +67,7 @@ extension ControllerAgent {
     /// Returns the controller's own manifolds, without those of plugins. docs/contributing/architecture.md describes how to add one.
     private static func graph(
         _ settings: Setting<ControllerConfiguration>,
+        lastIdentity: LastIdentity,
         droppedLogLines: @escaping @Sendable () -> Int,
         control: Watched<EngineControl>,
         metrics: MetricRegistry
@@ -108,13 +104,14 @@ extension ControllerAgent {
         raft.stateLimitBytes = api.limits.stateBytes
         return Graph {
             Manifold.dataDirectory(path: configuration.dataDirectory)
-            Manifold.identity(tls: { settings.current.tls })
+            Manifold.identity(last: lastIdentity, tls: { settings.current.tls })
             Manifold.peerLinks()
             Manifold.operationHub(stateBytes: api.limits.stateBytes)
             Manifold.raft(options: raft)
             Manifold.leaderFlag()
             Manifold.globalClockUpdater()
             Manifold.raftForwarder()
+            Manifold.computed(.leaseTransportKind, needs: settings.leaseTransport) { $0 }
             Manifold.leaseTransport()
             Manifold.leaseManager()
             Manifold.apiServer(api)
@@ -124,7 +121,6 @@ extension ControllerAgent {
             if configuration.pluginDirectory != nil { Manifold.pluginServices(metrics: metrics.factory) }
         }
     }
-
 }
 
 extension EngineControl {

@@ -163,13 +163,13 @@ private let third = Leader(id: 3, address: "controller-3:17070")
                     routes: LeaseTransportKind.allCases.map { LeaseRoute($0, sending: .responses, over: leader) },
                     raft: FakeRaft(id: leader.local, leader: leader.local),
                     operations: operations,
-                    clock: .system
+                    clock: .engine
                 )
             )
             let transport = LeaseTransportWorker(
                 kind: kind,
                 route: LeaseRoute(kind, sending: .requests, over: follower),
-                clock: .system
+                clock: .engine
             )
             let running = RunningWorker(transport)
             let outcomes = Outcomes()

@@ -65,9 +65,9 @@ import Utilities
         #expect(fired.value == 2)
     }
 
-    @Test("the system clock sleeps until a time, and does not sleep if that has passed")
+    @Test("the engine's clock sleeps until a time, and does not sleep if that has passed")
     func systemClock() async throws {
-        let clock = SystemUptimeClock.system
+        let clock = EngineUptimeClock.engine
         let start = clock.now
         try await clock.sleep(until: start - .seconds(1))
         try await clock.sleep(until: start + .milliseconds(5))

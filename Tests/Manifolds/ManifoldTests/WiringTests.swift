@@ -1,4 +1,5 @@
 import DependencyEngine
+import DependencyEngineTesting
 import HoldfastResources
 import Logging
 import PeerTesting
@@ -37,6 +38,17 @@ import Testing
             .operationHub(), .peerLinks(), .leaderFlag(), .globalClockUpdater(), .raftForwarder(), .leaseManager(),
             .leaseTransport(),
         ]
+    }
+
+    @Test("the workers follow the clock of their engine")
+    func clock() async throws {
+        let (clock, raft) = (ManualClock(), FakeRaft(id: 1, leader: 1))
+        let engine = Engine(logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, clock: clock)
+        try await engine.install([Self.idle(.raft, raft as any RaftService), .leaderFlag(), .globalClockUpdater()])
+        let running = Task { try await engine.run() }
+        try await eventually("the global clock updater sleeps on the clock of the test") { clock.sleepers == 1 }
+        engine.shutdown()
+        try await running.value
     }
 
     @Test("each worker recovers after a failure, and the API server keeps running")

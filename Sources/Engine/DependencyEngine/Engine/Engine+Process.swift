@@ -1,5 +1,3 @@
-import CCrash
-import Glibc
 import Logging
 import UnixSignals
 
@@ -15,7 +13,7 @@ extension Engine {
     public nonisolated func runAndExit() async -> Never {
         await self.runAndExit { error in
             if let error { self.logger.critical("\(error)") }
-            return error?.exitStatus ?? EXIT_SUCCESS
+            return error?.exitStatus ?? 0
         }
     }
 
@@ -24,7 +22,7 @@ extension Engine {
 
     /// - Parameter finish: called when the engine has ended. Returns the exit status.
     package nonisolated func runAndExit(_ finish: @escaping @Sendable (EngineError?) async -> Int32) async -> Never {
-        holdfast_attribute_crashes(nil)
+        reportCrashes()
         Task(executorPreference: Self.threads) {
             let signals = await UnixSignalsSequence(trapping: .sigterm, .sigint)
             Task.detached(executorPreference: Self.threads) {
@@ -37,7 +35,7 @@ extension Engine {
             }
             var failure: EngineError?
             do { try await self.run() } catch { failure = error as? EngineError }
-            self.endProcess(failure?.exitStatus ?? EXIT_SUCCESS) { [failure] in await finish(failure) }
+            self.endProcess(failure?.exitStatus ?? 0) { [failure] in await finish(failure) }
         }
         // Wait until the process ends.
         while true { await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in } }
@@ -50,7 +48,7 @@ extension Engine {
     func endProcessIfBlocked(_ error: EngineError?) {
         let exiting = EngineThread.shared.call(after: .seconds(5)) {
             let problem = "the engine ends the process, because all of Swift's threads are blocked"
-            let status = error?.exitStatus ?? EXIT_FAILURE
+            let status = error?.exitStatus ?? 1
             self.endProcess(status) {
                 self.logger.critical("\(problem)")
                 return status
@@ -63,8 +61,8 @@ extension Engine {
     /// Ends the process with the result of `finish`. If that or a function that was registered with `atexit` blocks, ends it with
     /// `status` after 5 seconds.
     private nonisolated func endProcess(_ status: Int32, _ finish: @escaping @Sendable () async -> Int32) {
-        _ = EngineThread.shared.call(after: .seconds(5)) { _exit(status) }
-        Task.detached(executorPreference: Self.threads) { exit(await finish()) }
+        _ = EngineThread.shared.call(after: .seconds(5)) { exitProcessImmediately(status) }
+        Task.detached(executorPreference: Self.threads) { exitProcess(await finish()) }
     }
 }
 
@@ -75,7 +73,7 @@ extension EngineError {
         switch self {
         case .budgetSpent(_, let code, _): code
         case .fatal(_, let error as any ExitStatusError): error.exitStatus
-        default: EXIT_FAILURE
+        default: 1
         }
     }
 }

@@ -1,7 +1,6 @@
 public import CoreMetrics
 public import Logging
 public import ServiceLifecycle
-import ServiceLifecycleTestKit
 
 /// Starts manifolds (declarations of workers) in the order of their dependencies. Restarts them after failures and
 /// after changes of their inputs, and explains why a manifold is not running.
@@ -30,9 +29,6 @@ public actor Engine: Service {
 
     /// The version of the engine. Plugins that were built for another version are rejected.
     public static var version: String { "0.6.0" }
-
-    /// One thread creates the tasks of this many workers.
-    private static let workersPerLaunch = 32
 
     let logger: Logger
     private(set) var metrics: EngineMetrics?
@@ -193,16 +189,12 @@ public actor Engine: Service {
 
     /// Starts the task that creates the tasks of all workers, so that they inherit the current task-local values.
     private nonisolated func startLauncher() {
-        Task(executorPreference: WorkerThreads.shared) { [turns = self.launches.stream] in
+        Task(executorPreference: WorkerThreads.shared) { [turns = self.launches.stream, clock = self.clock] in
             // Hide the graceful shutdown of an enclosing service group, because it would reach all workers at once.
-            await testGracefulShutdown { _ in
-                await withDiscardingTaskGroup { group in
-                    for await workers in turns {
-                        for start in stride(from: 0, to: workers.count, by: Self.workersPerLaunch) {
-                            group.addTask {
-                                for worker in workers[start...].prefix(Self.workersPerLaunch) { worker.createTask() }
-                            }
-                        }
+            await withOwnGracefulShutdown { _ in
+                await EngineClock.$current.withValue(clock) {
+                    await withDiscardingTaskGroup { group in
+                        for await workers in turns { group.addTask { for worker in workers { worker.createTask() } } }
                     }
                 }
             }
@@ -276,8 +268,6 @@ extension Engine {
         let actions = self.machine.handle(message, now: now)
         if !self.machine.addedIDs.isEmpty { self.addSlots() }
         self.perform(actions)
-        self.machine.reuse(actions)
-        if self.unlaunched.count >= Self.workersPerLaunch { self.launchWorkers() }
         if self.machine.movingCount == 0 || !self.waitsOnlyForSettled { self.wakeWaiters() }
     }
 

@@ -20,8 +20,11 @@ public struct EngineClock: Clock {
     /// A clock with the real time, for code that has no `WorkerContext`.
     package static let real = EngineClock(ContinuousClock())
 
+    /// The clock of the engine that runs the current start function or worker.
+    @TaskLocal package static var current = EngineClock.real
+
     /// Whether this clock shows real time. If not, it is the clock of a test.
-    let isReal: Bool
+    package let isReal: Bool
     private let readTime: @Sendable () -> Duration
     private let sleepOfTest: @Sendable (_ until: Duration) async throws -> Void
     private let callOfTest: (@Sendable (_ at: Duration, @escaping @Sendable () -> Void) -> @Sendable () -> Void)?

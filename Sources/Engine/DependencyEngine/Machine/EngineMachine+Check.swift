@@ -7,7 +7,7 @@ extension EngineMachine {
             guard let problem = manifold.policy.problem ?? manifold.deadlineProblem else { continue }
             throw .badPolicy(name: manifold.name, site: manifold.site, problem: problem)
         }
-        if try self.checkTypes(manifolds, indices, without: leaving) { return }
+        try self.checkTypes(manifolds, indices, without: leaving)
         try self.checkGroups(manifolds, without: leaving)
         try self.checkCycles(manifolds, without: leaving)
     }
@@ -57,29 +57,20 @@ extension EngineMachine {
     }
 
     /// Checks that each input has the type that its provider declares.
-    ///
-    /// - Returns: True if no manifold uses a group, and each one comes after the providers of its inputs. If false, the
-    ///   caller must check the groups and search for cycles.
     private func checkTypes(
         _ manifolds: [SharedManifold],
         _ indices: [String: Int],
         without leaving: Set<ManifoldID>
-    ) throws(InstallError) -> Bool {
-        var isOrdered = self.pendingReplacements.isEmpty
-        for (index, manifold) in manifolds.enumerated() {
-            if !manifold.groups.isEmpty { isOrdered = false }
-            for edge in manifold.edges {
-                if edge.isGroup {
-                    isOrdered = false
-                } else if let providerIndex = indices[edge.name] {
+    ) throws(InstallError) {
+        for manifold in manifolds {
+            for edge in manifold.edges where !edge.isGroup {
+                if let providerIndex = indices[edge.name] {
                     try Self.check(edge, of: manifold, against: manifolds[providerIndex])
-                    if providerIndex >= index && edge.kind != .deferred { isOrdered = false }
                 } else if let provider = self.futureManifold(edge.name, without: leaving) {
                     try Self.check(edge, of: manifold, against: provider)
                 }
             }
             guard let id = self.ids[manifold.name] else { continue }
-            if !self.nodes[id].dependents.isEmpty { isOrdered = false }
             for dependent in self.nodes[id].dependents + self.nodes[id].deferredDependents {
                 guard !self.nodes[dependent.manifold].isBeingRemoved,
                     let other = self.futureManifold(dependent.manifold, without: leaving)
@@ -92,7 +83,6 @@ extension EngineMachine {
                 if let index = indices[edge.name] { try Self.check(edge, of: other, against: manifolds[index]) }
             }
         }
-        return isOrdered
     }
 
     private static func checkInputs(of user: SharedManifold, against provider: SharedManifold) throws(InstallError) {

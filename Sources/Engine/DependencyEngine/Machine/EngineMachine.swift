@@ -45,7 +45,6 @@ package struct EngineMachine: Sendable {
     /// The time at which the current message is processed, as the duration since the engine was created.
     package var now = Duration.zero
     var actions: [MachineAction] = []
-    private var spareActions: [MachineAction] = []
     var timers = TimerQueue()
     /// Earlier changes of the manifolds' states, for timelines and impact analysis. `EngineMachine` itself never reads
     /// them.
@@ -72,20 +71,7 @@ package struct EngineMachine: Sendable {
         self.nodes[id].generation == generation && self.nodes[id].hasInstance
     }
 
-    package mutating func takeActions() -> [MachineAction] {
-        let taken = self.actions
-        self.actions = self.spareActions
-        self.spareActions = []
-        return taken
-    }
-
-    /// Keeps the memory of `actions` for the next message, unless the array is large. Call this when the actions have
-    /// been carried out.
-    mutating func reuse(_ actions: consuming [MachineAction]) {
-        guard actions.capacity <= 64 else { return }
-        actions.removeAll(keepingCapacity: true)
-        self.spareActions = actions
-    }
+    package mutating func takeActions() -> [MachineAction] { exchange(&self.actions, with: []) }
 
     mutating func run() {
         guard self.state == .idle else { return }

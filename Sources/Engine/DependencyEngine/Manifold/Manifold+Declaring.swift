@@ -1,5 +1,4 @@
 public import ServiceLifecycle
-import ServiceLifecycleTestKit
 import Utilities
 
 extension Manifold {
@@ -298,14 +297,12 @@ private struct HostedService<Hosted: Service>: Worker {
     let service: Hosted
 
     func run(_ context: WorkerContext) async throws {
-        // The function for tests is the only one that can shut down a single service without a `ServiceGroup`. Each group
-        // would need more than 25 KB of memory.
-        try await testGracefulShutdown { trigger in
+        try await withOwnGracefulShutdown { shutDown in
             // Shut the service down when the worker is asked to stop. If the service ends by itself, Swift cancels this
             // task. Then `wait()` returns too, and the shutdown has no effect.
             async let _: Void = {
                 await context.stop.wait()
-                trigger.triggerGracefulShutdown()
+                shutDown()
             }()
             try await WorkerContext.$current.withValue(context) { try await self.service.run() }
         }

@@ -101,10 +101,8 @@ final class EngineThread: SerialExecutor {
     private func run() -> Never {
         self.state.withLock { $0.thread = .current }
         var work: [Work] = []
-        var idle = IdlePolicy()
         while true {
-            let sleep = self.takeWork(into: &work, maySleep: idle.shouldSleep)
-            let hasWork = !work.isEmpty
+            let sleep = self.takeWork(into: &work)
             for item in work {
                 switch item {
                 case .job(let job): job.runSynchronously(on: self.asUnownedSerialExecutor())
@@ -112,20 +110,14 @@ final class EngineThread: SerialExecutor {
                 }
             }
             work.removeAll(keepingCapacity: work.capacity <= 1_024)
-            if let sleep {
-                idle.sleep { if self.wakeUp.wait(timeout: .now() + sleep.inSeconds) == .timedOut { self.endSleep() } }
-            } else if hasWork {
-                idle.foundWork()
-            } else {
-                idle.yield()
-            }
+            if let sleep, self.wakeUp.wait(timeout: .now() + sleep.inSeconds) == .timedOut { self.endSleep() }
         }
     }
 
     /// Moves the work that is due into `work`, which must be empty.
     ///
-    /// - Returns: How long the thread must sleep. Nil if there is work, or if `maySleep` is false.
-    private func takeWork(into work: inout [Work], maySleep: Bool) -> Duration? {
+    /// - Returns: How long the thread must sleep. Nil if there is work.
+    private func takeWork(into work: inout [Work]) -> Duration? {
         self.state.withLock { state in
             swap(&state.work, &work)
             var pause = Self.longestSleep
@@ -137,7 +129,7 @@ final class EngineThread: SerialExecutor {
                 }
                 if let next = state.timers.min { pause = min(now.duration(to: next.at), pause) }
             }
-            state.isSleeping = work.isEmpty && maySleep
+            state.isSleeping = work.isEmpty
             return state.isSleeping ? pause : nil
         }
     }

@@ -1,4 +1,3 @@
-import CCrash
 import DequeModule
 import Dispatch
 import Utilities
@@ -99,15 +98,12 @@ final class WorkerThreads: TaskExecutor {
 
     private func run(_ activity: Activity) {
         let hasStarted = startThread(name: "workers") {
-            holdfast_add_signal_stack()
-            defer { holdfast_remove_signal_stack() }
-            var idle = IdlePolicy()
-            while let job = self.nextJob(activity, &idle) {
-                idle.foundWork()
-                attributingCrashes(to: job.worker?.log.path ?? "") {
-                    job.part.runSynchronously(on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor())
+            withSignalStack {
+                while let job = self.nextJob(activity) {
+                    attributingCrashes(to: job.worker?.log.path ?? "") {
+                        job.part.runSynchronously(on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor())
+                    }
                 }
-
             }
         }
         if hasStarted { return }
@@ -121,7 +117,7 @@ final class WorkerThreads: TaskExecutor {
     }
 
     /// Waits for the next job of a thread. Returns nil if the thread is no longer needed.
-    private func nextJob(_ activity: Activity, _ idle: inout IdlePolicy) -> Job? {
+    private func nextJob(_ activity: Activity) -> Job? {
         while true {
             var previous: WorkerHandle?
             var (mustCountSeconds, mustWake) = (false, false)
@@ -136,7 +132,6 @@ final class WorkerThreads: TaskExecutor {
                     state.isCountingSeconds = true
                     return (job, true)
                 }
-                guard idle.shouldSleep else { return (nil, true) }
                 // If others are blocked, keep one thread more than there are cores. Otherwise, each job would wait until
                 // `addThreadIfBlocked` adds a thread.
                 let isNeeded = state.threads.count <= coreCount || state.sleepingCount == 0
@@ -148,12 +143,8 @@ final class WorkerThreads: TaskExecutor {
             if mustCountSeconds { self.countSecond() }
             if mustWake { self.wakeUp.signal() }
             if job != nil || !isNeeded { return job }
-            if idle.shouldSleep {
-                idle.sleep { self.wakeUp.wait() }
-                self.state.withLock { $0.isWaking = false }
-            } else {
-                idle.yield()
-            }
+            self.wakeUp.wait()
+            self.state.withLock { $0.isWaking = false }
         }
     }
 
@@ -188,15 +179,5 @@ final class WorkerThreads: TaskExecutor {
         }
         for worker in workers { worker.reportBlockedThread() }
         if mustContinue { self.countSecond() }
-    }
-}
-
-/// Calls `body`. If this thread crashes in the meantime, the report names `worker`. Calls must not be nested.
-package func attributingCrashes<Result>(to worker: String, _ body: () -> Result) -> Result {
-    var worker = worker
-    return worker.withUTF8 { name in
-        holdfast_set_worker(name.baseAddress, name.count)
-        defer { holdfast_set_worker(nil, 0) }
-        return body()
     }
 }

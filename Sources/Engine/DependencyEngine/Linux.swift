@@ -1,4 +1,9 @@
+// All calls of the C library that the engine makes. A port to another system begins here.
+
+import CCrash
 import Glibc
+
+// MARK: Threads
 
 /// Identifies a thread of this process while the thread runs.
 struct ThreadID: Equatable, @unchecked Sendable {
@@ -52,28 +57,31 @@ private func runThread(_ argument: ThreadArgument) -> UnsafeMutableRawPointer? {
     return nil
 }
 
-/// Decides whether a thread without work should look for work again instead of sleeping.
-///
-/// Under load, waking a thread takes longer than a few attempts. But if work arrives only now and then, these attempts waste
-/// processor time.
-struct IdlePolicy {
-    private var attempts = 0
-    /// How often the thread has found work since its last long sleep.
-    private var recentWork = 0
+// MARK: Crashes
 
-    var shouldSleep: Bool { self.recentWork < 16 || self.attempts >= 20 }
+/// Installs signal handlers that name the worker when the process crashes.
+func reportCrashes() { holdfast_attribute_crashes(nil) }
 
-    mutating func foundWork() { (self.attempts, self.recentWork) = (0, self.recentWork + 1) }
+/// Gives the current thread a separate stack for these handlers while `body` runs, so that they also work after a stack overflow.
+func withSignalStack(_ body: () -> Void) {
+    holdfast_add_signal_stack()
+    defer { holdfast_remove_signal_stack() }
+    body()
+}
 
-    /// Lets other threads run before the next attempt.
-    mutating func yield() {
-        self.attempts += 1
-        sched_yield()
-    }
-
-    /// Calls `wait`, which must block the thread until there may be work.
-    mutating func sleep(_ wait: () -> Void) {
-        if ContinuousClock().measure(wait) > .milliseconds(1) { self.recentWork = 0 }
-        self.attempts = 0
+/// Calls `body`. If this thread crashes in the meantime, the report names `worker`. Calls must not be nested.
+package func attributingCrashes<Result>(to worker: String, _ body: () -> Result) -> Result {
+    var worker = worker
+    return worker.withUTF8 { name in
+        holdfast_set_worker(name.baseAddress, name.count)
+        defer { holdfast_set_worker(nil, 0) }
+        return body()
     }
 }
+
+// MARK: Ending the process
+
+/// Ends the process after it has called the functions that were registered with `atexit`.
+func exitProcess(_ status: Int32) -> Never { exit(status) }
+
+func exitProcessImmediately(_ status: Int32) -> Never { _exit(status) }

@@ -1,0 +1,17 @@
+import DependencyEngine
+package import Timing
+package import Utilities
+
+/// The engine's clock, with times that count from the boot of the machine. Workers pass such deadlines to Raft and to event loops.
+package struct EngineUptimeClock: UptimeClock {
+    fileprivate let clock = EngineClock.current
+
+    package var now: Uptime { self.clock.isReal ? .sinceBoot() : self.clock.now.offset }
+
+    package func sleep(until instant: Uptime) async throws { try await self.clock.sleep(for: instant - self.now) }
+}
+
+extension UptimeClock where Self == EngineUptimeClock {
+    /// The clock of the engine that runs the current start function.
+    package static var engine: EngineUptimeClock { EngineUptimeClock() }
+}
