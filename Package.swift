@@ -46,6 +46,7 @@ let raft = controllerSystemLibrary("CRaft")
 let sqlite = controllerSystemLibrary("CSQLite")
 let systemd = Target.Dependency.target(name: "CSystemd")
 let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift-service-lifecycle")
+let zlib = controllerSystemLibrary("CZlib")
 
 // MARK: Kinds of targets
 
@@ -170,15 +171,14 @@ let package = Package(
             pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"])]
         ),
+        .systemLibrary(name: "CZlib", path: "Sources/Support/C/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         // Without `pkgConfig`, packages that do not use this library get no warning if it is missing.
         .systemLibrary(name: "CSystemd", path: "Sources/Support/C/CSystemd"),
         .target(name: "CCrash", path: "Sources/Support/C/CCrash"),
         .target(name: "CFileIdentity", path: "Sources/Support/C/CFileIdentity"),
         .target(name: "CProcess", path: "Sources/Support/C/CProcess"),
-        .systemLibrary(name: "CChecksum", path: "Sources/Support/C/CChecksum"),
         .target(name: "Utilities", path: "Sources/Support/Utilities", swiftSettings: settings),
         library("Sources/Support/APIMessages"),
-        library("Sources/Support/Checksum", ["CChecksum"]),
         library("Sources/Support/Fairness", [deque, heap]),
         library("Sources/Support/CommandLineSupport", [argumentParser]),
         library("Sources/Support/JSON", [nioCore]),
@@ -245,11 +245,11 @@ let package = Package(
         ),
 
         // Controller
-        library("Sources/Controller/LogStore", ["CFileIdentity", "Checksum", "Consensus", sqlite]),
+        library("Sources/Controller/LogStore", ["CFileIdentity", "Consensus", sqlite, zlib]),
         library("Sources/Controller/ClusterIdentity", [nioSSL, openSSL]),
         library(
             "Sources/Controller/PeerLink",
-            ["Checksum", "ClusterIdentity", "JSON", "RPC", logging, nioCore, nioPosix, nioSSL]
+            ["ClusterIdentity", "JSON", "RPC", logging, nioCore, nioPosix, nioSSL]
         ),
         library(
             "Sources/Controller/HoldfastResources",
@@ -489,7 +489,6 @@ let package = Package(
         library("Tests/Support/TestSupport"),
         library("Tests/Support/MetricsClient", ["Prometheus", nioCore, nioHTTP1, nioPosix, nioSSL]),
         tests("Tests/Support/UtilitiesTests", []),
-        tests("Tests/Support/ChecksumTests", ["Checksum"]),
         tests("Tests/Support/PrometheusTests", ["MetricsClient", "Prometheus", metrics]),
         tests(
             "Tests/Support/RPCTests",

@@ -1,4 +1,3 @@
-import Checksum
 import Dispatch
 import FoundationEssentials
 import Glibc
@@ -64,9 +63,7 @@ final class CommitCountFile: Sendable {
     deinit { close(self.descriptor) }
 
     private static func encode(_ count: UInt64) -> [UInt8] {
-        var checksum = CRC32C()
-        checksum.update(count)
-        return [count, UInt64(checksum.value)].flatMap { withUnsafeBytes(of: $0.bigEndian, Array.init) }
+        [count, crc32(of: [count])].flatMap { withUnsafeBytes(of: $0.bigEndian, Array.init) }
     }
 
     /// Writes the count of a transaction that is on the disk. The count survives a crash of the process immediately, and a power

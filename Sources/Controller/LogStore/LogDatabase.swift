@@ -1,4 +1,3 @@
-import Checksum
 import Consensus
 
 /// The tables of a Raft log in a SQLite database.
@@ -343,25 +342,17 @@ struct LogDatabase {
     // MARK: Checksums
 
     private static func checksum(ofVote candidate: UInt64?, in term: Term) -> UInt64 {
-        self.checksum([term, candidate == nil ? 0 : 1, candidate ?? 0])
+        crc32(of: [term, candidate == nil ? 0 : 1, candidate ?? 0])
     }
 
     private static func checksum(of entry: Entry, at index: LogIndex) -> UInt64 {
-        self.checksum([index, entry.term, UInt64(entry.kind.rawValue)], entry.payload)
+        crc32(of: [index, entry.term, UInt64(entry.kind.rawValue)], [entry.payload])
     }
 
     private static func checksum(of snapshot: Snapshot, _ configuration: [UInt8]) -> UInt64 {
-        self.checksum(
-            [snapshot.index, snapshot.term, snapshot.configurationIndex, UInt64(configuration.count)],
-            configuration,
-            snapshot.data
+        crc32(
+            of: [snapshot.index, snapshot.term, snapshot.configurationIndex, UInt64(configuration.count)],
+            [configuration, snapshot.data]
         )
-    }
-
-    private static func checksum(_ numbers: [UInt64], _ data: [UInt8]...) -> UInt64 {
-        var checksum = CRC32C()
-        for number in numbers { checksum.update(number) }
-        for bytes in data { checksum.update(bytes) }
-        return UInt64(checksum.value)
     }
 }

@@ -1,4 +1,3 @@
-import Checksum
 import NIOCore
 
 /// One of the streams that share the connection between two controllers. The numbers are part of the protocol.
@@ -42,18 +41,15 @@ package enum PeerStream: UInt8, Sendable, CaseIterable {
 /// A part of a message. Large messages are divided into several frames, so that Raft's messages can be sent between two
 /// of these frames.
 ///
-/// The format is big-endian: 4 bytes for the length of the content, 4 bytes for the CRC-32C checksum of the content,
-/// and then the content. The content consists of 1 byte for the stream, 4 bytes for `remaining`, and the payload.
-///
-/// TLS already protects the bytes against attackers and damage. The checksum only detects programming errors, for
-/// example if the receiver begins to read a frame at the wrong byte.
+/// The format is big-endian: 4 bytes for the length of the content, and then the content. The content consists of 1 byte for the
+/// stream, 4 bytes for `remaining`, and the payload. A frame needs no checksum, because TLS detects damage.
 struct Frame: Hashable, Sendable {
     /// The largest payload that is accepted, in bytes.
     static let payloadLimit = 64 << 10
     /// The number of bytes before the payload.
-    static let headerBytes = 13
-    /// The number of bytes before the content: the length and the checksum.
-    fileprivate static let prefixBytes = 8
+    static let headerBytes = 9
+    /// The number of bytes before the content, which contain its length.
+    fileprivate static let prefixBytes = 4
 
     var stream: PeerStream
     /// The number of bytes of the same message that follow in later frames. 0 in the last frame of a message.
@@ -65,14 +61,12 @@ struct Frame: Hashable, Sendable {
 enum FrameError: Error, Hashable, CustomStringConvertible {
     case tooLong(Int, limit: Int)
     case tooShort
-    case wrongChecksum
     case unknownStream(UInt8)
 
     var description: String {
         switch self {
         case .tooLong(let length, let limit): "a frame of \(length) bytes, but the limit is \(limit)"
         case .tooShort: "a frame without a header"
-        case .wrongChecksum: "a frame with a wrong checksum"
         case .unknownStream(let stream): "a frame of the unknown stream \(stream)"
         }
     }
@@ -87,11 +81,9 @@ extension ByteBuffer {
         // Check the length before the content has arrived. Otherwise a wrong length would make this controller wait
         // for bytes that never arrive.
         guard length <= limit else { throw .tooLong(length, limit: limit) }
-        guard let checksum = self.getInteger(at: start + 4, as: UInt32.self),
-            var content = self.getSlice(at: start + Frame.prefixBytes, length: length)
+        guard var content = self.getSlice(at: start + Frame.prefixBytes, length: length)
         else { return nil }
         self.moveReaderIndex(forwardBy: Frame.prefixBytes + length)
-        guard content.checksum(from: content.readerIndex) == checksum else { throw .wrongChecksum }
         guard let (number, remaining) = content.readMultipleIntegers(as: (UInt8, UInt32).self) else {
             throw .tooShort
         }
@@ -100,20 +92,8 @@ extension ByteBuffer {
     }
 
     mutating func writeFrame(_ stream: PeerStream, remaining: Int = 0, _ payload: some Collection<UInt8>) {
-        let start = self.writerIndex
-        self.writeMultipleIntegers(0 as UInt64, stream.rawValue, UInt32(remaining))
+        let length = Frame.headerBytes - Frame.prefixBytes + payload.count
+        self.writeMultipleIntegers(UInt32(length), stream.rawValue, UInt32(remaining))
         self.writeBytes(payload)
-        let content = start + Frame.prefixBytes
-        self.setInteger(UInt32(self.writerIndex - content), at: start)
-        self.setInteger(self.checksum(from: content), at: start + 4)
-    }
-
-    /// The CRC-32C of the readable bytes from `index` on.
-    func checksum(from index: Int) -> UInt32 {
-        var checksum = CRC32C()
-        self.withUnsafeReadableBytes {
-            checksum.update(UnsafeRawBufferPointer(rebasing: $0[(index - self.readerIndex)...]))
-        }
-        return checksum.value
     }
 }

@@ -15,11 +15,11 @@ import Testing
         return try bytes.readFrame()
     }
 
-    @Test("a frame consists of its length, a CRC-32C, the stream, the remaining bytes and the payload")
+    @Test("a frame consists of its length, the stream, the remaining bytes and the payload")
     func format() {
         let bytes = Array(Self.bytes().readableBytesView)
         #expect(bytes.prefix(4) == [0, 0, 0, 9])
-        #expect(Array(bytes.dropFirst(8)) == [4, 0, 0, 0, 7, 0x74, 0x65, 0x78, 0x74])
+        #expect(Array(bytes.dropFirst(4)) == [4, 0, 0, 0, 7, 0x74, 0x65, 0x78, 0x74])
     }
 
     @Test("frames are decoded correctly, wherever the received bytes are split")
@@ -37,16 +37,6 @@ import Testing
         }
     }
 
-    @Test("a frame with a changed bit after its length is rejected")
-    func damage() {
-        let whole = Array(Self.bytes().readableBytesView)
-        for bit in 32..<whole.count * 8 {
-            var damaged = whole
-            damaged[bit / 8] ^= 1 << (bit % 8)
-            #expect(throws: FrameError.wrongChecksum) { try Self.read(ByteBuffer(bytes: damaged)) }
-        }
-    }
-
     @Test("a frame that is too long is rejected before its content arrives")
     func tooLong() {
         let length = Frame.payloadLimit + 6
@@ -58,8 +48,7 @@ import Testing
     @Test("an unknown stream is rejected with its number")
     func unknownStream() throws {
         var bytes = Self.bytes()
-        bytes.setInteger(99 as UInt8, at: 8)
-        bytes.setInteger(bytes.checksum(from: 8), at: 4)
+        bytes.setInteger(99 as UInt8, at: 4)
         #expect(throws: FrameError.unknownStream(99)) { try Self.read(bytes) }
     }
 }

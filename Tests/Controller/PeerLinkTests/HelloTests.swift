@@ -123,7 +123,7 @@ import Testing
                 try $0.receive([1], on: .topics, remaining: 5)
                 try $0.receive([1], on: .topics, remaining: 5)
             },
-            { try $0.channel.writeInbound(ByteBuffer(bytes: [0, 0, 0, 5, 1, 2, 3, 4, 5, 6, 7, 8, 9])) },
+            { try $0.channel.writeInbound(ByteBuffer(bytes: [0, 0, 0, 2, 1, 2])) },
         ]
         for (index, send) in cases.enumerated() {
             let connection = try Connection()

@@ -98,8 +98,8 @@ import JSON
 
         // MARK: Other controllers
 
-        /// If the first byte is 0, the other bytes arrive unchanged. Otherwise, they arrive after a correct hello, as frames with
-        /// correct checksums. Each frame is then described by its stream, `remaining` and length, in one byte each, and its payload.
+        /// If the first byte is 0, the other bytes arrive unchanged. Otherwise, they arrive after a correct hello, as valid
+        /// frames. Each frame is then described by its stream, `remaining` and length, in one byte each, and its payload.
         private static func receiveFromPeer(_ input: [UInt8]) {
             let (channel, identity) = (EmbeddedChannel(), InMemoryAPI.identity)
             let links = PeerLinks(identity, eventLoop: channel.eventLoop, logger: Self.logger) { _, loop, _ in
