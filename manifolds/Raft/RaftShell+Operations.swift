@@ -23,7 +23,9 @@ extension RaftShell {
     func tickClock() {
         self.reportLag()
         self.proposeNextBatch()
-        if !self.isClosed, let proposal = self.proposer.tick(now: .sinceBoot(), date: Self.date) { self.propose(proposal) }
+        if !self.isClosed, let proposal = self.proposer.tick(now: .sinceBoot(), date: Self.date) {
+            self.propose(proposal)
+        }
     }
 
     /// Proposes the queued operations as one log entry, or sets a timer if `Proposer` allows that only later.
@@ -50,7 +52,11 @@ extension RaftShell {
 
     private func propose(_ proposal: Proposer.Proposal) {
         let entry = proposal.batch.encoded()
-        self.parts.meter.proposed(operations: proposal.batch.operations.count, reads: proposal.reads, bytes: entry.count)
+        self.parts.meter.proposed(
+            operations: proposal.batch.operations.count,
+            reads: proposal.reads,
+            bytes: entry.count
+        )
         self.handle(.propose(entry, tag: proposal.tag))
     }
 
@@ -126,7 +132,12 @@ extension RaftShell {
         if status.role != .leader { self.reportLag() }
         let members = self.node.configuration
         self.parts.meter.leaderChanged(members.leader(status.leader), term: status.term)
-        self.proposer.statusChanged(status, members: members, globalTime: self.node.machine.replica.globalTime, now: .sinceBoot())
+        self.proposer.statusChanged(
+            status,
+            members: members,
+            globalTime: self.node.machine.replica.globalTime,
+            now: .sinceBoot()
+        )
         self.parts.meter.clockChanged(self.proposer.clock)
         if let rejection = self.proposer.rejection { self.parts.operations.rejectAll(rejection) }
     }

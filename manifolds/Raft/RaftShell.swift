@@ -260,7 +260,8 @@ final class RaftShell {
         case .write(let write, let ticket): self.parts.disk.write(write, ticket)
         case .send(let message, let peer): self.send(message, to: peer)
         case .applied(let index, let tag, let output): self.applied(index, tag, output)
-        case .proposalFailed(let tag, let failure): self.proposer.failed(tag, failure, members: self.node.configuration).flush()
+        case .proposalFailed(let tag, let failure):
+            self.proposer.failed(tag, failure, members: self.node.configuration).flush()
         case .changeEnded(let tag, let failure):
             self.publishMembers()
             self.memberChanges.removeValue(forKey: tag)?(failure)

@@ -11,7 +11,13 @@ extension LeaseClient {
     ) async throws -> Response {
         let params = try JSONValue(encoding: parameters)
         return try method.decode(
-            await self.call(facade: method.facade, version: method.version, method: method.name, params: params, timeout: timeout)
+            await self.call(
+                facade: method.facade,
+                version: method.version,
+                method: method.name,
+                params: params,
+                timeout: timeout
+            )
         )
     }
 }
@@ -26,7 +32,13 @@ extension ControllerConnection {
     ) async throws -> Response {
         let params = try JSONValue(encoding: parameters)
         return try method.decode(
-            await self.call(facade: method.facade, version: method.version, method: method.name, params: params, timeout: timeout)
+            await self.call(
+                facade: method.facade,
+                version: method.version,
+                method: method.name,
+                params: params,
+                timeout: timeout
+            )
         )
     }
 }

@@ -77,7 +77,9 @@ package struct IdentityFiles: Sendable, Hashable {
     /// Accepts a missing or damaged `cluster.json`, which `readDescription` reports.
     package func checkVersion() throws(IdentityError) {
         struct Versioned: Decodable { let version: Int }
-        guard let version = try? JSONDecoder().decode(Versioned.self, from: Data(self.read(self.description).utf8)).version,
+        guard
+            let version = try? JSONDecoder().decode(Versioned.self, from: Data(self.read(self.description).utf8))
+                .version,
             version != ClusterDescription.currentVersion
         else { return }
         let remedy =

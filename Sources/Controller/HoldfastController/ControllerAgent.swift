@@ -57,7 +57,13 @@ extension ControllerAgent {
             pluginDirectory: configuration.pluginDirectory?.path,
             logger: logger
         ) { settings in
-            Self.graph(settings, lastIdentity: lastIdentity, droppedLogLines: droppedLogLines, control: control, metrics: metrics)
+            Self.graph(
+                settings,
+                lastIdentity: lastIdentity,
+                droppedLogLines: droppedLogLines,
+                control: control,
+                metrics: metrics
+            )
         }
         if configuration.requiresPlugins { try self.control.plugins?.requireAll() }
         self.control.faultInjection = configuration.faultInjection

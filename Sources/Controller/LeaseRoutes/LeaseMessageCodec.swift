@@ -45,7 +45,10 @@ extension LeaseRequest {
         var items: [Item] = []
         var positions: [Int] = []
         while items.count < count {
-            guard let (kind, remaining, run, account) = header.readMultipleIntegers(as: (UInt8, UInt32, UInt16, UInt64).self),
+            guard
+                let (kind, remaining, run, account) = header.readMultipleIntegers(
+                    as: (UInt8, UInt32, UInt16, UInt64).self
+                ),
                 let kind = Kind(rawValue: kind), (1...Int(count) - items.count).contains(Int(run))
             else { throw LeaseMessageError() }
             if kind == .operation { positions += items.count..<items.count + Int(run) }

@@ -88,7 +88,9 @@ package struct Proposer: Sendable {
     package mutating func applied(_ tag: UInt64) -> Pipeline.Entry? { self.pipeline.remove(tag) }
 
     /// Ends a proposal that has failed or whose outcome is unknown, and returns the replies to its callers.
-    package mutating func failed(_ tag: UInt64, _ failure: ProposalFailure, members: ClusterConfiguration) -> ReplyBatcher {
+    package mutating func failed(_ tag: UInt64, _ failure: ProposalFailure, members: ClusterConfiguration)
+        -> ReplyBatcher
+    {
         let outcome: OperationOutcome =
             switch failure {
             case .notLeader(let leader): .rejected(Rejection(.notLeader, leader: members.leader(leader)))

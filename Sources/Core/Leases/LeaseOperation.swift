@@ -148,7 +148,8 @@ package struct LeaseOperation: Hashable, Sendable {
             case .changeAccount, .changeModel: 2 * LeaseLimits.nameBytes
             default: self.holder?.text.utf8.count ?? 0
             }
-        return 64 + otherBytes + (self.command.key.map { $0.namespace.utf8.count + $0.model.utf8.count + $0.name.utf8.count } ?? 0)
+        return 64 + otherBytes
+            + (self.command.key.map { $0.namespace.utf8.count + $0.model.utf8.count + $0.name.utf8.count } ?? 0)
     }
 }
 

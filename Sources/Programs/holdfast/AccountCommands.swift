@@ -51,13 +51,17 @@ struct NewTokenOptions: ParsableArguments {
         }
         try self.save.map(checkWritable)
         let keptModel =
-            if let declaration { try await self.keptModel(of: saved, declaration: declaration, as: own) } else { saved?.model }
+            if let declaration { try await self.keptModel(of: saved, declaration: declaration, as: own) } else {
+                saved?.model
+            }
         var new = own
         new.token =
             try self.tokenFile.map(Self.readToken)
             ?? (0..<64).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
         func send(_ token: String, as configuration: ClientConfiguration) async throws -> AccountDescription {
-            guard var declaration else { return try await call(API.rotateToken, NewToken(name: self.name, token: token), as: configuration) }
+            guard var declaration else {
+                return try await call(API.rotateToken, NewToken(name: self.name, token: token), as: configuration)
+            }
             declaration.token = token.isEmpty && self.tokenFile == nil ? nil : token
             return try await call(API.addAccount, declaration, as: configuration)
         }
@@ -161,8 +165,7 @@ struct NewTokenOptions: ParsableArguments {
         let models = try await call(API.listModels, NoFields(), as: own).models
         func name(of model: String) -> String? { models.first { $0.name == model || $0.uuid == model }?.name }
         guard let old = name(of: saved.model) else { return nil }
-        if declaration.role != "admin", let new = name(of: declaration.models?.first ?? "controller"), new != old
-        {
+        if declaration.role != "admin", let new = name(of: declaration.models?.first ?? "controller"), new != old {
             throw CommandError(
                 "\(self.save ?? "") has the default model \(old), not \(new): change --model, or delete the file"
             )
@@ -226,7 +229,9 @@ struct AddAccount: ClusterCommand {
     var model: [String] = []
 
     func execute() async throws -> Int32 {
-        try await self.options.setToken(adding: NewAccount(name: self.options.name, role: self.role.rawValue, models: self.model))
+        try await self.options.setToken(
+            adding: NewAccount(name: self.options.name, role: self.role.rawValue, models: self.model)
+        )
     }
 }
 
@@ -276,7 +281,9 @@ struct ListAccounts: ClusterCommand {
 
     func execute() async throws -> Int32 {
         let answer = try await call(API.listAccounts, NoFields(), as: .loadFromEnvironment())
-        let rows = answer.accounts.map { [$0.account, $0.role ?? "", $0.models?.map(\.name).joined(separator: ", ") ?? "(all)"] }
+        let rows = answer.accounts.map {
+            [$0.account, $0.role ?? "", $0.models?.map(\.name).joined(separator: ", ") ?? "(all)"]
+        }
         try self.output.print(message: answer, text: Terminal.table(["ACCOUNT", "ROLE", "MODELS"], rows))
         return ExitStatus.success
     }

@@ -148,7 +148,8 @@ struct ReplaceController: ClusterCommand {
     func execute() async throws -> Int32 {
         try await withClient { client in
             let leader = try await client.controller(client.waitForLeader().address)
-            guard let old = try await leader.call(API.status, NoFields()).controllers.first(where: { $0.id == self.id }) else {
+            guard let old = try await leader.call(API.status, NoFields()).controllers.first(where: { $0.id == self.id })
+            else {
                 throw CommandError(
                     "there is no controller \(self.id): 'holdfast status' shows all, and 'holdfast cluster add' adds one"
                 )
@@ -283,7 +284,10 @@ extension LeaseClient {
 
     /// Calls a method of the `Members` facade. Repeats the call for up to twenty seconds while it certainly had no effect.
     @discardableResult
-    fileprivate func callLeader<Parameters, Response>(_ method: APIMethod<Parameters, Response>, _ parameters: Parameters) async throws
+    fileprivate func callLeader<Parameters, Response>(
+        _ method: APIMethod<Parameters, Response>,
+        _ parameters: Parameters
+    ) async throws
         -> Response
     {
         let deadline = ContinuousClock.now + .seconds(20)

@@ -26,7 +26,10 @@ struct ModelOptions: ParsableArguments {
         state: String
     ) async throws -> Int32 {
         let answer = try await withClient { try await $0.call(method, parameters, timeout: .seconds(15)) }
-        try self.output.print(message: answer, text: "\(changed(answer) == true ? "changed" : "unchanged"): the model \(self.model) \(state)")
+        try self.output.print(
+            message: answer,
+            text: "\(changed(answer) == true ? "changed" : "unchanged"): the model \(self.model) \(state)"
+        )
         return ExitStatus.success
     }
 }
@@ -38,7 +41,14 @@ struct AddModel: ClusterCommand {
     @Option(help: "The UUID, for example that of a model in Juju. (default: a random one)")
     var uuid: String?
 
-    func execute() async throws -> Int32 { try await self.options.call(API.addModel, NewModel(model: self.options.model, uuid: self.uuid), changed: \.changed, state: "exists") }
+    func execute() async throws -> Int32 {
+        try await self.options.call(
+            API.addModel,
+            NewModel(model: self.options.model, uuid: self.uuid),
+            changed: \.changed,
+            state: "exists"
+        )
+    }
 }
 
 struct RemoveModel: ClusterCommand {
@@ -49,7 +59,14 @@ struct RemoveModel: ClusterCommand {
 
     @OptionGroup var options: ModelOptions
 
-    func execute() async throws -> Int32 { try await self.options.call(API.removeModel, ModelName(model: self.options.model), changed: \.changed, state: "is removed") }
+    func execute() async throws -> Int32 {
+        try await self.options.call(
+            API.removeModel,
+            ModelName(model: self.options.model),
+            changed: \.changed,
+            state: "is removed"
+        )
+    }
 }
 
 struct GrantModel: ClusterCommand {
@@ -60,7 +77,12 @@ struct GrantModel: ClusterCommand {
     var account: String
 
     func execute() async throws -> Int32 {
-        try await self.options.call(API.grantModel, ModelGrant(model: self.options.model, name: self.account), changed: \.changed, state: "is granted to \(self.account)")
+        try await self.options.call(
+            API.grantModel,
+            ModelGrant(model: self.options.model, name: self.account),
+            changed: \.changed,
+            state: "is granted to \(self.account)"
+        )
     }
 }
 
@@ -77,7 +99,9 @@ struct RevokeModel: ClusterCommand {
     func execute() async throws -> Int32 {
         do {
             return try await self.options.call(
-                API.revokeModel, ModelGrant(model: self.options.model, name: self.account), changed: \.changed,
+                API.revokeModel,
+                ModelGrant(model: self.options.model, name: self.account),
+                changed: \.changed,
                 state: "is not granted to \(self.account)"
             )
         } catch let error as LeaseClientError where ["not found", "model not found"].contains(error.protocolCode) {

@@ -53,7 +53,11 @@ struct EngineOptions<Address: EngineAddress>: ParsableArguments {
     @OptionGroup var output: OutputOptions
 
     /// Calls a method of the engine and prints the response.
-    func printResponse<Response: Decodable>(_ method: EngineMethod, _ request: EngineRequest = EngineRequest(), text: (Response) -> String) async throws {
+    func printResponse<Response: Decodable>(
+        _ method: EngineMethod,
+        _ request: EngineRequest = EngineRequest(),
+        text: (Response) -> String
+    ) async throws {
         let (json, heading) = try await self.address.response(method, request)
         let response: Response = try json.decoded()
         try self.output.print(json: json.description, text: "\(heading)\(text(response))")
@@ -106,7 +110,8 @@ struct ReportCommand<Address: EngineAddress>: AsyncParsableCommand {
     }
 
     private static func details(_ worker: WorkerList.Worker) -> String {
-        worker.detailsMissing ?? (worker.details ?? [:]).map { "\($0.key) \($0.value)" }.sorted().joined(separator: ", ")
+        worker.detailsMissing
+            ?? (worker.details ?? [:]).map { "\($0.key) \($0.value)" }.sorted().joined(separator: ", ")
     }
 }
 
@@ -124,7 +129,9 @@ struct PluginsCommand<Address: EngineAddress>: AsyncParsableCommand {
 
     private static func text(_ plugins: PluginReport) -> String {
         guard let directory = plugins.directory else { return "no plugin directory is configured" }
-        let loaded = plugins.loaded.map { [$0.name, $0.needsRestart ? "changed, needs a restart" : "loaded", $0.manifolds.joined(separator: ", ")] }
+        let loaded = plugins.loaded.map {
+            [$0.name, $0.needsRestart ? "changed, needs a restart" : "loaded", $0.manifolds.joined(separator: ", ")]
+        }
         let refused = plugins.refused.map { [$0.name, "refused", $0.reason] }
         return "\(directory)\n" + Terminal.table(["PLUGIN", "STATE", "WORKERS OR REASON"], loaded + refused)
     }
@@ -160,7 +167,12 @@ struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
     @concurrent func run() async throws {
         let (response, _) = try await self.address.response(
             .graph,
-            EngineRequest(format: self.format.rawValue, focus: self.focus, edges: self.reduce ? "reduced" : nil, nested: self.fold ? "folded" : nil)
+            EngineRequest(
+                format: self.format.rawValue,
+                focus: self.focus,
+                edges: self.reduce ? "reduced" : nil,
+                nested: self.fold ? "folded" : nil
+            )
         )
         try self.output.write(response.decoded(as: EngineText.self).text)
     }
@@ -207,7 +219,10 @@ struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
     @concurrent func run() async throws {
         let (response, heading) = try await self.address.response(
             .timeline,
-            EngineRequest(format: self.format == .svg ? "svg" : "json", window: self.window?.defaultValueDescription ?? "start")
+            EngineRequest(
+                format: self.format == .svg ? "svg" : "json",
+                window: self.window?.defaultValueDescription ?? "start"
+            )
         )
         let text = try response.decoded(as: EngineText.self).text
         switch self.format {
@@ -244,9 +259,12 @@ extension WorkerCommand {
     @concurrent func run() async throws {
         let request = EngineRequest(name: self.options.worker)
         if let result = Self.result {
-            try await self.options.engine.printResponse(Self.method, request) { (_: NoFields) in "\(self.options.worker) \(result)" }
+            try await self.options.engine.printResponse(Self.method, request) { (_: NoFields) in
+                "\(self.options.worker) \(result)"
+            }
         } else {
-            try await self.options.engine.printResponse(Self.method, request) { (response: EngineText) in response.text }
+            try await self.options.engine.printResponse(Self.method, request) { (response: EngineText) in response.text
+            }
         }
     }
 }

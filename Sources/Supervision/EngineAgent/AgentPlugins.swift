@@ -85,7 +85,12 @@ public struct AgentPlugins: Sendable {
         }
     }
 
-    private func install(_ name: String, in directory: PluginDirectory, replacing old: PluginReport.Loaded?, files: [String])
+    private func install(
+        _ name: String,
+        in directory: PluginDirectory,
+        replacing old: PluginReport.Loaded?,
+        files: [String]
+    )
         async throws -> PluginReport.Loaded
     {
         let isProgram = name.hasSuffix(ProgramPlugin.suffix)

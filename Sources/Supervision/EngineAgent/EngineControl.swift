@@ -30,7 +30,10 @@ public struct EngineControl: Sendable {
     public func call(_ method: String, parameters: [UInt8]) async throws(Failure) -> [UInt8] {
         do {
             guard let method = EngineMethod(rawValue: method) else {
-                throw Failure(code: "not implemented", message: "no such request - method Engine(1).\(method) is not implemented")
+                throw Failure(
+                    code: "not implemented",
+                    message: "no such request - method Engine(1).\(method) is not implemented"
+                )
             }
             guard let request: EngineRequest = try? JSONValue.parse(parameters).decoded() else {
                 throw Failure.notValid("parameters must be an object with strings")

@@ -28,7 +28,25 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
     /// What each member has last told this controller.
     package var reports: [MemberReport]?
 
-    package init(id: UInt64, address: String, clusterID: String, version: String, role: String, term: UInt64, commitIndex: UInt64, appliedIndex: UInt64, leader: MemberAddress? = nil, problem: String? = nil, isCaughtUp: Bool, isStable: Bool, controllers: [MemberAddress], standbys: [UInt64]? = nil, lastID: UInt64? = nil, links: [LinkStatus]? = nil, reports: [MemberReport]? = nil) {
+    package init(
+        id: UInt64,
+        address: String,
+        clusterID: String,
+        version: String,
+        role: String,
+        term: UInt64,
+        commitIndex: UInt64,
+        appliedIndex: UInt64,
+        leader: MemberAddress? = nil,
+        problem: String? = nil,
+        isCaughtUp: Bool,
+        isStable: Bool,
+        controllers: [MemberAddress],
+        standbys: [UInt64]? = nil,
+        lastID: UInt64? = nil,
+        links: [LinkStatus]? = nil,
+        reports: [MemberReport]? = nil
+    ) {
         self.id = id
         self.address = address
         self.clusterID = clusterID
@@ -103,7 +121,18 @@ package struct MemberReport: Codable, Sendable, Hashable {
     package var isStable: Bool?
     package var links: [LinkStatus]?
 
-    package init(id: UInt64, address: String, reachable: Bool, role: String? = nil, term: UInt64? = nil, version: String? = nil, problem: String? = nil, isCaughtUp: Bool? = nil, isStable: Bool? = nil, links: [LinkStatus]? = nil) {
+    package init(
+        id: UInt64,
+        address: String,
+        reachable: Bool,
+        role: String? = nil,
+        term: UInt64? = nil,
+        version: String? = nil,
+        problem: String? = nil,
+        isCaughtUp: Bool? = nil,
+        isStable: Bool? = nil,
+        links: [LinkStatus]? = nil
+    ) {
         self.id = id
         self.address = address
         self.reachable = reachable

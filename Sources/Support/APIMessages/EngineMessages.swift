@@ -34,7 +34,14 @@ package struct EngineRequest: Codable, Sendable, Hashable {
     package var nested: String?
     package var window: String?
 
-    package init(name: String? = nil, format: String? = nil, focus: String? = nil, edges: String? = nil, nested: String? = nil, window: String? = nil) {
+    package init(
+        name: String? = nil,
+        format: String? = nil,
+        focus: String? = nil,
+        edges: String? = nil,
+        nested: String? = nil,
+        window: String? = nil
+    ) {
         self.name = name
         self.format = format
         self.focus = focus

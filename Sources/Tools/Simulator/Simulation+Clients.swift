@@ -34,7 +34,8 @@ extension Simulation {
         let unresolved = self.clients[index].unresolved
         self.clients[index].unresolved = nil
         let command =
-            unresolved.flatMap { lost in lost.command.key.map { .resolve($0, lost.id, notAfter: lost.notAfter) } } ?? self.command(of: index)
+            unresolved.flatMap { lost in lost.command.key.map { .resolve($0, lost.id, notAfter: lost.notAfter) } }
+            ?? self.command(of: index)
         if case .revoke(let key, let holder?, _) = command {
             // The end of a session is also the end of all leases in it.
             let ended = self.clients[index].leases.filter { $0.key == key || key.isSession && $0.sessionVersion != nil }

@@ -8,7 +8,12 @@ extension Simulation {
     func statusChanged(_ status: NodeStatus, _ controller: SimulatedController) {
         guard let members = controller.node?.configuration, let globalTime = controller.node?.machine.state.globalTime
         else { return }
-        controller.proposer.statusChanged(status, members: members, globalTime: globalTime, now: self.reading(controller))
+        controller.proposer.statusChanged(
+            status,
+            members: members,
+            globalTime: globalTime,
+            now: self.reading(controller)
+        )
         if status.isServing { self.scheduleTick(controller) }
     }
 
@@ -27,7 +32,9 @@ extension Simulation {
     }
 
     func proposeQueued(_ controller: SimulatedController) throws(Violation) {
-        if let rejection = controller.proposer.rejection { controller.operations.removeAll().reply(.rejected(rejection)) }
+        if let rejection = controller.proposer.rejection {
+            controller.operations.removeAll().reply(.rejected(rejection))
+        }
         guard let time = self.nextProposal(controller), time <= self.uptime else { return }
         let batch = controller.operations.takeBatch(limit: self.batchLimit, byteLimit: self.byteLimit, now: self.uptime)
         if !controller.proposer.isIdle { self.report.totals[.pipelinedEntries] += 1 }

@@ -432,7 +432,7 @@ struct LeaseClientTests {
                 .success([
                     "id": .int(id), "role": .string(role), "term": 7, "commit-index": 12, "applied-index": 11,
                     "leader": ["id": 1, "address": "127.0.0.1:1"], "cluster-id": "c", "version": "0.1.0",
-"address": "127.0.0.1:1", "caught-up": true, "stable": true, "controllers": [],
+                    "address": "127.0.0.1:1", "caught-up": true, "stable": true, "controllers": [],
                 ])
             }
         }

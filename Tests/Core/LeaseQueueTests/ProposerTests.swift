@@ -5,7 +5,9 @@ import Testing
 
 @Suite struct ProposerTests {
     private var proposer = Proposer(operationLimit: 10)
-    private let members = ClusterConfiguration(servers: (1...3).map { Server(id: ServerID($0), address: "host-\($0):1") })
+    private let members = ClusterConfiguration(
+        servers: (1...3).map { Server(id: ServerID($0), address: "host-\($0):1") }
+    )
 
     /// Tells the proposer of controller 1 who leads.
     private mutating func setLeader(_ leader: UInt64?, term: Term, globalTime: UInt64 = 0, now: Duration) {
@@ -18,7 +20,12 @@ import Testing
             appliedIndex: 0,
             isServing: leader == 1
         )
-        self.proposer.statusChanged(status, members: self.members, globalTime: GlobalTime(milliseconds: globalTime), now: now)
+        self.proposer.statusChanged(
+            status,
+            members: self.members,
+            globalTime: GlobalTime(milliseconds: globalTime),
+            now: now
+        )
     }
 
     @Test("global time stops without a leader, and the next leader continues from the last value")

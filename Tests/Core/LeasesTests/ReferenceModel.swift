@@ -108,7 +108,9 @@ struct ReferenceModel {
         }
     }
 
-    private mutating func apply(_ command: LeaseCommand, to key: LeaseKey, _ events: inout [LeaseEvent]) -> OperationResult {
+    private mutating func apply(_ command: LeaseCommand, to key: LeaseKey, _ events: inout [LeaseEvent])
+        -> OperationResult
+    {
         let holding = self.holdings[key]
         switch command {
         case .claim(_, let holder, let milliseconds), .extend(_, let holder, let milliseconds):

@@ -16,7 +16,10 @@ import Testing
     }
 
     private func resolve(_ operation: LeaseOperation, _ scene: inout Scene, clock: UInt64) -> OperationResult {
-        scene.apply(.resolve(operation.command.key ?? key("db"), operation.id, notAfter: operation.notAfter), clock: clock)
+        scene.apply(
+            .resolve(operation.command.key ?? key("db"), operation.id, notAfter: operation.notAfter),
+            clock: clock
+        )
     }
 
     @Test("guarantee 3: resolving an applied operation returns its result with the remaining time")

@@ -32,7 +32,9 @@ import Testing
         var scene = Scene()
         var claim = scene.operation(.claim(key("db"), holder: "a", milliseconds: 5_000))
         #expect(scene.apply(claim).1.count == 1)
-        #expect(scene.apply(.resolve(key("db", model: "blue"), claim.id, notAfter: claim.notAfter)) == .resolved(.never))
+        #expect(
+            scene.apply(.resolve(key("db", model: "blue"), claim.id, notAfter: claim.notAfter)) == .resolved(.never)
+        )
         claim.command = .claim(key("db", model: "red"), holder: "a", milliseconds: 5_000)
         #expect(scene.apply(claim).1.count == 1)
     }

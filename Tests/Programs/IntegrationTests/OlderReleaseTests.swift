@@ -40,7 +40,10 @@ import Testing
         let find = URL(filePath: "/usr/bin/find")
         let listFiles = [data, "-printf", "%p %s %T@\\n"]
         let before = try await run(find, listFiles).output
-        let result = try await run(program("holdfastd"), [command, "--config", "\(cluster.directory)/1/holdfastd.json"])
+        let result = try await run(
+            program("holdfastd"),
+            [command, "--config", "\(cluster.directory)/1/holdfastd.json"]
+        )
         #expect(result.status != 0 && result.errors.contains("backup with 0.6"), "\(result.errors)")
         #expect(try await run(find, listFiles).output == before)
     }

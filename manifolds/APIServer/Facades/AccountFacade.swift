@@ -117,7 +117,10 @@ extension FacadeCall {
     }
 
     /// Applies a change, and sets the field `changed` of its response. Calls `plan` again if another client has changed the table first.
-    func changeRecord<Response>(_ changed: WritableKeyPath<Response, Bool?>, _ plan: (Accounts) throws(RPCFailure) -> RecordChange<Response>) async throws(RPCFailure) -> Response {
+    func changeRecord<Response>(
+        _ changed: WritableKeyPath<Response, Bool?>,
+        _ plan: (Accounts) throws(RPCFailure) -> RecordChange<Response>
+    ) async throws(RPCFailure) -> Response {
         for _ in 1...100 {
             let accounts = try await self.currentAccounts()
             var change = try plan(accounts)
@@ -163,7 +166,9 @@ extension Accounts {
         guard !names.isEmpty else { return [self.firstModel] }
         guard role != .admin else { throw .notValid("administrators can use all models: name none") }
         let limit = role == .agent ? 1 : Model.grantLimit
-        guard names.count <= limit else { throw .notValid("\"models\" must have at most \(limit) items, not \(names.count)") }
+        guard names.count <= limit else {
+            throw .notValid("\"models\" must have at most \(limit) items, not \(names.count)")
+        }
         return try names.map { name throws(RPCFailure) in
             guard let model = self.modelsByName[name] else { throw .unknownModel(name) }
             return model
@@ -207,7 +212,9 @@ extension Accounts {
     }
 
     fileprivate static func hash(ofToken token: String) throws(RPCFailure) -> String {
-        guard token.utf8.count == 64, token.allSatisfy(\.isHexDigit) else { throw .notValid("\"token\" must be 64 random hexadecimal digits") }
+        guard token.utf8.count == 64, token.allSatisfy(\.isHexDigit) else {
+            throw .notValid("\"token\" must be 64 random hexadecimal digits")
+        }
         return Account.hash(of: token)
     }
 }

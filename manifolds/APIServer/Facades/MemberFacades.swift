@@ -107,13 +107,20 @@ extension Facade {
                 }
                 call.client.backup.withLock { $0 = backup.snapshot }
                 call.services.audit.record(.backupTaken, call.client, "took a backup at entry \(backup.index)")
-                return CreatedBackup(bytes: backup.snapshot.count, index: backup.index, term: backup.term, model: call.services.identity.model)
+                return CreatedBackup(
+                    bytes: backup.snapshot.count,
+                    index: backup.index,
+                    term: backup.term,
+                    model: call.services.identity.model
+                )
             },
             .task(API.readBackup, kind: .scan) { call, request async throws(RPCFailure) in
                 let backup = call.client.backup.withLock { $0 }
                 guard !backup.isEmpty else { throw .notValid("call Create on this connection first") }
                 let offset = request.offset ?? 0
-                guard backup.indices.contains(offset) else { throw .notValid("\"offset\" must be from 0 to \(backup.count - 1) bytes") }
+                guard backup.indices.contains(offset) else {
+                    throw .notValid("\"offset\" must be from 0 to \(backup.count - 1) bytes")
+                }
                 let part = backup[offset...].prefix(512 << 10)
                 if part.endIndex == backup.count { call.client.backup.withLock { $0 = [] } }
                 return BackupPart(data: Data(part).base64EncodedString())

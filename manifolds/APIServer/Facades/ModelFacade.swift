@@ -15,12 +15,20 @@ extension Facade {
         role: .user,
         typedMethods: [
             .task(API.listModels, kind: .scan) { call, _ async throws(RPCFailure) in
-                ModelList(models: try await call.currentAccounts().models(of: call.client.account).map(ModelDescription.init))
+                ModelList(
+                    models: try await call.currentAccounts().models(of: call.client.account).map(ModelDescription.init)
+                )
             },
             .task(API.addModel) { call, request async throws(RPCFailure) in try await call.add(request) },
-            .task(API.removeModel, kind: .scan) { call, request async throws(RPCFailure) in try await call.removeModel(request.model) },
-            .task(API.grantModel) { call, request async throws(RPCFailure) in try await call.change(request, isGranted: true) },
-            .task(API.revokeModel) { call, request async throws(RPCFailure) in try await call.change(request, isGranted: false) },
+            .task(API.removeModel, kind: .scan) { call, request async throws(RPCFailure) in
+                try await call.removeModel(request.model)
+            },
+            .task(API.grantModel) { call, request async throws(RPCFailure) in
+                try await call.change(request, isGranted: true)
+            },
+            .task(API.revokeModel) { call, request async throws(RPCFailure) in
+                try await call.change(request, isGranted: false)
+            },
         ]
     )
 }

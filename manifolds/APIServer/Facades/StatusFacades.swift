@@ -72,7 +72,9 @@ extension APIServices {
             problem: status?.health.problem,
             isCaughtUp: status?.isCaughtUp == true,
             isStable: status?.isStable == true,
-            controllers: identity.controllers.map { MemberAddress(id: $0.id, address: $0.address, peerAddress: $0.peerAddress) },
+            controllers: identity.controllers.map {
+                MemberAddress(id: $0.id, address: $0.address, peerAddress: $0.peerAddress)
+            },
             standbys: status?.standbys,
             lastID: identity.members.current.lastID,
             links: self.overview?.current?.linkStatuses,

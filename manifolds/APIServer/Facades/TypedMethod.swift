@@ -68,7 +68,9 @@ struct TypedMethod: Sendable {
     }
 
     private static func encode(_ value: some Encodable) throws(RPCFailure) -> JSONValue {
-        do { return try JSONValue(encoding: value) } catch { throw RPCFailure(code: "", message: "cannot encode a message: \(error)") }
+        do { return try JSONValue(encoding: value) } catch {
+            throw RPCFailure(code: "", message: "cannot encode a message: \(error)")
+        }
     }
 }
 

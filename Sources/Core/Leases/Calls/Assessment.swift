@@ -27,7 +27,9 @@ package struct Assessment: Sendable, Hashable {
 
     /// Assesses an operation by its kind alone. `nil` stands for a linearizable read.
     package init(_ operation: LeaseOperation?) {
-        let operationClass = operation.map { $0.command.key?.isSingularController == true ? .critical : OperationClass($0.kind) }
+        let operationClass = operation.map {
+            $0.command.key?.isSingularController == true ? .critical : OperationClass($0.kind)
+        }
         self.init(operationClass ?? .read, bytes: operation?.approximateBytes ?? 64)
     }
 

@@ -12,7 +12,11 @@ extension AccountTable {
             try reader.require(Self.isValid(name: name) && !words.isEmpty, "account")
             if name.hasPrefix("model-"), words.count >= 2, let number = UInt64(words[0]) {
                 let tokensAbove = words.count > 2 ? UInt64(words[2]) ?? 0 : 0
-                self.models[String(name.dropFirst("model-".count))] = StoredModel(uuid: words[1], number: number, tokensAbove: tokensAbove)
+                self.models[String(name.dropFirst("model-".count))] = StoredModel(
+                    uuid: words[1],
+                    number: number,
+                    tokensAbove: tokensAbove
+                )
             } else if words.count >= 2, let role = Role(rawValue: words[0]) {
                 let models = words.count == 2 ? [0] : words[2].split(separator: ",").compactMap { UInt64($0) }
                 self.accounts[name] = .active(role, tokenHash: words[1], models: models)

@@ -28,9 +28,15 @@ extension LeaseBatch {
             try reader.header("LB", versions: [FormatVersion.logEntry], "batch")
             let clock = GlobalTime(milliseconds: try reader.varint("clock"))
             let date = try reader.varint("date")
-            let percent = Int(try reader.varint("duration percent", atMost: UInt64(LeaseLimits.durationPercent.upperBound)))
+            let percent = Int(
+                try reader.varint("duration percent", atMost: UInt64(LeaseLimits.durationPercent.upperBound))
+            )
             try reader.require(LeaseLimits.durationPercent.contains(percent), "duration percent")
-            let count = try reader.count("operations", each: LeaseOperation.shortestEncoding, atMost: Self.mostOperations)
+            let count = try reader.count(
+                "operations",
+                each: LeaseOperation.shortestEncoding,
+                atMost: Self.mostOperations
+            )
             let operations = try [LeaseOperation](count, from: &reader)
             return LeaseBatch(clock: clock, date: date, durationPercent: percent, operations: operations)
         }

@@ -7,7 +7,9 @@ extension LeaseState {
     mutating func carryOut(_ operation: LeaseOperation) -> Decision {
         let slot = operation.command.key.flatMap(self.table.slot(of:))
         // An operation with a token cannot affect another tenure.
-        if let token = operation.token, operation.kind != .resolve, slot.map({ self.table.leases[$0].token }) != token.rawValue {
+        if let token = operation.token, operation.kind != .resolve,
+            slot.map({ self.table.leases[$0].token }) != token.rawValue
+        {
             return .stored(StoredOutcome(.notHeld))
         }
         let outcome: StoredOutcome
@@ -27,7 +29,8 @@ extension LeaseState {
             outcome = slot.map { self.extend($0, for: holder, milliseconds: granted) } ?? StoredOutcome(.notHeld)
         case .revoke(let key, let holder?, _): outcome = self.release(key, slot, by: holder)
         case .revoke(_, holder: nil, let force): outcome = self.revokeAsOperator(slot, force: force)
-        case .pin(let key, let entity): outcome = StoredOutcome(self.table.pin(key, entity: entity) ? .pinned : .tooManyPins)
+        case .pin(let key, let entity):
+            outcome = StoredOutcome(self.table.pin(key, entity: entity) ? .pinned : .tooManyPins)
         case .unpin(let key, let entity):
             self.table.unpin(key, entity: entity)
             outcome = StoredOutcome(self.table.pins[key] == nil ? .unpinned : .pinned)
@@ -41,7 +44,13 @@ extension LeaseState {
     }
 
     /// Grants a free lease. A claim of a held lease is the same as an extension.
-    private mutating func claim(_ key: LeaseKey, _ slot: Int?, for holder: Holder, milliseconds: UInt64, priority: UInt8) -> StoredOutcome {
+    private mutating func claim(
+        _ key: LeaseKey,
+        _ slot: Int?,
+        for holder: Holder,
+        milliseconds: UInt64,
+        priority: UInt8
+    ) -> StoredOutcome {
         if let slot { return self.extend(slot, for: holder, milliseconds: milliseconds) }
         guard self.table.count < LeaseLimits.heldLeases else { return StoredOutcome(.tooManyLeases) }
         guard self.lastToken.rawValue < FencingToken.largest else { return StoredOutcome(.tooManyTokens) }
@@ -97,7 +106,9 @@ extension LeaseState {
         basedOn version: UInt64,
         _ change: (inout AccountTable) -> Void
     ) -> StoredOutcome {
-        guard version == self.accounts.version, self.accounts.hasSpace(for: command) else { return StoredOutcome(.notHeld) }
+        guard version == self.accounts.version, self.accounts.hasSpace(for: command) else {
+            return StoredOutcome(.notHeld)
+        }
         change(&self.accounts)
         self.accounts.version += 1
         return StoredOutcome(.accountChanged)
@@ -113,7 +124,9 @@ extension LeaseCommand {
             return LeaseLimits.violation(of: holder) ?? Self.violation(ofClaim: key, holder, milliseconds)
         case .candidate(let key, let holder, let milliseconds, let priority, _):
             if let violation = LeaseLimits.violation(of: holder) { return violation }
-            guard priority <= LeaseLimits.highestPriority else { return "priority is over \(LeaseLimits.highestPriority)" }
+            guard priority <= LeaseLimits.highestPriority else {
+                return "priority is over \(LeaseLimits.highestPriority)"
+            }
             return Self.violation(ofClaim: key, holder, milliseconds)
         case .extend(_, let holder, let milliseconds):
             return LeaseLimits.violation(of: holder) ?? LeaseLimits.violation(ofDuration: milliseconds)
@@ -121,7 +134,8 @@ extension LeaseCommand {
         case .pin(_, let entity), .unpin(_, let entity?): return LeaseLimits.violation(of: entity, as: "entity")
         case .unpin(_, entity: nil), .resolve: return nil
         case .changeAccount(let name, _, _), .changeModel(let name, _, _):
-            return AccountTable.isValid(name: name) ? nil : "the name must have 1 to \(LeaseLimits.nameBytes) ASCII characters"
+            return AccountTable.isValid(name: name)
+                ? nil : "the name must have 1 to \(LeaseLimits.nameBytes) ASCII characters"
         }
     }
 

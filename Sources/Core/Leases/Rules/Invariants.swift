@@ -4,7 +4,9 @@ extension LeaseState {
     package var violatedInvariant: String? {
         var tokens: Set<UInt64> = []
         var violations: [String] = []
-        func require(_ condition: Bool, _ rule: @autoclosure () -> String) { if !condition { violations.append(rule()) } }
+        func require(_ condition: Bool, _ rule: @autoclosure () -> String) {
+            if !condition { violations.append(rule()) }
+        }
         self.table.leases.forEach { slot, lease in
             guard lease.token != 0 else { return }
             let key = self.table.key(slot)

@@ -23,7 +23,9 @@ extension LeaseState {
         }
         guard notAfter >= self.globalTime else {
             // As the result of a late `resolve`, `forgotten` would seem to describe the operation that it asks about.
-            return .unstored(operation.kind == .resolve || self.isStillStored(notAfter) ? .expired : .resolved(.forgotten))
+            return .unstored(
+                operation.kind == .resolve || self.isStillStored(notAfter) ? .expired : .resolved(.forgotten)
+            )
         }
         guard notAfter <= self.horizon else { return .unstored(Self.tooFarAhead) }
         // A resolve stores no outcome of its own, so it works even if the table is full.
@@ -33,7 +35,9 @@ extension LeaseState {
         }
         let decision = self.carryOut(operation)
         if case .stored(let outcome) = decision {
-            self.results.insert(.init(id: id, outcome: outcome, fingerprint: fingerprint, notAfter: notAfter.milliseconds))
+            self.results.insert(
+                .init(id: id, outcome: outcome, fingerprint: fingerprint, notAfter: notAfter.milliseconds)
+            )
         }
         return decision
     }
@@ -91,7 +95,9 @@ extension LeaseState {
             // is rejected anyway. Otherwise, the operation could still be applied, so do not return `never`.
             return notAfter < self.globalTime ? .resolved(.never) : .refused(OperationResult.Limit.results)
         }
-        self.results.insert(.init(id: id, outcome: StoredOutcome(.never), fingerprint: 0, notAfter: notAfter.milliseconds))
+        self.results.insert(
+            .init(id: id, outcome: StoredOutcome(.never), fingerprint: 0, notAfter: notAfter.milliseconds)
+        )
         return .resolved(.never)
     }
 
@@ -118,7 +124,9 @@ extension LeaseState {
             let result = self.result(outcome, operation.command.key.flatMap(self.table.slot(of:)))
             // The state does not store the holder of a grant that has ended. Use the holder that the operation names,
             // because only the holder itself can get the result `granted`.
-            guard case .granted(var grant) = result, grant.holder.text.isEmpty, let holder = operation.holder else { return result }
+            guard case .granted(var grant) = result, grant.holder.text.isEmpty, let holder = operation.holder else {
+                return result
+            }
             grant.holder = holder
             return .granted(grant)
         }

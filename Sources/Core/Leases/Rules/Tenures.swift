@@ -12,7 +12,9 @@ extension LeaseState {
     /// Returns the end of a tenure that would begin now. With the duration 0, it lasts as long as the holder's session, and the result
     /// is nil if there is no such session.
     func tenureEnd(for holder: Holder, of key: LeaseKey, milliseconds: UInt64) -> TenureEnd? {
-        guard milliseconds == 0 else { return .time(self.globalTime.advanced(byMilliseconds: milliseconds).milliseconds) }
+        guard milliseconds == 0 else {
+            return .time(self.globalTime.advanced(byMilliseconds: milliseconds).milliseconds)
+        }
         return self.table.session(of: holder, model: key.model).map(TenureEnd.session)
     }
 

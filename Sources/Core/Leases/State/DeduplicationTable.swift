@@ -275,7 +275,8 @@ enum ResultPriority: Int, CaseIterable, Sendable {
 
     init(_ command: LeaseCommand) {
         switch command {
-        case .claim(let key, _, _), .candidate(let key, _, _, _, _): self = key.isSingularController ? .critical : .claim
+        case .claim(let key, _, _), .candidate(let key, _, _, _, _):
+            self = key.isSingularController ? .critical : .claim
         case .extend(let key, _, _): self = key.isSingularController || key.isSession ? .critical : .extend
         default: self = .critical
         }

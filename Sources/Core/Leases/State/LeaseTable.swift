@@ -229,7 +229,9 @@ struct LeaseTable: Sendable {
         assert(self.sessions[slot] == nil, "a session outlasts its leases")
         if let session = lease.session { self.sessions[session]?.leaseRemoved() }
         self.changeCounts(by: -1, key, self.holder(slot))
-        self.sorted.remove(at: self.sorted.positionNearLastChange(of: slot) ?? self.position(of: key, group: lease.group))
+        self.sorted.remove(
+            at: self.sorted.positionNearLastChange(of: slot) ?? self.position(of: key, group: lease.group)
+        )
         self.names.remove(at: lease.names)
         self.groups.release(Int(lease.group))
         self.leases[slot] = LeaseRecord(token: 0, end: self.firstFree)

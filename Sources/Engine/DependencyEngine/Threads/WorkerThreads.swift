@@ -101,7 +101,9 @@ final class WorkerThreads: TaskExecutor {
             withSignalStack {
                 while let job = self.nextJob(activity) {
                     attributingCrashes(to: job.worker?.log.path ?? "") {
-                        job.part.runSynchronously(on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor())
+                        job.part.runSynchronously(
+                            on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor()
+                        )
                     }
                 }
             }

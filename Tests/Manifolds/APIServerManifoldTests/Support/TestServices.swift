@@ -75,7 +75,12 @@ struct TestServices {
         let command = self.services.accounts.current.command(settingAccount: name, to: account)
         var state = LeaseState()
         state.accounts = self.services.accounts.current.table
-        _ = state.apply(LeaseBatch(clock: .zero, operations: [LeaseOperation(id: .random(), notAfter: GlobalTime(milliseconds: 1), command: command)]))
+        _ = state.apply(
+            LeaseBatch(
+                clock: .zero,
+                operations: [LeaseOperation(id: .random(), notAfter: GlobalTime(milliseconds: 1), command: command)]
+            )
+        )
         self.services.accounts.update(state.accounts)
         return token
     }
