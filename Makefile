@@ -18,14 +18,14 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 
 # `swift test` runs all tests in one process. Those that compute for a long time run separately, so that they do not
 # delay tests with sockets.
-COMPUTING := ^(ConsensusTests|LeasesTests|LeaseQueueTests|LogStoreTests|SimulationTests|FuzzingTests)[.]
+COMPUTING := ^(CoreTests|ToolTests)[.]|[.](LogStore|LostData)
 PROCESSES := ^IntegrationTests[.]
 # The tests with real processes that `make test` runs. `make test-all` also runs the others.
 CLUSTER := $(PROCESSES)(BusyHolderTests|CommandTests|ElectionTests|FailoverTests|PluginServicesTests|SessionTests|TransportTests)
 # The suites that run systemd in every test. They run separately, because Linux can give each of their services as much processor
 # time as all other tests get together (see "The autogroup feature" in sched(7)). The other tests would then lose leases.
 SYSTEMD := $(PROCESSES)(AgentTests|PackageTests|PackagedPluginTests|ServiceComparisonTests|ServiceRecipeTests|SystemdLibraryTests)
-LONG_SIMULATIONS := ^SimulationTests[.](LibraftWorkaroundTests|SabotageTests|ClusterTests/coverage)
+LONG_SIMULATIONS := ^ToolTests[.](LibraftWorkaroundTests|SabotageTests|ClusterTests/coverage)
 # Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 # Debian's own Python, which has the package python3-selenium.

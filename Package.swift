@@ -99,11 +99,11 @@ func executable(_ path: String, _ dependencies: [Target.Dependency], linking: [L
     )
 }
 
-func tests(_ path: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
+func tests(_ name: String, in folder: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
     .testTarget(
-        name: name(of: path),
+        name: name,
         dependencies: ["TestSupport", "Utilities"] + dependencies,
-        path: path,
+        path: "Tests/\(folder)",
         exclude: exclude,
         swiftSettings: settings
     )
@@ -230,8 +230,7 @@ let package = Package(
         // Core: no I/O, clock, task, lock or logger
         library("Sources/Core/Leases", [deque, heap]),
         library("Sources/Core/Holding"),
-        library("Sources/Core/LeaseQueue", ["Consensus", "Fairness", "Leases"]),
-        library("Sources/Core/Forwarding", ["Fairness", "Leases", heap]),
+        library("Sources/Core/FlowControl", ["Consensus", "Fairness", "Leases", heap]),
         library("Sources/Core/Consensus", [deque, raft]),
 
         // Client
@@ -254,11 +253,11 @@ let package = Package(
         library(
             "Sources/Controller/HoldfastResources",
             [
-                "APIMessages", "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding", "JSON", "LeaseQueue", "Leases",
+                "APIMessages", "ClusterIdentity", "Consensus", "DependencyEngine", "FlowControl", "JSON", "Leases",
                 "PeerLink", "Timing", nioCore,
             ]
         ),
-        library("Sources/Controller/LeaseRoutes", ["Forwarding", "HoldfastResources", "Leases", "PeerLink", nioCore]),
+        library("Sources/Controller/LeaseRoutes", ["FlowControl", "HoldfastResources", "Leases", "PeerLink", nioCore]),
         .target(name: "CDashboard", path: "Sources/Controller/CDashboard"),
         library("Sources/Controller/Dashboard", ["CDashboard"], exclude: ["Page"]),
         library("Sources/Controller/ControllerServices", ["DependencyEngine", metrics]),
@@ -279,18 +278,18 @@ let package = Package(
         // The controller's workers
         manifold("DataDirectory", ["ClusterIdentity", "LogStore"]),
         manifold("Identity", ["ClusterIdentity", "RPC"]),
-        manifold("OperationHub", ["LeaseQueue", "Leases"]),
+        manifold("OperationHub", ["FlowControl", "Leases"]),
         manifold("PeerLinks", ["ClusterIdentity", "PeerLink"]),
         manifold(
             "Raft",
-            ["ClusterIdentity", "LeaseQueue", "Leases", "LogStore", "PeerLink", nioCore, nioPosix]
+            ["ClusterIdentity", "FlowControl", "Leases", "LogStore", "PeerLink", nioCore, nioPosix]
         ),
         manifold("LeaderFlag"),
         manifold("GlobalClockUpdater", ["Leases"]),
-        manifold("LeaseManager", ["Forwarding", "Leases", deque, heap, nioCore, nioPosix]),
-        manifold("LeaseTransport", ["Forwarding", "LeaseRoutes", "Leases", "PeerLink"]),
-        manifold("RaftForwarder", ["Forwarding", "LeaseRoutes", "Leases", "PeerLink"]),
-        manifold("Metrics", ["APIMessages", "Forwarding", "LeaseQueue", "Leases", "Prometheus"]),
+        manifold("LeaseManager", ["FlowControl", "Leases", deque, heap, nioCore, nioPosix]),
+        manifold("LeaseTransport", ["FlowControl", "LeaseRoutes", "Leases", "PeerLink"]),
+        manifold("RaftForwarder", ["FlowControl", "LeaseRoutes", "Leases", "PeerLink"]),
+        manifold("Metrics", ["APIMessages", "FlowControl", "Leases", "Prometheus"]),
         manifold("HealthMonitor", ["ClusterIdentity", "Leases"]),
         manifold("Overview", ["APIMessages", "ClusterIdentity", "Leases", "PeerLink", "JSON", "RPC"]),
         manifold(
@@ -323,7 +322,7 @@ let package = Package(
         // Tools
         library(
             "Sources/Tools/Simulator",
-            ["Consensus", "Forwarding", "Holding", "LeaseQueue", "Leases", deque, heap]
+            ["Consensus", "FlowControl", "Holding", "Leases", deque, heap]
         ),
         library("Sources/Tools/LoadReport", [histogram]),
         executable(
@@ -349,155 +348,67 @@ let package = Package(
             swiftSettings: settings
         ),
 
-        // Tests: Engine
-        executable("Tests/Engine/EngineProcess", ["DependencyEngine", logging]),
+        // Tests, with one target for each group
         tests(
-            "Tests/Engine/DependencyEngineTests",
-            [
-                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EngineProcess", lifecycle,
-                logging, metrics, metricsTestKit,
-            ]
+            "DependencyEngineTests", in: "Engine",
+            ["DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins", "EngineProcess", lifecycle, logging, metrics, metricsTestKit],
+            exclude: ["behaviours.md", "CompilerMessages", "DocumentationTests", "EngineProcess"]
+        ),
+        // The code of the guides has its own module, because it uses everyday names.
+        tests(
+            "DocumentationTests", in: "Engine/DocumentationTests",
+            ["DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins", lifecycle, logging, metrics, metricsTestKit, unixSignals]
         ),
         tests(
-            "Tests/Engine/EnginePluginsTests",
-            ["EnginePlugins", "DependencyEngine", "DependencyEngineTools", logging]
+            "SupervisionTests", in: "Supervision",
+            ["APIMessages", "DependencyEngine", "DependencyEngineTesting", "EngineAgent", "Processes", "ProcessWorkers", "Prometheus", logging, nioHTTP1],
+            exclude: ["shop"]
+        ),
+        tests("CoreTests", in: "Core", ["Consensus", "Fairness", "FlowControl", "Leases", "Simulator", raft], exclude: ["FlowControlTests/Scenarios"]),
+        tests(
+            "ControllerTests", in: "Controller",
+            ["ClusterIdentity", "Consensus", "LogStore", "PeerLink", "PeerTesting", nioCore, nioEmbedded, nioPosix, nioSSL],
+            exclude: ["Dashboard", "PeerTesting"]
         ),
         tests(
-            "Tests/Engine/DocumentationTests",
-            [
-                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins", lifecycle,
-                logging, metrics, metricsTestKit, unixSignals,
-            ]
+            "ManifoldTests", in: "Manifolds",
+            ["DependencyEngine", "DependencyEngineTesting", "HoldfastController", "MetricsClient", "PeerTesting", logging, nioCore, nioHTTP1, nioPosix, nioSSL]
+        ),
+        tests(
+            "ClientTests", in: "Client",
+            ["HoldfastClient", "Holding", "JSON", "RPC", "RPCServer", logging, metrics, metricsTestKit, nioCore, nioHTTP1, nioPosix, nioSSL]
+        ),
+        tests(
+            "IntegrationTests", in: "Programs/IntegrationTests",
+            ["BusyHolder", "HoldfastController", "MetricsClient", logging, metrics, nioCore, nioHTTP1, nioPosix, nioSSL]
+        ),
+        tests("ToolTests", in: "Tools", ["Consensus", "FuzzTargets", "Leases", "Simulator"], exclude: ["Fuzzing"]),
+        tests(
+            "LoadTests", in: "Load",
+            ["CommandLineSupport", "HoldfastClient", "leaseclaimer", "LoadReport", "JSON", "RPC", argumentParser, nioCore, nioHTTP1, nioPosix, nioSSL]
+        ),
+        tests(
+            "SupportTests", in: "Support",
+            ["JSON", "MetricsClient", "Prometheus", "RPC", "RPCServer", "Systemd", logging, metrics, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL, nioWebSocket],
+            exclude: ["MetricsClient", "SystemdProcess", "TestSupport"]
         ),
 
-        // Tests: Supervision
-        tests(
-            "Tests/Supervision/ProcessWorkersTests",
-            ["DependencyEngine", "DependencyEngineTesting", "Processes", "ProcessWorkers", logging]
-        ),
-        executable(
-            "Tests/Supervision/shop",
-            ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging],
-            linking: forPlugins
-        ),
-        tests(
-            "Tests/Supervision/EngineAgentTests",
-            ["DependencyEngine", "DependencyEngineTesting", "EngineAgent", "Prometheus", nioHTTP1]
-        ),
-
-        // Tests: Core
-        tests("Tests/Core/LeasesTests", ["Leases"]),
-        tests("Tests/Core/LeaseQueueTests", ["Consensus", "LeaseQueue", "Leases"]),
-        tests(
-            "Tests/Core/FlowControlTests",
-            ["Fairness", "Forwarding", "LeaseQueue", "Leases"],
-            exclude: ["Scenarios"]
-        ),
-        tests("Tests/Core/ConsensusTests", ["Consensus", "Simulator", raft]),
-
-        // Tests: Controller
-        library(
-            "Tests/Controller/PeerTesting",
-            [
-                "ClusterIdentity", "HoldfastResources", "PeerLink", "JSON", "RPC", "RPCServer", logging, nioCore,
-                nioHTTP1, nioPosix,
-            ]
-        ),
-        tests("Tests/Controller/LogStoreTests", ["LogStore", "Consensus"]),
-        tests("Tests/Controller/ClusterIdentityTests", ["ClusterIdentity", nioSSL]),
-        tests(
-            "Tests/Controller/PeerLinkTests",
-            ["PeerLink", "ClusterIdentity", "PeerTesting", nioCore, nioEmbedded, nioPosix]
-        ),
-
-        // Tests: Manifolds
-        tests(
-            "Tests/Manifolds/ManifoldTests",
-            [
-                "APIMessages", "ClusterIdentity", "DependencyEngine", "DependencyEngineTesting", "Forwarding", "GlobalClockUpdaterManifold",
-                "HealthMonitorManifold", "HoldfastResources", "LeaderFlagManifold", "LeaseManagerManifold",
-                "LeaseQueue", "Leases", "LeaseTransportManifold", "MetricsClient", "MetricsManifold",
-                "OperationHubManifold", "OverviewManifold", "PeerLink", "PeerLinksManifold", "LeaseRoutes",
-                "PeerTesting", "Prometheus", "RaftForwarderManifold", "JSON", "RPC", "Timing", logging, nioCore,
-                nioPosix,
-            ]
-        ),
-        tests(
-            "Tests/Manifolds/RaftManifoldTests",
-            [
-                "ClusterIdentity", "Consensus", "DependencyEngine", "HoldfastResources", "LeaseQueue", "Leases",
-                "LogStore", "PeerLink", "PeerTesting", "RaftManifold", logging, nioCore, nioPosix,
-            ]
-        ),
-        tests(
-            "Tests/Manifolds/APIServerManifoldTests",
-            [
-                "APIServerManifold", "ClusterIdentity", "DependencyEngine", "HoldfastResources", "LeaseQueue", "Leases",
-                "PeerLink", "JSON", "RPC", "RPCServer", logging, nioCore, nioHTTP1, nioPosix, nioSSL,
-            ]
-        ),
-
-        // Tests: Client
-        tests(
-            "Tests/Client/HoldfastClientTests",
-            [
-                "HoldfastClient", "Holding", "JSON", "RPC", "RPCServer", logging, metrics, metricsTestKit, nioCore,
-                nioHTTP1, nioPosix, nioSSL,
-            ]
-        ),
-
-        // Tests: Programs
-        executable(
-            "Tests/Faults/BusyHolder",
-            ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", nioCore, nioPosix]
-        ),
-        tests(
-            "Tests/Programs/IntegrationTests",
-            [
-                "BusyHolder", "ControllerServices", "APIServerManifold", "ClusterIdentity", "DependencyEngine",
-                "EnginePlugins",
-                "HoldfastController", "HoldfastClient", "HoldfastLeadership", "HoldfastResources", "ProcessWorkers",
-                "MetricsClient",
-                "Prometheus", "JSON", "RPC", logging, metrics, nioCore, nioHTTP1, nioPosix, nioSSL,
-            ]
-        ),
-
-        // Tests: Tools
-        library(
-            "Tests/Tools/Fuzzing/FuzzTargets",
-            [
-                "APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "Forwarding",
-                "HoldfastResources", "Leases", "LeaseRoutes", "PeerLink", "JSON", "RPC", "RPCServer", logging, nioCore,
-                nioEmbedded, nioHTTP1, nioPosix,
-            ]
-        ),
-        executable("Tests/Tools/Fuzzing/fuzz", ["FuzzTargets"]),
-        tests("Tests/Tools/FuzzingTests", ["FuzzTargets"]),
-        tests("Tests/Tools/SimulationTests", ["Simulator", "Consensus", "Leases"]),
-
-        // Tests: Load
-        tests("Tests/Load/LoadReportTests", ["LoadReport"]),
-        tests(
-            "Tests/Load/LeaseClaimerTests",
-            [
-                "CommandLineSupport", "HoldfastClient", "leaseclaimer", "LoadReport", "JSON", "RPC", argumentParser,
-                nioCore, nioHTTP1, nioPosix, nioSSL,
-            ]
-        ),
-
-        // Tests: Support
+        // Libraries and programs for the tests
         library("Tests/Support/TestSupport"),
         library("Tests/Support/MetricsClient", ["Prometheus", nioCore, nioHTTP1, nioPosix, nioSSL]),
-        tests("Tests/Support/UtilitiesTests", []),
-        tests("Tests/Support/PrometheusTests", ["MetricsClient", "Prometheus", metrics]),
-        tests(
-            "Tests/Support/RPCTests",
-            [
-                "JSON", "RPC", "RPCServer", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL, nioWebSocket,
-            ]
+        library(
+            "Tests/Controller/PeerTesting",
+            ["ClusterIdentity", "HoldfastResources", "PeerLink", "JSON", "RPC", "RPCServer", logging, nioCore, nioHTTP1, nioPosix]
         ),
+        library(
+            "Tests/Tools/Fuzzing/FuzzTargets",
+            ["APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "FlowControl", "HoldfastResources", "Leases", "LeaseRoutes", "PeerLink", "JSON", "RPC", "RPCServer", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix]
+        ),
+        executable("Tests/Tools/Fuzzing/fuzz", ["FuzzTargets"]),
+        executable("Tests/Engine/EngineProcess", ["DependencyEngine", logging]),
+        executable("Tests/Faults/BusyHolder", ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", nioCore, nioPosix]),
+        executable("Tests/Supervision/shop", ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging], linking: forPlugins),
         executable("Tests/Support/SystemdProcess", ["Systemd", logging, systemd]),
-        tests("Tests/Support/SystemdTests", ["Systemd", logging]),
     ],
     swiftLanguageModes: [.v6]
 )
@@ -507,7 +418,7 @@ let package = Package(
 // SwiftPM links all tests into one program. If `HOLDFAST_TESTS` lists folders of `Tests`, the program contains only these.
 if let folders = Context.environment["HOLDFAST_TESTS"]?.split(separator: " ") {
     package.targets.removeAll { target in
-        target.isTest && !folders.contains { target.path?.hasPrefix("Tests/\($0)/") == true }
+        target.isTest && !folders.contains { target.path?.split(separator: "/")[1] == $0 }
     }
 }
 

@@ -1,6 +1,6 @@
 import Consensus
 package import DependencyEngine
-import Forwarding
+import FlowControl
 import HoldfastResources
 import Leases
 import Synchronization

@@ -1,8 +1,7 @@
 import APIMessages
-import Forwarding
+import FlowControl
 import FoundationEssentials
 import HoldfastResources
-import LeaseQueue
 import Leases
 import Prometheus
 import Utilities

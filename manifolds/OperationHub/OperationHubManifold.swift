@@ -1,6 +1,6 @@
 package import DependencyEngine
+import FlowControl
 import HoldfastResources
-import LeaseQueue
 import Leases
 import Synchronization
 import Timing

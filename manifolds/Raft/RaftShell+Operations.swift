@@ -1,7 +1,7 @@
 import Consensus
+import FlowControl
 import FoundationEssentials
 import HoldfastResources
-import LeaseQueue
 import Leases
 import Logging
 import NIOCore

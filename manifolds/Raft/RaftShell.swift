@@ -1,7 +1,7 @@
 import ClusterIdentity
 import Consensus
+import FlowControl
 import HoldfastResources
-import LeaseQueue
 import Leases
 import Logging
 import NIOCore

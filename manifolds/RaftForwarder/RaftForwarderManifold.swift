@@ -1,5 +1,5 @@
 package import DependencyEngine
-import Forwarding
+import FlowControl
 import HoldfastResources
 import LeaseRoutes
 import Leases

@@ -1,4 +1,4 @@
-package import Forwarding
+package import FlowControl
 package import Leases
 
 /// Forwards operations from a follower to the leader. Thread-safe.

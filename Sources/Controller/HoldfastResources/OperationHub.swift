@@ -1,4 +1,4 @@
-package import LeaseQueue
+package import FlowControl
 package import Leases
 package import Utilities
 

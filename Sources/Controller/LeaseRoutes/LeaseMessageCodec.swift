@@ -1,4 +1,4 @@
-package import Forwarding
+package import FlowControl
 import Leases
 import NIOCore
 import Utilities

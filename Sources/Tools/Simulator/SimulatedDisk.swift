@@ -1,6 +1,6 @@
 package import Consensus
 import DequeModule
-import LeaseQueue
+import FlowControl
 import Utilities
 
 /// The disk of a simulated controller. Writes are queued until `sync` carries them out in order.

@@ -1,5 +1,5 @@
 import Consensus
-import LeaseQueue
+import FlowControl
 import Leases
 import Utilities
 

@@ -1,6 +1,5 @@
 import Consensus
-import Forwarding
-import LeaseQueue
+import FlowControl
 import Leases
 import Utilities
 

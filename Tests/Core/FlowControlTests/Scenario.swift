@@ -1,5 +1,4 @@
-import Forwarding
-import LeaseQueue
+import FlowControl
 import Leases
 import Testing
 import Utilities

@@ -1,4 +1,4 @@
-import LeaseQueue
+import FlowControl
 import Leases
 import Utilities
 

@@ -45,7 +45,7 @@ import Testing
                 $0.output
             }
             .restart(Self.atOnce),
-            Self.fake(.operations, FakeOperations()),
+            Self.fake(.operations, FixedOperations()),
             Manifold(.leaseManager, needs: .operations) { _ in
                 Idle<any LeaseService>(output: FakeLeases())
             } provides: {

@@ -1,5 +1,5 @@
 import DependencyEngine
-import Forwarding
+import FlowControl
 import HoldfastResources
 import Leases
 import NIOCore

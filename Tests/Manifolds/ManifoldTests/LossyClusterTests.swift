@@ -1,6 +1,6 @@
 import DependencyEngine
+import FlowControl
 import HoldfastResources
-import LeaseQueue
 import Leases
 import TestSupport
 import Testing

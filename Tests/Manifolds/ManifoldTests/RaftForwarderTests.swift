@@ -1,4 +1,4 @@
-import Forwarding
+import FlowControl
 import HoldfastResources
 import Leases
 import TestSupport

@@ -69,5 +69,3 @@ struct TestCluster: Sendable {
         return nil
     }
 }
-
-func key(_ name: String) -> LeaseKey { LeaseKey(namespace: "lease", model: "model", name: name) }

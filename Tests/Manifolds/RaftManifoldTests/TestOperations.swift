@@ -1,5 +1,5 @@
+import FlowControl
 import HoldfastResources
-import LeaseQueue
 import Leases
 import NIOCore
 import NIOPosix

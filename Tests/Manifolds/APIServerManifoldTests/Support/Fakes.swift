@@ -1,5 +1,5 @@
+import FlowControl
 import HoldfastResources
-import LeaseQueue
 import Leases
 import Utilities
 
@@ -62,7 +62,7 @@ final class FakeEngine: EngineAccess {
 }
 
 /// An operation hub that ignores all operations.
-struct FakeOperations: OperationHub {
+struct FixedOperations: OperationHub {
     func submit(_ submissions: [Submission]) {}
     func attach(_ consumer: any OperationConsumer) {}
     func detach(_ consumer: any OperationConsumer) {}

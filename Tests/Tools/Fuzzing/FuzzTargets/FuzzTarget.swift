@@ -1,4 +1,4 @@
-import Forwarding
+import FlowControl
 import JSON
 
 // The targets use internal declarations, which only debug builds export. These builds also check the bounds of unsafe buffers.
