@@ -2,7 +2,7 @@
 
 SWIFT_RELEASE := swift build -c release
 # SwiftPM can build only one target in a call. This target depends on the two programs that a cluster needs.
-PROGRAMS := --target ClusterPrograms
+PROGRAMS := --target HoldfastClusterPrograms
 # Builds the tests in some folders of Tests/, and only the modules that they need.
 build_tests = HOLDFAST_TESTS='$(1)' swift build --product holdfastPackageTests
 RUN_BUILD := $(if $(filter-out 0,$(RELEASE)),release,debug)
@@ -73,7 +73,7 @@ image: deb
 
 # Tests the package and the image on new installations of Debian. `make test-all` tests only a debug build, and only on this system.
 test-debian: image build-tests
-	swift build --product SystemdProcess
+	swift build --product HoldfastSystemdProcess
 	Scripts/test-debian holdfast.deb holdfast-image.tar
 
 # Tests an upgrade from the commit PREVIOUS, and the downgrade to it.
@@ -84,10 +84,10 @@ plugin-sdk: build
 	@Scripts/plugin-sdk --build .build/release --output plugin-sdk
 
 simulate: setup
-	$(SWIFT_RELEASE) --product simulate
-	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60
-	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 60 --programs
-	.build/release/simulate --seeds $(SEEDS) --virtual-seconds 30 --members
+	$(SWIFT_RELEASE) --product holdfast-simulate
+	.build/release/holdfast-simulate --seeds $(SEEDS) --virtual-seconds 60
+	.build/release/holdfast-simulate --seeds $(SEEDS) --virtual-seconds 60 --programs
+	.build/release/holdfast-simulate --seeds $(SEEDS) --virtual-seconds 30 --members
 
 # Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests busy hosts, outages,
 # faulty disks and slow links, and checks the history of a loaded cluster's clients.
@@ -97,7 +97,7 @@ faults: build
 	$(WITH_PYTHON) Scripts/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
 	PATH="$(CURDIR)/.build/release:$$PATH" .build-tools/python/bin/python Scripts/python-many-leases
 	Scripts/plugin-faults --rounds $$(($(ROUNDS) / 2))
-	$(SWIFT_RELEASE) --product BusyHolder
+	$(SWIFT_RELEASE) --product HoldfastBusyHolder
 	$(WITH_PYTHON) Scripts/busy-faults
 	$(WITH_PYTHON) Scripts/outages
 	Scripts/disk-faults
@@ -126,7 +126,7 @@ test-cluster: build-tests
 	swift test --skip-build --filter '$(CLUSTER)'
 
 test-processes: build-tests
-	for program in generate-manual shop SystemdProcess; do swift build --product $$program || exit 1; done
+	for program in generate-manual holdfast-shop HoldfastSystemdProcess; do swift build --product $$program || exit 1; done
 	@Scripts/test-setup
 	@Scripts/test-alerts
 	@Scripts/install-juju-clients
@@ -169,18 +169,18 @@ examples: setup
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of
 # connections.
 bench: setup
-	$(SWIFT_RELEASE) --product benchmarks
-	ulimit -n $$(ulimit -Hn) && .build/release/benchmarks measure $(if $(ONLY),--only $(ONLY))
+	$(SWIFT_RELEASE) --product holdfast-benchmarks
+	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks measure $(if $(ONLY),--only $(ONLY))
 
 # Runs Juju's published experiments and writes docs/cluster/juju-experiments.html. MINUTES= limits the time. QUICK=1 runs a
 # short test.
 bench-juju: setup
-	$(SWIFT_RELEASE) --product benchmarks
-	ulimit -n $$(ulimit -Hn) && .build/release/benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick --output run/juju/quick.html)
+	$(SWIFT_RELEASE) --product holdfast-benchmarks
+	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick --output run/juju/quick.html)
 
 # Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over selects rows.
 bench-peers: setup
-	$(SWIFT_RELEASE) --product benchmarks
+	$(SWIFT_RELEASE) --product holdfast-benchmarks
 	Scripts/bench-peers $(RUNS)
 
 # Measures the cost of 100 external programs, and the time in which a service moves after a revoke.
@@ -197,7 +197,7 @@ bench-api: build
 
 # Fuzzes each parser of external input for DURATION seconds. ONLY= selects targets.
 fuzz: setup
-	swift build --scratch-path .build-fuzz --product fuzz -Xswiftc -sanitize=fuzzer -Xswiftc -DFUZZING
+	swift build --scratch-path .build-fuzz --product holdfast-fuzz -Xswiftc -sanitize=fuzzer -Xswiftc -DFUZZING
 	Scripts/fuzz $(DURATION) $(ONLY)
 
 endif

@@ -41,12 +41,12 @@ let nioHTTP1 = optionalProduct("NIOHTTP1", "swift-nio", traits: "Client", "Engin
 let nioPosix = optionalProduct("NIOPosix", "swift-nio", traits: "Client", "EngineAgent")
 let nioSSL = optionalProduct("NIOSSL", "swift-nio-ssl", traits: "Client")
 let nioWebSocket = optionalProduct("NIOWebSocket", "swift-nio", traits: "Client")
-let openSSL = controllerSystemLibrary("COpenSSL")
-let raft = controllerSystemLibrary("CRaft")
-let sqlite = controllerSystemLibrary("CSQLite")
-let systemd = Target.Dependency.target(name: "CSystemd")
+let openSSL = controllerSystemLibrary("HoldfastCOpenSSL")
+let raft = controllerSystemLibrary("HoldfastCRaft")
+let sqlite = controllerSystemLibrary("HoldfastCSQLite")
+let systemd = Target.Dependency.target(name: "HoldfastCSystemd")
 let unixSignals = Target.Dependency.product(name: "UnixSignals", package: "swift-service-lifecycle")
-let zlib = controllerSystemLibrary("CZlib")
+let zlib = controllerSystemLibrary("HoldfastCZlib")
 
 // MARK: Kinds of targets
 
@@ -65,13 +65,22 @@ let forQuickStart: [LinkerSetting] = [
     )
 ]
 
-/// A target has the name of its folder.
-func name(of path: String) -> String { path.split(separator: "/").suffix(1).joined() }
+/// The products whose names have no prefix.
+let unprefixedNames = [
+    "ControllerServices", "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EngineAgent", "EnginePlugins", "leaseclaimer", "ProcessWorkers",
+]
+
+/// A target has the name of its folder with a prefix, because the modules of all packages in a build need different names.
+func name(of path: String) -> String {
+    let folder = path.split(separator: "/").suffix(1).joined()
+    if unprefixedNames.contains(folder) || folder.lowercased().hasPrefix("holdfast") { return folder }
+    return (folder.first?.isLowercase == true ? "holdfast-" : "Holdfast") + folder
+}
 
 func library(_ path: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = []) -> Target {
     .target(
         name: name(of: path),
-        dependencies: ["Utilities"] + dependencies,
+        dependencies: ["HoldfastUtilities"] + dependencies,
         path: path,
         exclude: exclude,
         swiftSettings: settings
@@ -81,8 +90,8 @@ func library(_ path: String, _ dependencies: [Target.Dependency] = [], exclude: 
 /// One worker: its manifold and its worker, in a folder of its own.
 func manifold(_ folder: String, _ dependencies: [Target.Dependency] = []) -> Target {
     .target(
-        name: "\(folder)Manifold",
-        dependencies: ["HoldfastResources", "Consensus", "DependencyEngine", "Timing", "Utilities", logging]
+        name: "Holdfast\(folder)Manifold",
+        dependencies: ["HoldfastResources", "HoldfastConsensus", "DependencyEngine", "HoldfastTiming", "HoldfastUtilities", logging]
             + dependencies,
         path: "manifolds/\(folder)",
         swiftSettings: settings
@@ -92,7 +101,7 @@ func manifold(_ folder: String, _ dependencies: [Target.Dependency] = []) -> Tar
 func executable(_ path: String, _ dependencies: [Target.Dependency], linking: [LinkerSetting] = []) -> Target {
     .executableTarget(
         name: name(of: path),
-        dependencies: ["Utilities"] + dependencies,
+        dependencies: ["HoldfastUtilities"] + dependencies,
         path: path,
         swiftSettings: settings,
         linkerSettings: linking
@@ -102,7 +111,7 @@ func executable(_ path: String, _ dependencies: [Target.Dependency], linking: [L
 func tests(_ name: String, in folder: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
     .testTarget(
         name: name,
-        dependencies: ["TestSupport", "Utilities"] + dependencies,
+        dependencies: ["HoldfastTestSupport", "HoldfastUtilities"] + dependencies,
         path: "Tests/\(folder)",
         exclude: exclude,
         swiftSettings: settings
@@ -117,11 +126,11 @@ let package = Package(
         .library(name: "DependencyEngine", targets: ["DependencyEngine"]),
         .library(name: "DependencyEngineTools", targets: ["DependencyEngineTools"]),
         .library(name: "DependencyEngineTesting", targets: ["DependencyEngineTesting"]),
-        .library(name: "EngineAgent", targets: ["EngineAgent", "AgentCommands", "DependencyEngine", "ProcessWorkers"]),
+        .library(name: "EngineAgent", targets: ["EngineAgent", "HoldfastAgentCommands", "DependencyEngine", "ProcessWorkers"]),
         .library(name: "ProcessWorkers", targets: ["ProcessWorkers"]),
         .library(name: "EnginePlugins", targets: ["EnginePlugins"]),
         .library(name: "ControllerServices", targets: ["ControllerServices"]),
-        .library(name: "Systemd", targets: ["Systemd"]),
+        .library(name: "HoldfastSystemd", targets: ["HoldfastSystemd"]),
         .library(name: "HoldfastClient", targets: ["HoldfastClient"]),
         .library(name: "HoldfastLeadership", targets: ["HoldfastLeadership", "ProcessWorkers"]),
         .executable(name: "holdfastd", targets: ["holdfastd"]),
@@ -154,43 +163,43 @@ let package = Package(
     targets: [
         // Support: general code that knows nothing about workers or leases
         .systemLibrary(
-            name: "COpenSSL",
+            name: "HoldfastCOpenSSL",
             path: "Sources/Support/C/COpenSSL",
             pkgConfig: "libcrypto",
             providers: [.apt(["libssl-dev"])]
         ),
         .systemLibrary(
-            name: "CRaft",
+            name: "HoldfastCRaft",
             path: "Sources/Support/C/CRaft",
             pkgConfig: "raft",
             providers: [.apt(["libraft-dev"])]
         ),
         .systemLibrary(
-            name: "CSQLite",
+            name: "HoldfastCSQLite",
             path: "Sources/Support/C/CSQLite",
             pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"])]
         ),
-        .systemLibrary(name: "CZlib", path: "Sources/Support/C/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(name: "HoldfastCZlib", path: "Sources/Support/C/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         // Without `pkgConfig`, packages that do not use this library get no warning if it is missing.
-        .systemLibrary(name: "CSystemd", path: "Sources/Support/C/CSystemd"),
-        .target(name: "CCrash", path: "Sources/Support/C/CCrash"),
-        .target(name: "CFileIdentity", path: "Sources/Support/C/CFileIdentity"),
-        .target(name: "CProcess", path: "Sources/Support/C/CProcess"),
-        .target(name: "Utilities", path: "Sources/Support/Utilities", swiftSettings: settings),
+        .systemLibrary(name: "HoldfastCSystemd", path: "Sources/Support/C/CSystemd"),
+        .target(name: "HoldfastCCrash", path: "Sources/Support/C/CCrash"),
+        .target(name: "HoldfastCFileIdentity", path: "Sources/Support/C/CFileIdentity"),
+        .target(name: "HoldfastCProcess", path: "Sources/Support/C/CProcess"),
+        .target(name: "HoldfastUtilities", path: "Sources/Support/Utilities", swiftSettings: settings),
         library("Sources/Support/APIMessages"),
         library("Sources/Support/Fairness", [deque, heap]),
         library("Sources/Support/CommandLineSupport", [argumentParser]),
         library("Sources/Support/JSON", [nioCore]),
         library("Sources/Support/Listening", [logging, nioCore, nioPosix]),
-        library("Sources/Support/Processes", ["CProcess"]),
+        library("Sources/Support/Processes", ["HoldfastCProcess"]),
         library("Sources/Support/Timing", [heap]),
         library("Sources/Support/Prometheus", [metrics]),
-        library("Sources/Support/RPC", ["JSON", nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]),
+        library("Sources/Support/RPC", ["HoldfastJSON", nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]),
         library(
             "Sources/Support/RPCServer",
             [
-                "Fairness", "JSON", "Listening", "RPC", deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL,
+                "HoldfastFairness", "HoldfastJSON", "HoldfastListening", "HoldfastRPC", deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL,
                 nioWebSocket,
             ]
         ),
@@ -199,29 +208,29 @@ let package = Package(
         // Engine
         library(
             "Sources/Engine/DependencyEngine",
-            ["CCrash", deque, heap, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
+            ["HoldfastCCrash", deque, heap, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
         ),
         library("Sources/Engine/DependencyEngineTools", ["DependencyEngine", heap]),
         library("Sources/Engine/DependencyEngineTesting", ["DependencyEngine", logging]),
-        library("Sources/Engine/EnginePlugins", ["CCrash", "DependencyEngine", logging]),
+        library("Sources/Engine/EnginePlugins", ["HoldfastCCrash", "DependencyEngine", logging]),
 
         // Supervision: the process around an engine
-        .target(name: "CAgent", path: "Sources/Supervision/CAgent"),
-        .target(name: "CWorkerGuard", path: "Sources/Supervision/CWorkerGuard"),
+        .target(name: "HoldfastCAgent", path: "Sources/Supervision/CAgent"),
+        .target(name: "HoldfastCWorkerGuard", path: "Sources/Supervision/CWorkerGuard"),
         library(
             "Sources/Supervision/ProcessWorkers",
-            ["CProcess", "CWorkerGuard", "DependencyEngine", "Processes", deque, logging, nioCore, nioPosix]
+            ["HoldfastCProcess", "HoldfastCWorkerGuard", "DependencyEngine", "HoldfastProcesses", deque, logging, nioCore, nioPosix]
         ),
         library(
             "Sources/Supervision/AgentCommands",
-            ["APIMessages", "CommandLineSupport", "JSON", "Systemd", argumentParser, nioCore, nioPosix]
+            ["HoldfastAPIMessages", "HoldfastCommandLineSupport", "HoldfastJSON", "HoldfastSystemd", argumentParser, nioCore, nioPosix]
         ),
         library(
             "Sources/Supervision/EngineAgent",
             [
-                "APIMessages", "AgentCommands", "CommandLineSupport", "CProcess", "DependencyEngine", "DependencyEngineTools", "JSON",
-                "CAgent", "CCrash", "EnginePlugins", "Listening", "Processes", "ProcessWorkers", "Prometheus",
-                "Systemd",
+                "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess", "DependencyEngine", "DependencyEngineTools", "HoldfastJSON",
+                "HoldfastCAgent", "HoldfastCCrash", "EnginePlugins", "HoldfastListening", "HoldfastProcesses", "ProcessWorkers", "HoldfastPrometheus",
+                "HoldfastSystemd",
                 argumentParser,
                 logging, metrics, nioCore, nioHTTP1, nioPosix, unixSignals,
             ]
@@ -230,13 +239,13 @@ let package = Package(
         // Core: no I/O, clock, task, lock or logger
         library("Sources/Core/Leases", [deque, heap]),
         library("Sources/Core/Holding"),
-        library("Sources/Core/FlowControl", ["Consensus", "Fairness", "Leases", heap]),
+        library("Sources/Core/FlowControl", ["HoldfastConsensus", "HoldfastFairness", "HoldfastLeases", heap]),
         library("Sources/Core/Consensus", [deque, raft]),
 
         // Client
         library(
             "Sources/Client/HoldfastClient",
-            ["APIMessages", "Holding", "JSON", "RPC", "Timing", logging, metrics, nioCore, nioPosix, nioSSL]
+            ["HoldfastAPIMessages", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastTiming", logging, metrics, nioCore, nioPosix, nioSSL]
         ),
         library(
             "Sources/Client/HoldfastLeadership",
@@ -244,58 +253,58 @@ let package = Package(
         ),
 
         // Controller
-        library("Sources/Controller/LogStore", ["CFileIdentity", "Consensus", sqlite, zlib]),
+        library("Sources/Controller/LogStore", ["HoldfastCFileIdentity", "HoldfastConsensus", sqlite, zlib]),
         library("Sources/Controller/ClusterIdentity", [nioSSL, openSSL]),
         library(
             "Sources/Controller/PeerLink",
-            ["ClusterIdentity", "JSON", "RPC", logging, nioCore, nioPosix, nioSSL]
+            ["HoldfastClusterIdentity", "HoldfastJSON", "HoldfastRPC", logging, nioCore, nioPosix, nioSSL]
         ),
         library(
             "Sources/Controller/HoldfastResources",
             [
-                "APIMessages", "ClusterIdentity", "Consensus", "DependencyEngine", "FlowControl", "JSON", "Leases",
-                "PeerLink", "Timing", nioCore,
+                "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastConsensus", "DependencyEngine", "HoldfastFlowControl", "HoldfastJSON", "HoldfastLeases",
+                "HoldfastPeerLink", "HoldfastTiming", nioCore,
             ]
         ),
-        library("Sources/Controller/LeaseRoutes", ["FlowControl", "HoldfastResources", "Leases", "PeerLink", nioCore]),
-        .target(name: "CDashboard", path: "Sources/Controller/CDashboard"),
-        library("Sources/Controller/Dashboard", ["CDashboard"], exclude: ["Page"]),
+        library("Sources/Controller/LeaseRoutes", ["HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastPeerLink", nioCore]),
+        .target(name: "HoldfastCDashboard", path: "Sources/Controller/CDashboard"),
+        library("Sources/Controller/Dashboard", ["HoldfastCDashboard"], exclude: ["Page"]),
         library("Sources/Controller/ControllerServices", ["DependencyEngine", metrics]),
         library(
             "Sources/Controller/HoldfastController",
             [
-                "ControllerServices", "APIServerManifold", "ClusterIdentity", "Consensus", "DataDirectoryManifold",
-                "DependencyEngine", "DependencyEngineTools", "EnginePlugins", "GlobalClockUpdaterManifold",
-                "HealthMonitorManifold", "HoldfastClient", "HoldfastLeadership", "ProcessWorkers", "HoldfastResources",
-                "Holding", "IdentityManifold",
-                "LeaderFlagManifold", "LeaseManagerManifold", "Leases", "LogStore", "LeaseTransportManifold",
-                "MetricsManifold", "OperationHubManifold", "OverviewManifold", "PeerLink", "PeerLinksManifold",
-                "Prometheus", "RaftForwarderManifold", "RaftManifold", "JSON", "RPC", "RPCServer", "EngineAgent",
-                "Systemd", logging, metrics, nioCore, nioPosix,
+                "ControllerServices", "HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastDataDirectoryManifold",
+                "DependencyEngine", "DependencyEngineTools", "EnginePlugins", "HoldfastGlobalClockUpdaterManifold",
+                "HoldfastHealthMonitorManifold", "HoldfastClient", "HoldfastLeadership", "ProcessWorkers", "HoldfastResources",
+                "HoldfastHolding", "HoldfastIdentityManifold",
+                "HoldfastLeaderFlagManifold", "HoldfastLeaseManagerManifold", "HoldfastLeases", "HoldfastLogStore", "HoldfastLeaseTransportManifold",
+                "HoldfastMetricsManifold", "HoldfastOperationHubManifold", "HoldfastOverviewManifold", "HoldfastPeerLink", "HoldfastPeerLinksManifold",
+                "HoldfastPrometheus", "HoldfastRaftForwarderManifold", "HoldfastRaftManifold", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", "EngineAgent",
+                "HoldfastSystemd", logging, metrics, nioCore, nioPosix,
             ]
         ),
 
         // The controller's workers
-        manifold("DataDirectory", ["ClusterIdentity", "LogStore"]),
-        manifold("Identity", ["ClusterIdentity", "RPC"]),
-        manifold("OperationHub", ["FlowControl", "Leases"]),
-        manifold("PeerLinks", ["ClusterIdentity", "PeerLink"]),
+        manifold("DataDirectory", ["HoldfastClusterIdentity", "HoldfastLogStore"]),
+        manifold("Identity", ["HoldfastClusterIdentity", "HoldfastRPC"]),
+        manifold("OperationHub", ["HoldfastFlowControl", "HoldfastLeases"]),
+        manifold("PeerLinks", ["HoldfastClusterIdentity", "HoldfastPeerLink"]),
         manifold(
             "Raft",
-            ["ClusterIdentity", "FlowControl", "Leases", "LogStore", "PeerLink", nioCore, nioPosix]
+            ["HoldfastClusterIdentity", "HoldfastFlowControl", "HoldfastLeases", "HoldfastLogStore", "HoldfastPeerLink", nioCore, nioPosix]
         ),
         manifold("LeaderFlag"),
-        manifold("GlobalClockUpdater", ["Leases"]),
-        manifold("LeaseManager", ["FlowControl", "Leases", deque, heap, nioCore, nioPosix]),
-        manifold("LeaseTransport", ["FlowControl", "LeaseRoutes", "Leases", "PeerLink"]),
-        manifold("RaftForwarder", ["FlowControl", "LeaseRoutes", "Leases", "PeerLink"]),
-        manifold("Metrics", ["APIMessages", "FlowControl", "Leases", "Prometheus"]),
-        manifold("HealthMonitor", ["ClusterIdentity", "Leases"]),
-        manifold("Overview", ["APIMessages", "ClusterIdentity", "Leases", "PeerLink", "JSON", "RPC"]),
+        manifold("GlobalClockUpdater", ["HoldfastLeases"]),
+        manifold("LeaseManager", ["HoldfastFlowControl", "HoldfastLeases", deque, heap, nioCore, nioPosix]),
+        manifold("LeaseTransport", ["HoldfastFlowControl", "HoldfastLeaseRoutes", "HoldfastLeases", "HoldfastPeerLink"]),
+        manifold("RaftForwarder", ["HoldfastFlowControl", "HoldfastLeaseRoutes", "HoldfastLeases", "HoldfastPeerLink"]),
+        manifold("Metrics", ["HoldfastAPIMessages", "HoldfastFlowControl", "HoldfastLeases", "HoldfastPrometheus"]),
+        manifold("HealthMonitor", ["HoldfastClusterIdentity", "HoldfastLeases"]),
+        manifold("Overview", ["HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastLeases", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC"]),
         manifold(
             "APIServer",
             [
-                "APIMessages", "ClusterIdentity", "Dashboard", "Fairness", "Leases", "PeerLink", "JSON", "RPC", "RPCServer", deque,
+                "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastDashboard", "HoldfastFairness", "HoldfastLeases", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", deque,
                 nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
@@ -304,7 +313,7 @@ let package = Package(
         executable(
             "Sources/Programs/holdfastd",
             [
-                "ClusterIdentity", "CommandLineSupport", "CProcess", "EngineAgent", "DependencyEngine",
+                "HoldfastClusterIdentity", "HoldfastCommandLineSupport", "HoldfastCProcess", "EngineAgent", "DependencyEngine",
                 "DependencyEngineTools", "EnginePlugins", "HoldfastController", argumentParser, lifecycle, logging,
             ],
             linking: forPlugins
@@ -312,8 +321,8 @@ let package = Package(
         executable(
             "Sources/Programs/holdfast",
             [
-                "APIMessages", "AgentCommands", "CommandLineSupport", "CProcess", "HoldfastClient", "Processes", "JSON", "RPC",
-                "Systemd", argumentParser, nioCore, nioPosix,
+                "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess", "HoldfastClient", "HoldfastProcesses", "HoldfastJSON", "HoldfastRPC",
+                "HoldfastSystemd", argumentParser, nioCore, nioPosix,
             ],
             linking: forQuickStart
         ),
@@ -322,25 +331,25 @@ let package = Package(
         // Tools
         library(
             "Sources/Tools/Simulator",
-            ["Consensus", "FlowControl", "Holding", "Leases", deque, heap]
+            ["HoldfastConsensus", "HoldfastFlowControl", "HoldfastHolding", "HoldfastLeases", deque, heap]
         ),
         library("Sources/Tools/LoadReport", [histogram]),
         executable(
             "Sources/Tools/leaseclaimer",
             [
-                "CommandLineSupport", "HoldfastClient", "LoadReport", "JSON", "RPC", argumentParser, deque, heap,
+                "HoldfastCommandLineSupport", "HoldfastClient", "HoldfastLoadReport", "HoldfastJSON", "HoldfastRPC", argumentParser, deque, heap,
                 histogram, nioCore, nioPosix, nioSSL,
             ]
         ),
-        executable("Sources/Tools/simulate", ["Simulator", argumentParser]),
+        executable("Sources/Tools/simulate", ["HoldfastSimulator", argumentParser]),
 
         // Benchmarks
         .executableTarget(
-            name: "benchmarks",
+            name: "holdfast-benchmarks",
             dependencies: [
                 // Programs that the benchmarks start.
                 "holdfastd", "holdfast", "leaseclaimer",
-                "DependencyEngine", "HoldfastClient", "LoadReport", "MetricsClient", "JSON", "RPC", "Utilities",
+                "DependencyEngine", "HoldfastClient", "HoldfastLoadReport", "HoldfastMetricsClient", "HoldfastJSON", "HoldfastRPC", "HoldfastUtilities",
                 argumentParser, lifecycle, logging, nioCore, nioPosix, nioSSL,
             ],
             path: "Benchmarks",
@@ -351,7 +360,7 @@ let package = Package(
         // Tests, with one target for each group
         tests(
             "DependencyEngineTests", in: "Engine",
-            ["DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins", "EngineProcess", lifecycle, logging, metrics, metricsTestKit],
+            ["DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins", "HoldfastEngineProcess", lifecycle, logging, metrics, metricsTestKit],
             exclude: ["behaviours.md", "CompilerMessages", "DocumentationTests", "EngineProcess"]
         ),
         // The code of the guides has its own module, because it uses everyday names.
@@ -361,54 +370,54 @@ let package = Package(
         ),
         tests(
             "SupervisionTests", in: "Supervision",
-            ["APIMessages", "DependencyEngine", "DependencyEngineTesting", "EngineAgent", "Processes", "ProcessWorkers", "Prometheus", logging, nioHTTP1],
+            ["HoldfastAPIMessages", "DependencyEngine", "DependencyEngineTesting", "EngineAgent", "HoldfastProcesses", "ProcessWorkers", "HoldfastPrometheus", logging, nioHTTP1],
             exclude: ["shop"]
         ),
-        tests("CoreTests", in: "Core", ["Consensus", "Fairness", "FlowControl", "Leases", "Simulator", raft], exclude: ["FlowControlTests/Scenarios"]),
+        tests("CoreTests", in: "Core", ["HoldfastConsensus", "HoldfastFairness", "HoldfastFlowControl", "HoldfastLeases", "HoldfastSimulator", raft], exclude: ["FlowControlTests/Scenarios"]),
         tests(
             "ControllerTests", in: "Controller",
-            ["ClusterIdentity", "Consensus", "LogStore", "PeerLink", "PeerTesting", nioCore, nioEmbedded, nioPosix, nioSSL],
+            ["HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastLogStore", "HoldfastPeerLink", "HoldfastPeerTesting", nioCore, nioEmbedded, nioPosix, nioSSL],
             exclude: ["Dashboard", "PeerTesting"]
         ),
         tests(
             "ManifoldTests", in: "Manifolds",
-            ["DependencyEngine", "DependencyEngineTesting", "HoldfastController", "MetricsClient", "PeerTesting", logging, nioCore, nioHTTP1, nioPosix, nioSSL]
+            ["DependencyEngine", "DependencyEngineTesting", "HoldfastController", "HoldfastMetricsClient", "HoldfastPeerTesting", logging, nioCore, nioHTTP1, nioPosix, nioSSL]
         ),
         tests(
             "ClientTests", in: "Client",
-            ["HoldfastClient", "Holding", "JSON", "RPC", "RPCServer", logging, metrics, metricsTestKit, nioCore, nioHTTP1, nioPosix, nioSSL]
+            ["HoldfastClient", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging, metrics, metricsTestKit, nioCore, nioHTTP1, nioPosix, nioSSL]
         ),
         tests(
             "IntegrationTests", in: "Programs/IntegrationTests",
-            ["BusyHolder", "HoldfastController", "MetricsClient", logging, metrics, nioCore, nioHTTP1, nioPosix, nioSSL]
+            ["HoldfastBusyHolder", "HoldfastController", "HoldfastMetricsClient", logging, metrics, nioCore, nioHTTP1, nioPosix, nioSSL]
         ),
-        tests("ToolTests", in: "Tools", ["Consensus", "FuzzTargets", "Leases", "Simulator"], exclude: ["Fuzzing"]),
+        tests("ToolTests", in: "Tools", ["HoldfastConsensus", "HoldfastFuzzTargets", "HoldfastLeases", "HoldfastSimulator"], exclude: ["Fuzzing"]),
         tests(
             "LoadTests", in: "Load",
-            ["CommandLineSupport", "HoldfastClient", "leaseclaimer", "LoadReport", "JSON", "RPC", argumentParser, nioCore, nioHTTP1, nioPosix, nioSSL]
+            ["HoldfastCommandLineSupport", "HoldfastClient", "leaseclaimer", "HoldfastLoadReport", "HoldfastJSON", "HoldfastRPC", argumentParser, nioCore, nioHTTP1, nioPosix, nioSSL]
         ),
         tests(
             "SupportTests", in: "Support",
-            ["JSON", "MetricsClient", "Prometheus", "RPC", "RPCServer", "Systemd", logging, metrics, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL, nioWebSocket],
+            ["HoldfastJSON", "HoldfastMetricsClient", "HoldfastPrometheus", "HoldfastRPC", "HoldfastRPCServer", "HoldfastSystemd", logging, metrics, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL, nioWebSocket],
             exclude: ["MetricsClient", "SystemdProcess", "TestSupport"]
         ),
 
         // Libraries and programs for the tests
         library("Tests/Support/TestSupport"),
-        library("Tests/Support/MetricsClient", ["Prometheus", nioCore, nioHTTP1, nioPosix, nioSSL]),
+        library("Tests/Support/MetricsClient", ["HoldfastPrometheus", nioCore, nioHTTP1, nioPosix, nioSSL]),
         library(
             "Tests/Controller/PeerTesting",
-            ["ClusterIdentity", "HoldfastResources", "PeerLink", "JSON", "RPC", "RPCServer", logging, nioCore, nioHTTP1, nioPosix]
+            ["HoldfastClusterIdentity", "HoldfastResources", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging, nioCore, nioHTTP1, nioPosix]
         ),
         library(
             "Tests/Tools/Fuzzing/FuzzTargets",
-            ["APIServerManifold", "ClusterIdentity", "Consensus", "DependencyEngine", "FlowControl", "HoldfastResources", "Leases", "LeaseRoutes", "PeerLink", "JSON", "RPC", "RPCServer", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix]
+            ["HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus", "DependencyEngine", "HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastLeaseRoutes", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix]
         ),
-        executable("Tests/Tools/Fuzzing/fuzz", ["FuzzTargets"]),
+        executable("Tests/Tools/Fuzzing/fuzz", ["HoldfastFuzzTargets"]),
         executable("Tests/Engine/EngineProcess", ["DependencyEngine", logging]),
         executable("Tests/Faults/BusyHolder", ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", nioCore, nioPosix]),
         executable("Tests/Supervision/shop", ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging], linking: forPlugins),
-        executable("Tests/Support/SystemdProcess", ["Systemd", logging, systemd]),
+        executable("Tests/Support/SystemdProcess", ["HoldfastSystemd", logging, systemd]),
     ],
     swiftLanguageModes: [.v6]
 )

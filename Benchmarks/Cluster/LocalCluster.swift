@@ -1,12 +1,12 @@
 import FoundationEssentials
 import Glibc
 import HoldfastClient
-import JSON
-import LoadReport
-import MetricsClient
+import HoldfastJSON
+import HoldfastLoadReport
+import HoldfastMetricsClient
+import HoldfastRPC
 import NIOCore
 import NIOPosix
-import RPC
 
 /// How a benchmark sets up its cluster: the number of controllers, and the settings that it changes in their
 /// configuration files.

@@ -1,6 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
-import LoadReport
+import HoldfastLoadReport
 import Logging
 
 /// `benchmarks juju` repeats Juju's published experiments and writes an HTML page about them.

@@ -1,10 +1,10 @@
 import HoldfastClient
-import JSON
-import LoadReport
+import HoldfastJSON
+import HoldfastLoadReport
+import HoldfastRPC
+import HoldfastUtilities
 import NIOPosix
 import NIOSSL
-import RPC
-import Utilities
 
 /// The large installations that Juju's authors describe.
 struct JujuInstallation {

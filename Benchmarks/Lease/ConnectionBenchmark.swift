@@ -1,6 +1,6 @@
 import HoldfastClient
-import LoadReport
-import MetricsClient
+import HoldfastLoadReport
+import HoldfastMetricsClient
 
 /// Measures the memory of a TLS connection that has claimed a lease and is idle since then.
 struct ConnectionBenchmark {

@@ -1,6 +1,6 @@
 import Glibc
 import HoldfastClient
-import LoadReport
+import HoldfastLoadReport
 
 /// Measures the time from a crash of the leader until one of the other controllers grants a claim.
 struct FailoverBenchmark {

@@ -1,5 +1,5 @@
 import FoundationEssentials
-import LoadReport
+import HoldfastLoadReport
 
 /// A running `leaseclaimer` process.
 struct LoadProcess: Sendable {

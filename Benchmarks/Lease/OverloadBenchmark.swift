@@ -1,5 +1,5 @@
 import Glibc
-import LoadReport
+import HoldfastLoadReport
 
 /// Overloads a cluster. At first, `leaseclaimer` sends half as many operations as the cluster can process. Then it
 /// sends ten times as many as the cluster can process. After that, it sends the same number as at first.

@@ -1,7 +1,7 @@
 import FoundationEssentials
 import HoldfastClient
-import LoadReport
-import Utilities
+import HoldfastLoadReport
+import HoldfastUtilities
 
 /// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes. Holdfast's clients have the role `user`.
 ///

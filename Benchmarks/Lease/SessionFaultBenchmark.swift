@@ -1,7 +1,7 @@
 import Glibc
 import HoldfastClient
-import LoadReport
-import Utilities
+import HoldfastLoadReport
+import HoldfastUtilities
 
 /// Counts the sessions that clients lose while single controllers are killed, frozen or disconnected. 100 clients hold
 /// 100,000 leases. Requires root.

@@ -1,6 +1,6 @@
-import Leases
+import HoldfastLeases
+package import HoldfastRPCServer
 package import NIOCore
-package import RPCServer
 
 /// The limits that operators can configure. docs/leases/api.md explains them. Sizes are in bytes.
 package struct APILimits: Sendable, Hashable {

@@ -1,8 +1,8 @@
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import RPC
-import RPCServer
+import HoldfastUtilities
 import Synchronization
-import Utilities
 
 /// Counts the connections and calls of the API server. Thread-safe.
 ///

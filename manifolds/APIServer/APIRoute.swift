@@ -1,14 +1,14 @@
-import ClusterIdentity
-import Consensus
-import Dashboard
 import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastConsensus
+import HoldfastDashboard
+import HoldfastPeerLink
+import HoldfastRPCServer
 import HoldfastResources
+import HoldfastUtilities
 import NIOCore
 import NIOHTTP1
 import NIOSSL
-import PeerLink
-import RPCServer
-import Utilities
 
 /// What a client connection is for: the whole controller or one model. The client selects this with the path of its
 /// HTTP request.

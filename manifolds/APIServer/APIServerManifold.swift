@@ -1,9 +1,9 @@
-import ClusterIdentity
 package import DependencyEngine
+import HoldfastClusterIdentity
 package import HoldfastResources
+package import HoldfastUtilities
 import Logging
 package import NIOCore
-package import Utilities
 
 /// The settings of the API server.
 package struct APIServerOptions: Sendable {

@@ -1,13 +1,13 @@
-import ClusterIdentity
 package import DependencyEngine
 import FoundationEssentials
+import HoldfastClusterIdentity
+import HoldfastLeases
+import HoldfastPeerLink
+import HoldfastRPCServer
 package import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Logging
 import NIOCore
-import PeerLink
-import RPCServer
-import Utilities
 
 /// Serves the controller's ports: JSON-RPC for clients, connections of other controllers, the health check and metrics.
 ///

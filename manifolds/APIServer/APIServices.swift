@@ -1,10 +1,10 @@
-import ClusterIdentity
 import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastLeases
+import HoldfastRPC
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import NIOCore
-import RPC
-import Utilities
 
 /// The parts of the controller that the API methods use. The workers behind the `Deferred` handles may stop and start while
 /// client connections stay open.

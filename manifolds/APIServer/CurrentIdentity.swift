@@ -1,8 +1,8 @@
-import ClusterIdentity
 import DependencyEngine
-import Leases
+import HoldfastClusterIdentity
+import HoldfastLeases
+import HoldfastUtilities
 import Logging
-import Utilities
 
 /// Stores the identity that new connections use. So the identity stays available when the
 /// worker that provides it is not running. Thread-safe.

@@ -1,8 +1,8 @@
 import DependencyEngine
 import FoundationEssentials
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 /// Reads the state of the leases that have their own metrics. Thread-safe.
 final class LeaseMonitor: Sendable {

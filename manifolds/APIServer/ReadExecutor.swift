@@ -1,9 +1,9 @@
 import DequeModule
 import Glibc
+import HoldfastRPCServer
+import HoldfastUtilities
 import NIOCore
 import NIOPosix
-import RPCServer
-import Utilities
 
 /// Runs the tasks of API calls, such as lists, on a few threads with a low priority. So they cannot delay operations, Raft or the
 /// handling of signals.

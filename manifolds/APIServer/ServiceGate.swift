@@ -1,5 +1,5 @@
+import HoldfastUtilities
 import Synchronization
-import Utilities
 
 /// Says whether the API server accepts new calls and connections. It does so until it begins to stop. Thread-safe.
 final class ServiceGate: Sendable {

@@ -1,8 +1,8 @@
-import ClusterIdentity
 package import DependencyEngine
 import Glibc
+import HoldfastClusterIdentity
+import HoldfastLogStore
 import HoldfastResources
-import LogStore
 
 extension Manifold {
     /// Provides the controller's data directory, and locks it so that no second controller can use it.

@@ -1,8 +1,8 @@
 package import DependencyEngine
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Timing
-import Utilities
+import HoldfastTiming
+import HoldfastUtilities
 
 extension Manifold {
     /// Makes the global time advance while no operations arrive. The worker requires `leaderFlag`, so it runs only on

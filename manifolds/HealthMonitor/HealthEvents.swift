@@ -1,8 +1,8 @@
 import FoundationEssentials
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Logging
-import Utilities
 
 /// An event for the log. docs/cluster/operations.md lists the names.
 struct HealthEvent {

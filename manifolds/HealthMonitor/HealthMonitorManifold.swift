@@ -1,10 +1,10 @@
-import ClusterIdentity
 package import DependencyEngine
 import FoundationEssentials
 import Glibc
+import HoldfastClusterIdentity
 import HoldfastResources
+import HoldfastUtilities
 import Logging
-import Utilities
 
 extension Manifold {
     /// Checks the disk, the certificate and the load every second, and logs an event if an operator has to act.

@@ -1,10 +1,10 @@
-package import ClusterIdentity
 package import DependencyEngine
 import FoundationEssentials
+package import HoldfastClusterIdentity
+import HoldfastRPC
 import HoldfastResources
+import HoldfastUtilities
 import Logging
-import RPC
-import Utilities
 
 extension Manifold {
     /// Provides this controller's identity: its certificate, the list of all controllers in the cluster, and the

@@ -1,11 +1,11 @@
-import Consensus
 package import DependencyEngine
-import FlowControl
+import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastTiming
+import HoldfastUtilities
 import Synchronization
-import Timing
-import Utilities
 
 extension Manifold {
     /// Sends lease operations to the leader, answers reads, and notifies clients when a lease becomes free or changes

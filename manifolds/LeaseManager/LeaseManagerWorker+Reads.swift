@@ -1,8 +1,8 @@
 import DependencyEngine
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 extension LeaseManagerWorker {
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?] {

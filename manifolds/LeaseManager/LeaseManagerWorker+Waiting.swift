@@ -1,10 +1,10 @@
 import DependencyEngine
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastTiming
+import HoldfastUtilities
 import Synchronization
-import Timing
-import Utilities
 
 extension LeaseManagerWorker {
     /// The maximum number of leases that are looked up at once. Raft cannot apply log entries during a lookup, so each

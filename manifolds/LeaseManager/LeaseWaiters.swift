@@ -1,7 +1,7 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Timing
-import Utilities
+import HoldfastTiming
+import HoldfastUtilities
 
 /// The clients that wait for leases. Adds a lock and a timer to `WaitQueue`. Thread-safe.
 final class LeaseWaiters: Sendable {

@@ -1,6 +1,6 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 /// The clients that watch for changes of holders, and the history of changes. Thread-safe.
 ///

@@ -1,11 +1,11 @@
 import DependencyEngine
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastTiming
+import HoldfastUtilities
 import NIOCore
 import NIOPosix
-import Timing
-import Utilities
 
 /// Adds a lock and a timer to the `Outbox`, and passes its submissions to the leader. Thread-safe.
 ///

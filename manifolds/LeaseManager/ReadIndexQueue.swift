@@ -1,6 +1,6 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 /// Linearizable reads that cannot be answered yet. Thread-safe.
 ///

@@ -1,8 +1,8 @@
 import DequeModule
 import HeapModule
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 /// Clients that wait for leases (*waiters*). Each of them waits until the lease is free, or until its condition is met.
 struct WaitQueue: Sendable {

@@ -1,11 +1,11 @@
 package import DependencyEngine
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeaseRoutes
+import HoldfastLeases
+import HoldfastPeerLink
 import HoldfastResources
-import LeaseRoutes
-import Leases
-import PeerLink
-import Timing
-import Utilities
+import HoldfastTiming
+import HoldfastUtilities
 
 extension Manifold {
     /// Forwards operations from this controller to the leader. The setting `lease-transport` in the configuration

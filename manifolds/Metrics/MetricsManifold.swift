@@ -1,8 +1,8 @@
 package import DependencyEngine
+package import HoldfastPrometheus
 import HoldfastResources
-package import Prometheus
-import Timing
-import Utilities
+import HoldfastTiming
+import HoldfastUtilities
 
 extension Manifold {
     /// Provides all metrics of this controller as one text, which Prometheus requests from the API server.

@@ -1,8 +1,8 @@
-import Consensus
+import HoldfastConsensus
+import HoldfastLeases
+import HoldfastPrometheus
 import HoldfastResources
-import Leases
-import Prometheus
-import Utilities
+import HoldfastUtilities
 
 /// Metrics of the Raft node, its log on disk, and the replicated leases.
 enum RaftMetrics {

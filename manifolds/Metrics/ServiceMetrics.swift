@@ -1,10 +1,10 @@
-import APIMessages
-import FlowControl
 import FoundationEssentials
+import HoldfastAPIMessages
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastPrometheus
 import HoldfastResources
-import Leases
-import Prometheus
-import Utilities
+import HoldfastUtilities
 
 // Metrics of the health monitor, the API server, the lease manager, the operation queue and the lease transport.
 

@@ -1,10 +1,10 @@
 package import DependencyEngine
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastTiming
+import HoldfastUtilities
 import Synchronization
-import Timing
-import Utilities
 
 extension Manifold {
     /// The queue of operations between the lease manager and Raft. It requires no other worker, so both can depend on

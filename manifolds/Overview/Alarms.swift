@@ -1,8 +1,8 @@
-import APIMessages
-import Consensus
 import DependencyEngine
+import HoldfastAPIMessages
+import HoldfastConsensus
 import HoldfastResources
-import Utilities
+import HoldfastUtilities
 
 /// A problem that an operator should solve.
 struct Alarm: Sendable {

@@ -1,7 +1,7 @@
+import HoldfastJSON
+import HoldfastRPC
 import HoldfastResources
-import JSON
-import RPC
-import Utilities
+import HoldfastUtilities
 
 // The response of `Overview.Next`; see docs/leases/api.md.
 

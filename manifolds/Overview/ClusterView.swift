@@ -1,8 +1,8 @@
-import APIMessages
-import ClusterIdentity
-import Consensus
+import HoldfastAPIMessages
+import HoldfastClusterIdentity
+import HoldfastConsensus
 import HoldfastResources
-import Utilities
+import HoldfastUtilities
 
 /// The activity of the whole cluster in the last hour, and its latest leaders.
 struct History: Sendable, Codable, Equatable {

@@ -1,9 +1,9 @@
-import APIMessages
-import Consensus
 import DependencyEngine
+import HoldfastAPIMessages
+import HoldfastConsensus
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 /// What a controller tells the others about itself every second. A value is `nil` while the worker that measures it is stopped.
 struct ControllerReport: Sendable, Codable, Equatable {

@@ -1,13 +1,13 @@
-import APIMessages
-import ClusterIdentity
 package import DependencyEngine
 import FoundationEssentials
+import HoldfastAPIMessages
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastPeerLink
+import HoldfastRPC
 import HoldfastResources
-import JSON
+import HoldfastUtilities
 import Logging
-import PeerLink
-import RPC
-import Utilities
 
 extension Manifold {
     /// Exchanges reports with the other controllers every second, and provides the state of the whole cluster for the dashboard.

@@ -1,8 +1,8 @@
-import ClusterIdentity
 package import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastPeerLink
 import HoldfastResources
 import Logging
-import PeerLink
 
 extension Manifold {
     /// Provides the connections to the other controllers.

@@ -1,8 +1,8 @@
-import Consensus
+import HoldfastConsensus
 import HoldfastResources
+import HoldfastUtilities
 import NIOCore
 import NIOPosix
-import Utilities
 
 /// Performs writes and reads of the Raft log on a separate thread, in order. Use it only on Raft's event loop.
 ///

@@ -1,8 +1,8 @@
-import Consensus
+import HoldfastConsensus
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Synchronization
-import Utilities
 
 /// This controller's copy of the replicated lease state. Thread-safe.
 ///

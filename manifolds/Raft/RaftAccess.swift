@@ -1,8 +1,8 @@
-import Consensus
+import HoldfastConsensus
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import NIOCore
-import Utilities
 
 /// The functions of Raft that other workers can use. Thread-safe.
 final class RaftAccess: RaftService {

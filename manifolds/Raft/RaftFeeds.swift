@@ -1,6 +1,6 @@
 import HoldfastResources
+import HoldfastUtilities
 import NIOCore
-import Utilities
 
 /// The current Raft status, and the streams that report its changes to other workers. Thread-safe.
 ///

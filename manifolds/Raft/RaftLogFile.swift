@@ -1,8 +1,8 @@
-package import ClusterIdentity
-package import Consensus
 import Glibc
+package import HoldfastClusterIdentity
+package import HoldfastConsensus
+package import HoldfastLogStore
 package import HoldfastResources
-package import LogStore
 
 /// The Raft log in a controller's data directory.
 package enum RaftLogFile {

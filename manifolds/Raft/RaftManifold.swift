@@ -1,6 +1,6 @@
 package import DependencyEngine
+import HoldfastLogStore
 import HoldfastResources
-import LogStore
 
 extension Manifold {
     /// Runs this controller's part of the Raft cluster, and applies the replicated log entries to its copy of the lease

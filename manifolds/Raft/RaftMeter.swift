@@ -1,7 +1,7 @@
-import Consensus
+import HoldfastConsensus
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 /// Collects the statistics of Raft. Thread-safe.
 ///

@@ -1,7 +1,7 @@
-import Consensus
+import HoldfastConsensus
+import HoldfastPeerLink
 import HoldfastResources
 import Logging
-import PeerLink
 
 /// Sends and receives Raft's messages over the connections to the other controllers.
 struct RaftNetwork: Sendable {

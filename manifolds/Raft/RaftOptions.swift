@@ -1,4 +1,4 @@
-import Leases
+import HoldfastLeases
 
 /// The settings of the Raft worker. Use the same values on all controllers.
 package struct RaftOptions: Sendable, Hashable {

@@ -1,11 +1,11 @@
-import ClusterIdentity
-import Consensus
+import HoldfastClusterIdentity
+import HoldfastConsensus
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOPosix
-import Utilities
 
 // Changes the members of the cluster, and reports on them.
 

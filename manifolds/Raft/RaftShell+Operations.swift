@@ -1,13 +1,13 @@
-import Consensus
-import FlowControl
 import FoundationEssentials
+import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOPosix
 import Synchronization
-import Utilities
 
 // Proposes operations as log entries, and returns their outcomes.
 

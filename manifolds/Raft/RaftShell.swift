@@ -1,12 +1,12 @@
-import ClusterIdentity
-import Consensus
-import FlowControl
+import HoldfastClusterIdentity
+import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOPosix
-import Utilities
 
 /// Connects `Node`, which contains the logic of Raft, to the clock, the disk, the other controllers and the clients.
 /// Use it only on Raft's event loop.

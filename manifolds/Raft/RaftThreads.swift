@@ -1,6 +1,6 @@
+import HoldfastUtilities
 import NIOCore
 import NIOPosix
-import Utilities
 
 /// The threads that the Raft worker uses: one that writes to the disk, one that encodes snapshots, and the event loop,
 /// which also handles the connections to other controllers.

@@ -1,14 +1,14 @@
-package import ClusterIdentity
-import Consensus
 package import DependencyEngine
+package import HoldfastClusterIdentity
+import HoldfastConsensus
+import HoldfastLeases
+import HoldfastLogStore
+package import HoldfastPeerLink
 package import HoldfastResources
-import Leases
-import LogStore
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOPosix
-package import PeerLink
-import Utilities
 
 /// Runs this controller's part of the Raft cluster.
 ///

@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Glibc
 import HoldfastResources
-import Utilities
+import HoldfastUtilities
 
 /// Decides whether a controller has worked long enough since its last crash or stall.
 struct Stability {

@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Glibc
+import HoldfastUtilities
 package import NIOSSL
-import Utilities
 
 /// The controllers and the account that a client uses. Usually, the configuration is stored as a JSON file, and the
 /// environment variable `HOLDFAST_CONFIG` contains the path of this file.

@@ -1,7 +1,7 @@
+import HoldfastTiming
+import HoldfastUtilities
 import NIOCore
 import NIOPosix
-import Timing
-import Utilities
 
 /// The thread on which a client extends leases, connects to controllers and cancels work. Thread-safe.
 ///

@@ -1,7 +1,7 @@
 import CoreMetrics
 import Dispatch
+import HoldfastUtilities
 import Logging
-import Utilities
 
 /// Writes the log lines and records the metrics of a client. Thread-safe. `docs/leases/client.md` describes the metrics.
 final class ClientMonitor: Sendable {

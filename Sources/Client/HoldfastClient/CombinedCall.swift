@@ -1,6 +1,6 @@
-import JSON
+import HoldfastJSON
+import HoldfastUtilities
 import NIOCore
-import Utilities
 
 /// Operations of different leases that a client sends as one call.
 ///

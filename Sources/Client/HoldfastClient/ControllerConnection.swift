@@ -1,8 +1,8 @@
-package import JSON
+package import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 import NIOCore
 import NIOSSL
-import RPC
-import Utilities
 
 /// A connection to one controller, on which the client has logged in. It does not reconnect. Thread-safe.
 public final class ControllerConnection: Sendable {

@@ -1,10 +1,10 @@
-import APIMessages
-import Holding
-import JSON
+import HoldfastAPIMessages
+import HoldfastHolding
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 import NIOCore
 import NIOSSL
-import RPC
-import Utilities
 
 /// A valid configuration with its TLS settings.
 struct ConnectionSettings: Sendable {

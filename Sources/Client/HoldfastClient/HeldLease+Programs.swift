@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 // What `lease run` and workers need to run an external program under a lease.
 extension HeldLease {

@@ -1,5 +1,5 @@
-import Timing
-import Utilities
+import HoldfastTiming
+import HoldfastUtilities
 
 /// A lease that this process holds and extends. Thread-safe.
 public final class HeldLease: Sendable {

@@ -1,5 +1,5 @@
-package import Holding
-import Utilities
+package import HoldfastHolding
+import HoldfastUtilities
 
 /// One attempt to get, keep or release a lease.
 package enum HoldingRequest: Sendable {

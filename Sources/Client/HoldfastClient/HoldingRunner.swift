@@ -1,8 +1,8 @@
-import Holding
+import HoldfastHolding
+import HoldfastRPC
+import HoldfastTiming
+import HoldfastUtilities
 import NIOCore
-import RPC
-import Timing
-import Utilities
 
 /// Carries out the actions of one `LeaseHolding`: sends its requests, sets its timer, and updates the `HeldLease`.
 ///

@@ -1,7 +1,7 @@
 public import FoundationEssentials
-import Holding
-package import JSON
-import RPC
+import HoldfastHolding
+package import HoldfastJSON
+import HoldfastRPC
 
 /// Identifies a lease by its name, its namespace and its model. A string literal such as `"db"` also creates a `Lease`,
 /// in the default namespace.

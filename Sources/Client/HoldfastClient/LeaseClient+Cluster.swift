@@ -1,6 +1,6 @@
-import APIMessages
-import RPC
-import Utilities
+import HoldfastAPIMessages
+import HoldfastRPC
+import HoldfastUtilities
 
 /// The state of one controller, as the controller reports it.
 public struct ControllerStatus: Sendable, Hashable {

@@ -1,6 +1,6 @@
-import JSON
-import RPC
-import Utilities
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 
 // Methods that accept an array of requests return one result for each request, in the same order. If a controller stops
 // responding or cannot reach the leader, the client repeats the operations through another controller, within the

@@ -1,6 +1,6 @@
 import FoundationEssentials
-import Holding
-import Utilities
+import HoldfastHolding
+import HoldfastUtilities
 
 /// A program that wants to hold a lease, with the settings for its claim.
 public struct Contender: Sendable, Hashable {

@@ -1,5 +1,5 @@
-import JSON
-import RPC
+import HoldfastJSON
+import HoldfastRPC
 
 /// A request to check who holds a lease.
 public struct CheckRequest: Sendable, Hashable {

@@ -1,6 +1,6 @@
-import JSON
-import RPC
-import Utilities
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 
 /// A change of the holder of a lease.
 public struct LeaseChange: Sendable, Hashable {

@@ -1,8 +1,8 @@
 public import CoreMetrics
-package import JSON
+package import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 public import Logging
-import RPC
-import Utilities
 
 /// Claims, extends, reads and watches leases. Thread-safe.
 ///

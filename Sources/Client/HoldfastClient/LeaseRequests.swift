@@ -1,5 +1,5 @@
-import JSON
-import RPC
+import HoldfastJSON
+import HoldfastRPC
 
 /// A request to claim a lease, or to extend it.
 public struct ClaimRequest: Sendable, Hashable {

@@ -1,5 +1,5 @@
-import Holding
-import Utilities
+import HoldfastHolding
+import HoldfastUtilities
 
 /// A session in which a client can hold many leases. The client extends only the session, and all leases in it last as
 /// long as the session. Thread-safe.

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// Identifies an operation. All attempts use the same id, so that the operation is applied at most once.
 ///

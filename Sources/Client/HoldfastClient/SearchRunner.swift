@@ -1,8 +1,8 @@
-import Holding
+import HoldfastHolding
+import HoldfastRPC
+import HoldfastTiming
+import HoldfastUtilities
 import NIOCore
-import RPC
-import Timing
-import Utilities
 
 /// Carries out the actions of a `ControllerSearch`, and passes the chosen connection to the callers.
 ///

@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// Whether the cluster keeps working if one controller stops.
 package enum StopCheck: Equatable {

@@ -1,5 +1,5 @@
-package import APIMessages
-import JSON
+package import HoldfastAPIMessages
+import HoldfastJSON
 
 extension LeaseClient {
     /// Calls a method on any controller, and repeats the call after transient errors.

@@ -1,6 +1,6 @@
 public import DependencyEngine
 public import HoldfastClient
-import Utilities
+import HoldfastUtilities
 
 extension Manifold {
     /// Declares a manifold that provides `resource` only while this program is the leader of an election.

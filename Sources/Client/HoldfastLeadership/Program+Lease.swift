@@ -1,7 +1,7 @@
 public import HoldfastClient
+import HoldfastUtilities
 import Logging
 public import ProcessWorkers
-import Utilities
 
 extension Program {
     /// Returns a copy that runs only while it holds the lease of an election.

@@ -1,5 +1,5 @@
 package import FoundationEssentials
-import Utilities
+import HoldfastUtilities
 
 /// Provides the current certificates of a controller, and changes them while it runs. Thread-safe.
 ///

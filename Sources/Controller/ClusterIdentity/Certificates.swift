@@ -1,7 +1,7 @@
 package import FoundationEssentials
+import HoldfastUtilities
 import NIOCore
 import NIOSSL
-import Utilities
 
 /// The certificate of a controller and the authorities that it trusts, after they have been checked.
 package struct Certificates: Sendable {

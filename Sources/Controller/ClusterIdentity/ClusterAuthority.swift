@@ -1,5 +1,5 @@
 package import FoundationEssentials
-import Utilities
+import HoldfastUtilities
 
 /// A certificate and its private key, in PEM format.
 package struct CertificateAndKey: Sendable, Hashable {

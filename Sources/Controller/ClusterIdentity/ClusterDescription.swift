@@ -1,5 +1,5 @@
 import FoundationEssentials
-import Utilities
+import HoldfastUtilities
 
 /// A controller of the cluster.
 package struct ClusterController: Sendable, Hashable, Codable {

@@ -1,6 +1,6 @@
 package import FoundationEssentials
+import HoldfastUtilities
 package import NIOSSL
-import Utilities
 
 /// The identity of this controller: its cluster, and its certificates. Copies share the certificates, which can be renewed.
 package struct ControllerIdentity: Sendable {

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// The controllers of a cluster, as far as one controller knows them.
 package struct Members: Sendable, Hashable {

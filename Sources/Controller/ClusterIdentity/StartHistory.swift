@@ -1,5 +1,5 @@
 import FoundationEssentials
-import Utilities
+import HoldfastUtilities
 
 /// The latest starts of a controller, each with a random id. A copy of a disk lacks the starts that came after it was made.
 package struct Starts: Sendable, Hashable, Codable {

@@ -1,5 +1,5 @@
-import COpenSSL
 import FoundationEssentials
+import HoldfastCOpenSSL
 
 /// Thrown if a call of an OpenSSL function fails.
 struct OpenSSLError: Error {

@@ -1,5 +1,5 @@
-import CDashboard
-import Utilities
+import HoldfastCDashboard
+import HoldfastUtilities
 
 /// A file of the web page that each controller serves. `CDashboard` compiles the folder `Page` into the program.
 package struct DashboardFile: Sendable {

@@ -1,12 +1,12 @@
-package import ClusterIdentity
 import EngineAgent
 import FoundationEssentials
 import HoldfastClient
+package import HoldfastClusterIdentity
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRaftManifold
 import HoldfastResources
-import Leases
-import RPC
-import RaftManifold
-import Utilities
+import HoldfastUtilities
 
 /// Creates the files of a new cluster: a directory for each controller, one for the certificate authority, and a client
 /// configuration.

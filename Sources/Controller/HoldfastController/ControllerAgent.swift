@@ -1,28 +1,28 @@
-import APIServerManifold
-import ClusterIdentity
-import DataDirectoryManifold
 import DependencyEngine
 package import EngineAgent
 import Glibc
-import GlobalClockUpdaterManifold
-import HealthMonitorManifold
+import HoldfastAPIServerManifold
+import HoldfastClusterIdentity
+import HoldfastDataDirectoryManifold
+import HoldfastGlobalClockUpdaterManifold
+import HoldfastHealthMonitorManifold
+import HoldfastIdentityManifold
+import HoldfastLeaderFlagManifold
+import HoldfastLeaseManagerManifold
+import HoldfastLeaseTransportManifold
+import HoldfastMetricsManifold
+import HoldfastOperationHubManifold
+import HoldfastOverviewManifold
+import HoldfastPeerLinksManifold
+import HoldfastPrometheus
+import HoldfastRaftForwarderManifold
+import HoldfastRaftManifold
 import HoldfastResources
-import IdentityManifold
-import LeaderFlagManifold
-import LeaseManagerManifold
-import LeaseTransportManifold
+import HoldfastSystemd
+import HoldfastUtilities
 package import Logging
-import MetricsManifold
 import NIOCore
 import NIOPosix
-import OperationHubManifold
-import OverviewManifold
-import PeerLinksManifold
-import Prometheus
-import RaftForwarderManifold
-import RaftManifold
-import Systemd
-import Utilities
 
 /// One controller. It consists of an engine with all workers, and their configuration.
 package typealias ControllerAgent = ConfiguredEngine<ControllerConfiguration>

@@ -1,10 +1,10 @@
-package import APIServerManifold
-package import ClusterIdentity
 package import EngineAgent
+package import HoldfastAPIServerManifold
+package import HoldfastClusterIdentity
+import HoldfastRPCServer
 package import HoldfastResources
+import HoldfastUtilities
 import NIOCore
-import RPCServer
-import Utilities
 
 /// The settings of `holdfastd`. docs/cluster/operations.md explains each of them.
 package struct ControllerConfiguration: AgentSettings {

@@ -1,13 +1,13 @@
 import DependencyEngine
 import EngineAgent
 import Glibc
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastSystemd
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOPosix
-import Systemd
-import Utilities
 
 /// Runs a controller with the configuration at `path`, and then ends the process.
 package func runController(configurationPath path: String) async -> Never {

@@ -1,13 +1,13 @@
-import ClusterIdentity
-import Consensus
 import EngineAgent
 import FoundationEssentials
 import Glibc
+import HoldfastClusterIdentity
+import HoldfastConsensus
+import HoldfastLeases
+import HoldfastLogStore
+import HoldfastRaftManifold
 import HoldfastResources
-import Leases
-import LogStore
-import RaftManifold
-import Utilities
+import HoldfastUtilities
 
 // Commands for the data directory of a stopped controller. They block the calling thread.
 

@@ -1,18 +1,18 @@
-import APIServerManifold
-import ClusterIdentity
 import ControllerServices
 import DependencyEngine
 import EngineAgent
+import HoldfastAPIServerManifold
 import HoldfastClient
+import HoldfastClusterIdentity
+import HoldfastHolding
+import HoldfastJSON
 import HoldfastLeadership
+import HoldfastLeases
+import HoldfastRPC
 import HoldfastResources
-import Holding
-import JSON
-import Leases
+import HoldfastUtilities
 import NIOCore
 import ProcessWorkers
-import RPC
-import Utilities
 
 /// The leases of the cluster, for plugins. All operations use this controller's lease manager.
 ///

@@ -1,6 +1,6 @@
 import DependencyEngine
-package import Timing
-package import Utilities
+package import HoldfastTiming
+package import HoldfastUtilities
 
 /// The engine's clock, with times that count from the boot of the machine. Workers pass such deadlines to Raft and to event loops.
 package struct EngineUptimeClock: UptimeClock {

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// A resource that is available only while this controller is the leader. Workers that require it therefore run only on
 /// the leader.

@@ -1,5 +1,5 @@
-package import Leases
-package import Utilities
+package import HoldfastLeases
+package import HoldfastUtilities
 
 /// A lease that has a holder or a pin, as `LeaseService.check` and `LeaseService.list` return it.
 package struct LeaseRecord: Sendable, Hashable {

@@ -1,4 +1,4 @@
-package import Leases
+package import HoldfastLeases
 
 /// Statistics of a lease manager. Values described with "at present" are current values. All others are totals since
 /// the lease manager started.

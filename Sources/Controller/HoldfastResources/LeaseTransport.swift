@@ -1,5 +1,5 @@
-package import FlowControl
-package import Leases
+package import HoldfastFlowControl
+package import HoldfastLeases
 
 /// Forwards operations from a follower to the leader. Thread-safe.
 package protocol LeaseTransport: Sendable {

@@ -1,4 +1,4 @@
-package import Leases
+package import HoldfastLeases
 
 /// A position in the sequence of all changes of lease holders. Positions are the same on every controller, so a client
 /// can continue to watch on another controller.

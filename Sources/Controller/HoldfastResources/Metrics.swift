@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// The metrics of this controller as text. Thread-safe.
 package protocol MetricsPage: Sendable {

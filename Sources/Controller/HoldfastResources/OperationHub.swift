@@ -1,6 +1,6 @@
-package import FlowControl
-package import Leases
-package import Utilities
+package import HoldfastFlowControl
+package import HoldfastLeases
+package import HoldfastUtilities
 
 /// The queue between the workers that submit operations and the Raft worker that proposes them. Thread-safe.
 ///

@@ -1,6 +1,6 @@
-package import Consensus
-package import Leases
-package import Utilities
+package import HoldfastConsensus
+package import HoldfastLeases
+package import HoldfastUtilities
 
 /// The role of a controller in its cluster.
 package enum RaftRole: String, Sendable, Hashable {

@@ -1,5 +1,5 @@
-package import Leases
-package import Utilities
+package import HoldfastLeases
+package import HoldfastUtilities
 
 /// Statistics of Raft on this controller. All counters start at zero when the Raft worker starts.
 package struct RaftStatistics: Sendable, Hashable {

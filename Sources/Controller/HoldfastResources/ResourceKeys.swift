@@ -1,6 +1,6 @@
-package import ClusterIdentity
 package import DependencyEngine
-package import PeerLink
+package import HoldfastClusterIdentity
+package import HoldfastPeerLink
 
 // The resources that the controller's workers provide and require.
 

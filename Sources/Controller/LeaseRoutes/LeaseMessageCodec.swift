@@ -1,7 +1,7 @@
-package import FlowControl
-import Leases
+package import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 import NIOCore
-import Utilities
 
 /// The error for bytes that are not a valid lease message.
 package struct LeaseMessageError: Error, Hashable, CustomStringConvertible {

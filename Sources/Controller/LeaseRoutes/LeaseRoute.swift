@@ -1,6 +1,6 @@
+package import HoldfastPeerLink
 package import HoldfastResources
 import NIOCore
-package import PeerLink
 
 /// Sends and receives messages with operations or their outcomes, over the connections to the other controllers.
 package struct LeaseRoute: Sendable {

@@ -1,4 +1,4 @@
-import CZlib
+import HoldfastCZlib
 
 /// Returns the CRC-32 of some numbers and some bytes. It detects all damage that is limited to 32 consecutive bits.
 func crc32(of numbers: [UInt64], _ data: [[UInt8]] = []) -> UInt64 {

@@ -1,7 +1,7 @@
 import Dispatch
 import FoundationEssentials
 import Glibc
-import Utilities
+import HoldfastUtilities
 
 /// A file next to the log that counts the log's committed transactions. Thread-safe. All functions block the calling thread.
 ///

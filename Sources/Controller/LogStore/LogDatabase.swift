@@ -1,4 +1,4 @@
-import Consensus
+import HoldfastConsensus
 
 /// The tables of a Raft log in a SQLite database.
 ///

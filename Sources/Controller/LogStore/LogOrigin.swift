@@ -1,6 +1,6 @@
-import CFileIdentity
-import Consensus
 import FoundationEssentials
+import HoldfastCFileIdentity
+import HoldfastConsensus
 
 /// The inode and creation time of a Raft log's file, with which a controller detects that it was started from a copy.
 ///

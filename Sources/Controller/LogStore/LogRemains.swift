@@ -1,4 +1,4 @@
-package import Consensus
+package import HoldfastConsensus
 
 /// The parts of a damaged log that can still be read.
 package struct LogRemains {

@@ -1,5 +1,5 @@
-import CSQLite
-import Consensus
+import HoldfastCSQLite
+import HoldfastConsensus
 
 /// Why a log store failed, and what an operator can do.
 ///

@@ -1,4 +1,4 @@
-import CSQLite
+import HoldfastCSQLite
 
 /// An error of SQLite, with its primary result code.
 struct SQLiteError: Error, CustomStringConvertible {

@@ -1,7 +1,7 @@
-import CSQLite
-package import Consensus
+import HoldfastCSQLite
+package import HoldfastConsensus
+import HoldfastUtilities
 import Synchronization
-import Utilities
 
 /// A Raft log in a SQLite file.
 ///

@@ -1,5 +1,5 @@
-package import Consensus
 import Glibc
+package import HoldfastConsensus
 
 /// A log store that simulates a slower disk. Each write that appends entries takes at least the time `shortest`.
 ///

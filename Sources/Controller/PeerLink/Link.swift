@@ -1,8 +1,8 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastRPC
+import HoldfastUtilities
 import Logging
 import NIOCore
-import RPC
-import Utilities
 
 /// The link to one other controller. It manages the connection, the queued messages and the attempts to connect.
 /// Thread-safe.

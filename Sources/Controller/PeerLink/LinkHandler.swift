@@ -1,5 +1,5 @@
-import ClusterIdentity
 import Glibc
+import HoldfastClusterIdentity
 import Logging
 import NIOCore
 

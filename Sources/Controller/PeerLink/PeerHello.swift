@@ -1,4 +1,4 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
 import NIOCore
 
 /// The first message that a controller sends on a new connection to another controller. It contains the sender's

@@ -1,10 +1,10 @@
-package import ClusterIdentity
+package import HoldfastClusterIdentity
+import HoldfastRPC
+import HoldfastUtilities
 package import Logging
 package import NIOCore
 import NIOPosix
 import NIOSSL
-import RPC
-import Utilities
 
 /// Connects this controller to all other controllers of the cluster. Thread-safe.
 ///

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// Publish/subscribe messaging between controllers. Thread-safe.
 ///

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// The id of a controller in its cluster. It is never 0.
 ///

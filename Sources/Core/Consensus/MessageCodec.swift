@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// Limits for Raft messages. They must be the same on all controllers.
 package struct MessageLimits: Hashable, Sendable {

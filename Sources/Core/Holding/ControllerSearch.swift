@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// Decides which controller a client uses, and when it opens connections.
 ///

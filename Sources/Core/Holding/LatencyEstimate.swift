@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// How long the cluster takes to answer a client's operations.
 package struct LatencyEstimate: Sendable {

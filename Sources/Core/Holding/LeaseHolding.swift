@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// Decides when a client claims, extends and revokes one lease, from the first claim to the end of the tenure.
 ///

@@ -1,7 +1,7 @@
 // All calls of the C library that the engine makes. A port to another system begins here.
 
-import CCrash
 import Glibc
+import HoldfastCCrash
 
 // MARK: Threads
 

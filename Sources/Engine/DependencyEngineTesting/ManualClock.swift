@@ -1,5 +1,5 @@
 public import DependencyEngine
-import Utilities
+import HoldfastUtilities
 
 /// A clock that moves only when `advance(by:)` is called. Tests of delays and deadlines therefore need no real time.
 ///

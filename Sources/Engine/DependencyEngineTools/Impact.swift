@@ -1,6 +1,6 @@
 public import DependencyEngine
 import HeapModule
-import Utilities
+import HoldfastUtilities
 
 extension Engine {
     /// Returns what would happen if `bounce(_:)` restarted a manifold now: which manifolds would stop and start, in

@@ -1,5 +1,5 @@
 import DependencyEngine
-import Utilities
+import HoldfastUtilities
 
 /// Writes an SVG picture. It contains no scripts or links, and is readable on a light and on a dark background.
 struct SVGWriter {

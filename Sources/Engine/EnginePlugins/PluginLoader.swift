@@ -1,8 +1,8 @@
-import CCrash
 public import DependencyEngine
 import Glibc
+import HoldfastCCrash
+import HoldfastUtilities
 public import Logging
-import Utilities
 
 /// A loaded plugin.
 public struct Plugin: Sendable {

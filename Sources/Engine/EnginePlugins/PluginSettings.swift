@@ -1,7 +1,7 @@
 public import DependencyEngine
 import FoundationEssentials
+import HoldfastUtilities
 import Logging
-import Utilities
 
 /// The settings of all plugins, from the configuration file of the program that loads them.
 ///

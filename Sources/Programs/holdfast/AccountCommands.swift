@@ -1,11 +1,11 @@
-import APIMessages
 import ArgumentParser
-import CommandLineSupport
 import FoundationEssentials
 import Glibc
+import HoldfastAPIMessages
 import HoldfastClient
-import JSON
-import RPC
+import HoldfastCommandLineSupport
+import HoldfastJSON
+import HoldfastRPC
 
 struct AccountCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,10 +1,10 @@
-import APIMessages
 import ArgumentParser
-import CommandLineSupport
 import FoundationEssentials
+import HoldfastAPIMessages
 import HoldfastClient
-import JSON
-import RPC
+import HoldfastCommandLineSupport
+import HoldfastJSON
+import HoldfastRPC
 
 struct CertificatesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

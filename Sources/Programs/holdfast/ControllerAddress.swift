@@ -1,8 +1,8 @@
-import AgentCommands
 import ArgumentParser
-import CommandLineSupport
+import HoldfastAgentCommands
 import HoldfastClient
-import JSON
+import HoldfastCommandLineSupport
+import HoldfastJSON
 
 /// Selects the controller whose engine executes a command.
 struct ControllerAddress: EngineAddress {

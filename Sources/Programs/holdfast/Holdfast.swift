@@ -1,11 +1,11 @@
-import AgentCommands
 import ArgumentParser
-import CommandLineSupport
 import Glibc
+import HoldfastAgentCommands
 import HoldfastClient
-import JSON
-import RPC
-import Utilities
+import HoldfastCommandLineSupport
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 
 /// `holdfast` controls the leases and the workers of a cluster.
 @main

@@ -1,9 +1,9 @@
 import ArgumentParser
-import CommandLineSupport
 import FoundationEssentials
 import HoldfastClient
-import JSON
-import RPC
+import HoldfastCommandLineSupport
+import HoldfastJSON
+import HoldfastRPC
 
 struct LeaseCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

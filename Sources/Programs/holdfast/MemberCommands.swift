@@ -1,12 +1,12 @@
-import APIMessages
 import ArgumentParser
-import CommandLineSupport
 import FoundationEssentials
 import Glibc
+import HoldfastAPIMessages
 import HoldfastClient
-import JSON
-import RPC
-import Utilities
+import HoldfastCommandLineSupport
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 
 struct ClusterGroup: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

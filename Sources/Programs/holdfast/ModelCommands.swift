@@ -1,7 +1,7 @@
-import APIMessages
 import ArgumentParser
-import CommandLineSupport
+import HoldfastAPIMessages
 import HoldfastClient
+import HoldfastCommandLineSupport
 
 struct ModelCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,8 +1,8 @@
 import ArgumentParser
-import CommandLineSupport
 import HoldfastClient
-import JSON
-import RPC
+import HoldfastCommandLineSupport
+import HoldfastJSON
+import HoldfastRPC
 
 struct StatusCommand: ClusterCommand {
     static let configuration = CommandConfiguration(

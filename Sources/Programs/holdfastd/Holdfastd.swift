@@ -1,15 +1,15 @@
 import ArgumentParser
-import CProcess
-import ClusterIdentity
-import CommandLineSupport
 import DependencyEngine
 import DependencyEngineTools
 import EngineAgent
 import FoundationEssentials
 import Glibc
+import HoldfastCProcess
+import HoldfastClusterIdentity
+import HoldfastCommandLineSupport
 import HoldfastController
+import HoldfastUtilities
 import Logging
-import Utilities
 
 @main
 struct Holdfastd: AsyncParsableCommand {

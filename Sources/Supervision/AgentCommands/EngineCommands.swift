@@ -1,9 +1,9 @@
-import APIMessages
 public import ArgumentParser
-import CommandLineSupport
 import FoundationEssentials
 import Glibc
-import JSON
+import HoldfastAPIMessages
+import HoldfastCommandLineSupport
+import HoldfastJSON
 
 /// The command `engine`, which shows and controls the workers of a running agent.
 public struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {

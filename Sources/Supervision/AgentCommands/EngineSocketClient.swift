@@ -1,6 +1,6 @@
-import CommandLineSupport
 import Glibc
-import JSON
+import HoldfastCommandLineSupport
+import HoldfastJSON
 import NIOCore
 import NIOPosix
 

@@ -1,9 +1,9 @@
 public import ArgumentParser
-import CommandLineSupport
 import FoundationEssentials
 import Glibc
-import JSON
-import Systemd
+import HoldfastCommandLineSupport
+import HoldfastJSON
+import HoldfastSystemd
 
 /// The options that select an agent's entries in the journal.
 public protocol JournalUnit: ParsableArguments, Sendable {

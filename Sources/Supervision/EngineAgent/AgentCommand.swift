@@ -1,12 +1,12 @@
-import AgentCommands
 import ArgumentParser
-import CommandLineSupport
 import CoreMetrics
 import DependencyEngine
 import FoundationEssentials
 import Glibc
+import HoldfastAgentCommands
+import HoldfastCommandLineSupport
+import HoldfastUtilities
 import Logging
-import Utilities
 
 /// The command line of an `Agent`.
 struct AgentCommand<Program: Agent>: AsyncParsableCommand {

@@ -1,11 +1,11 @@
-import APIMessages
 public import ArgumentParser
-import CCrash
 public import DependencyEngine
 public import EnginePlugins
 import FoundationEssentials
+import HoldfastAPIMessages
+import HoldfastCCrash
+import HoldfastUtilities
 public import Logging
-import Utilities
 
 /// Installs the plugins of a directory in an engine: shared objects (`NAME.so`) and external programs (`NAME.program.json`).
 ///

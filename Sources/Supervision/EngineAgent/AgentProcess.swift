@@ -1,12 +1,12 @@
-import CAgent
-import CProcess
 import DependencyEngine
 import FoundationEssentials
 import Glibc
+import HoldfastCAgent
+import HoldfastCProcess
+public import HoldfastSystemd
+import HoldfastUtilities
 public import Logging
-public import Systemd
 import UnixSignals
-import Utilities
 
 /// The process around an engine: its log, signals, control socket, messages to systemd, and exit status.
 ///

@@ -1,11 +1,11 @@
 import ArgumentParser
-import CommandLineSupport
 package import DependencyEngine
 import EnginePlugins
 import Glibc
+import HoldfastCommandLineSupport
+import HoldfastSystemd
+import HoldfastUtilities
 package import Logging
-import Systemd
-import Utilities
 
 /// An engine together with an agent's settings and plugins. The commands `run` and `check` use it, in `holdfastd` and in other agents.
 package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {

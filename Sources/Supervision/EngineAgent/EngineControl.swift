@@ -1,8 +1,8 @@
-import APIMessages
 public import DependencyEngine
 import DependencyEngineTools
 import FoundationEssentials
-import JSON
+import HoldfastAPIMessages
+import HoldfastJSON
 
 /// Executes the `engine` commands inside the agent. Thread-safe.
 public struct EngineControl: Sendable {

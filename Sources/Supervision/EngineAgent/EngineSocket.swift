@@ -1,13 +1,13 @@
-import APIMessages
 import DependencyEngine
 import FoundationEssentials
 import Glibc
-import JSON
-import Listening
+import HoldfastAPIMessages
+import HoldfastJSON
+import HoldfastListening
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOPosix
-import Utilities
 
 /// Serves the Unix socket through which operators query and control the engine. It is not a worker, so it also works while all workers are down.
 ///

@@ -1,9 +1,9 @@
-import CCrash
 public import DependencyEngine
 import FoundationEssentials
 import Glibc
+import HoldfastCCrash
+import HoldfastUtilities
 public import Logging
-import Utilities
 
 /// Remembers crashes and an operator's parks across restarts, and parks the affected workers; see `Manifold.quarantinable()`.
 ///

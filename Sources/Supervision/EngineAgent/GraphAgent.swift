@@ -1,9 +1,9 @@
 import CoreMetrics
 import DependencyEngine
 import FoundationEssentials
+import HoldfastPrometheus
+import HoldfastUtilities
 import Logging
-import Prometheus
-import Utilities
 
 /// A running `Agent`.
 struct GraphAgent<Program: Agent>: Supervised {

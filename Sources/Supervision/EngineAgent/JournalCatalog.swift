@@ -1,6 +1,6 @@
 import FoundationEssentials
-import Systemd
-import Utilities
+import HoldfastSystemd
+import HoldfastUtilities
 
 /// The events of every agent, with their explanations for `journalctl -x`. An event is a log line with the metadata `event`.
 struct JournalCatalog {

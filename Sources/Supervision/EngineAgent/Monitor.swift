@@ -1,10 +1,10 @@
 import DependencyEngine
-import Listening
+import HoldfastListening
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import Utilities
 
 /// A read-only HTTP server that answers one request on each connection. It is not a worker, so it also works during a shutdown.
 struct Monitor: Sendable {

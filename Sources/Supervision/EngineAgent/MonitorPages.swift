@@ -1,9 +1,9 @@
 import DependencyEngine
 import DependencyEngineTools
 import FoundationEssentials
+import HoldfastPrometheus
+import HoldfastUtilities
 import NIOHTTP1
-import Prometheus
-import Utilities
 
 /// The metrics, the health and the page of workers.
 struct MonitorPages: Sendable {

@@ -1,6 +1,6 @@
 import DependencyEngine
 import Glibc
-import Utilities
+import HoldfastUtilities
 
 /// A problem that can end without a change of the settings, so systemd tries again.
 struct StartError: Error, CustomStringConvertible {

@@ -1,12 +1,12 @@
-import CommandLineSupport
 package import DependencyEngine
 import EnginePlugins
 import FoundationEssentials
 import Glibc
+import HoldfastCommandLineSupport
+import HoldfastProcesses
+import HoldfastUtilities
 import Logging
 package import ProcessWorkers
-import Processes
-import Utilities
 
 /// Implements the key `lease` of program plugins. An agent that has leases provides it.
 package protocol ProgramLeases: Sendable {

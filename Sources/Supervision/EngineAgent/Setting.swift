@@ -1,5 +1,5 @@
 public import DependencyEngine
-import Utilities
+import HoldfastUtilities
 
 /// An agent's settings, or a part of them such as `settings.http.port`, as the input of a manifold.
 ///

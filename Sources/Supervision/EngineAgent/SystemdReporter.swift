@@ -1,7 +1,7 @@
 import DependencyEngine
+import HoldfastSystemd
+import HoldfastUtilities
 import Logging
-import Systemd
-import Utilities
 
 /// Tells systemd when the agent is ready, reloads and stops, and what its status is. Also notifies the watchdog.
 struct SystemdReporter: Sendable {

@@ -1,7 +1,7 @@
-import CAgent
 import DependencyEngine
 import Glibc
-import Utilities
+import HoldfastCAgent
+import HoldfastUtilities
 
 /// Tells a closed terminal from a request to reload, which both send SIGHUP. Thread-safe.
 ///

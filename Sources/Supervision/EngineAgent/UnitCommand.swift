@@ -1,7 +1,7 @@
 import ArgumentParser
-import CommandLineSupport
 import FoundationEssentials
-import Utilities
+import HoldfastCommandLineSupport
+import HoldfastUtilities
 
 struct UnitCommand<Program: Agent>: ParsableCommand {
     static var configuration: CommandConfiguration {

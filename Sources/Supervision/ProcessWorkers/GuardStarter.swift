@@ -1,10 +1,10 @@
-import CProcess
-import CWorkerGuard
 import Dispatch
 import FoundationEssentials
 import Glibc
-import Processes
-import Utilities
+import HoldfastCProcess
+import HoldfastCWorkerGuard
+import HoldfastProcesses
+import HoldfastUtilities
 
 /// The entry point of the process that starts guards. Do not call it.
 @_documentation(visibility: internal)

@@ -1,10 +1,10 @@
-import CWorkerGuard
 import DependencyEngine
 import FoundationEssentials
 import Glibc
+import HoldfastCWorkerGuard
+import HoldfastProcesses
+import HoldfastUtilities
 import Logging
-import Processes
-import Utilities
 
 /// A program that runs below a `WorkerGuard`. Thread-safe.
 final class GuardedProcess: Sendable {

@@ -1,8 +1,8 @@
 import DependencyEngine
 import Glibc
+import HoldfastUtilities
 import NIOCore
 import NIOPosix
-import Utilities
 
 /// Reads the lines of a pipe or a socket without blocking a thread.
 struct LineReader: Sendable {

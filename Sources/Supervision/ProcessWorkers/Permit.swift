@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// The right to run a program until a deadline that can move. A held lease is such a right.
 package protocol Permit: Sendable {

@@ -1,5 +1,5 @@
 import DependencyEngine
-import Utilities
+import HoldfastUtilities
 
 /// Runs one program, and passes its notifications on to the engine. It is a standby while it waits for the program's permit.
 struct ProcessWorker: ReportingWorker, StandbyWorker {

@@ -1,7 +1,7 @@
 import DependencyEngine
 import DequeModule
+import HoldfastUtilities
 import Logging
-import Utilities
 
 /// Limits the rate of a program's output. Otherwise, the journal's limit for the whole service would drop the agent's own events.
 ///

@@ -1,7 +1,7 @@
-import CProcess
-import CWorkerGuard
 import Glibc
-import Processes
+import HoldfastCProcess
+import HoldfastCWorkerGuard
+import HoldfastProcesses
 
 /// The process between an agent and one program. It adopts the program's orphans, and ends only after the last of them.
 ///

@@ -1,7 +1,7 @@
-import CProcess
 import FoundationEssentials
 package import Glibc
-package import Utilities
+import HoldfastCProcess
+package import HoldfastUtilities
 
 /// A program as its guard sees it. Starts the program, carries out the `StopRules`, and reports to the supervisor.
 ///

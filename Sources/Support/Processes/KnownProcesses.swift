@@ -1,6 +1,6 @@
-import CProcess
 import Glibc
-import Utilities
+import HoldfastCProcess
+import HoldfastUtilities
 
 /// The processes that a guard has found in its latest search, so that it can kill them at a deadline without searching.
 ///

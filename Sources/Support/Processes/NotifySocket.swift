@@ -1,5 +1,5 @@
-import CProcess
 import Glibc
+import HoldfastCProcess
 
 /// One line of a message of sd_notify(3).
 package enum ServiceMessage: Equatable, Sendable {

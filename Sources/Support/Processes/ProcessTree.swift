@@ -1,6 +1,6 @@
 import FoundationEssentials
 package import Glibc
-package import Utilities
+package import HoldfastUtilities
 
 /// A process that this process has started, directly or indirectly.
 package struct Descendant: CustomStringConvertible {

@@ -1,6 +1,6 @@
-import CProcess
 package import Glibc
-package import Utilities
+import HoldfastCProcess
+package import HoldfastUtilities
 
 /// Decides which processes of a program get which signal, and when. The guards of workers and of `lease run` both use it.
 ///

@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// Writes metrics in one of the text formats that Prometheus reads.
 package struct Exposition: Sendable {

@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// All series with the same name, and their current values.
 package struct MetricFamily: Sendable, Hashable {

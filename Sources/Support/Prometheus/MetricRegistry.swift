@@ -1,6 +1,6 @@
 package import CoreMetrics
+package import HoldfastUtilities
 import Synchronization
-package import Utilities
 
 /// All metrics of this process. Some are reported through swift-metrics, and the others are returned by functions of
 /// the type `Collector`. Can be used from any thread.

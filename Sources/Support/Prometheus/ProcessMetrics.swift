@@ -1,6 +1,6 @@
 import FoundationEssentials
 import Glibc
-import Utilities
+import HoldfastUtilities
 
 /// Metrics of this process, such as its memory and processor time. They have the names that Prometheus recommends for
 /// all programs.

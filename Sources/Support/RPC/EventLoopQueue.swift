@@ -1,6 +1,6 @@
+import HoldfastUtilities
 package import NIOCore
 import NIOPosix
-import Utilities
 
 /// Passes values from any thread to one event loop.
 ///

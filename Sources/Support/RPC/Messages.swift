@@ -1,4 +1,4 @@
-package import JSON
+package import HoldfastJSON
 package import NIOCore
 
 /// A request to call a method.

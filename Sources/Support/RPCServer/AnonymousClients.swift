@@ -1,6 +1,6 @@
 import Glibc
+import HoldfastUtilities
 import NIOCore
-import Utilities
 
 /// The connections whose clients have not logged in. Thread-safe.
 ///

@@ -1,6 +1,6 @@
 import HeapModule
+package import HoldfastUtilities
 import Synchronization
-package import Utilities
 
 /// Limits the total rate of work of several connections, such as those from one address. Thread-safe.
 ///

@@ -1,10 +1,10 @@
 import DequeModule
+import HoldfastRPC
 import Logging
 import NIOCore
 import NIOHTTP1
 import NIOSSL
 import NIOWebSocket
-import RPC
 
 /// Serves HTTP on a new connection, until the connection is closed or upgraded to another protocol, such as WebSocket.
 /// All state is used only on the channel's event loop.

@@ -1,11 +1,11 @@
 import Glibc
-import Listening
+import HoldfastListening
+import HoldfastRPC
 package import Logging
 package import NIOCore
 import NIOHTTP1
 import NIOPosix
 package import NIOSSL
-import RPC
 
 /// A TLS server on one port for JSON-RPC over WebSockets, plain HTTP requests, and upgrades to other protocols.
 /// Thread-safe.

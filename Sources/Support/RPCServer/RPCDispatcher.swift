@@ -1,7 +1,7 @@
-import JSON
+import HoldfastJSON
+import HoldfastRPC
 import NIOCore
 import NIOWebSocket
-import RPC
 
 /// Parses the messages of one connection, and passes the requests to its handler. Any thread can use it.
 final class RPCDispatcher: Sendable {

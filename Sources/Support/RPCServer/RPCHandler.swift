@@ -1,8 +1,8 @@
-package import JSON
+package import HoldfastJSON
+package import HoldfastRPC
 package import NIOCore
 import NIOHTTP1
 package import NIOSSL
-package import RPC
 import Synchronization
 
 /// Answers the requests that arrive on one connection. Each connection has its own handler. So a handler can store data

@@ -1,10 +1,10 @@
 import DequeModule
-import JSON
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOWebSocket
-import RPC
-import Utilities
 
 /// Receives JSON-RPC requests on a WebSocket and sends the responses. This is the server's end of the connection.
 ///

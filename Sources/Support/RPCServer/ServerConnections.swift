@@ -1,9 +1,9 @@
-import JSON
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 import Logging
 import NIOCore
-import RPC
 import Synchronization
-import Utilities
 
 /// An HTTP connection or a WebSocket of the server. All methods must be called on the connection's event loop.
 protocol ServerConnection: AnyObject {

@@ -1,4 +1,4 @@
-import Fairness
+import HoldfastFairness
 import NIOCore
 import Synchronization
 

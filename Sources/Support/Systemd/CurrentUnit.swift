@@ -1,6 +1,6 @@
-internal import CSystemd
 internal import FoundationEssentials
 import Glibc
+internal import HoldfastCSystemd
 
 /// The systemd unit in which this process runs. Can be used from any thread.
 public enum CurrentUnit {

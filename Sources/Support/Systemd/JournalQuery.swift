@@ -1,7 +1,7 @@
-internal import CSystemd
 internal import Dispatch
 public import FoundationEssentials
 import Glibc
+internal import HoldfastCSystemd
 import Synchronization
 
 /// One record of the journal.

@@ -1,9 +1,9 @@
-internal import CSystemd
 internal import Dispatch
 import Glibc
+internal import HoldfastCSystemd
+import HoldfastUtilities
 public import Logging
 import Synchronization
-import Utilities
 
 /// Writes log lines to the systemd journal, with their metadata as fields, or to standard error as text.
 ///

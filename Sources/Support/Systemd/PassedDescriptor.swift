@@ -1,5 +1,5 @@
-internal import CSystemd
 import Glibc
+internal import HoldfastCSystemd
 
 /// A file descriptor that systemd has passed to this process, from a socket unit or from the service's store. See `sd_listen_fds(3)`.
 public struct PassedDescriptor: Sendable, Hashable {

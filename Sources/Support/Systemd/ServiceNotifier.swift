@@ -1,5 +1,5 @@
-internal import CSystemd
 import Glibc
+internal import HoldfastCSystemd
 import Synchronization
 
 /// Reports the state of this process to systemd with `sd_notify(3)`. Does nothing if the environment variable

@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// A single timer for many deadlines, armed for the earliest one. Thread-safe.
 ///

@@ -1,5 +1,5 @@
 import HeapModule
-package import Utilities
+package import HoldfastUtilities
 
 /// A collection of timers that share one task. Thread-safe.
 ///

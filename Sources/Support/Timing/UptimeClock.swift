@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// The clock that workers use for deadlines and timers. Tests replace it with a clock that they control.
 package protocol UptimeClock: Sendable {

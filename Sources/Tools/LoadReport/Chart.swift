@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// A chart that shows how values change during a run of `leaseclaimer`. It is drawn as SVG. The colors are defined in
 /// the page's style sheet.

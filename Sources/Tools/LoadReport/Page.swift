@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// A report as an HTML page. The page is a single file that needs no other files.
 package struct Page: Sendable {

@@ -1,4 +1,4 @@
-import Consensus
+import HoldfastConsensus
 
 /// Checks the guarantees of Raft during a simulation. The simulation calls a method for each step of a controller, for
 /// example when a controller has committed entries. The method throws if the step violates a guarantee.

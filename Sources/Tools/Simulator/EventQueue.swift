@@ -1,5 +1,5 @@
 import HeapModule
-import Utilities
+import HoldfastUtilities
 
 /// The events of a simulation that have not happened yet. Events for the same time happen in the order in which they
 /// were scheduled, so that a run can be repeated.

@@ -1,4 +1,4 @@
-import Leases
+import HoldfastLeases
 
 /// Checks guarantees 1 to 4 of `docs/leases/guarantees.md`. It checks each log entry once, when the first controller applies
 /// the entry.

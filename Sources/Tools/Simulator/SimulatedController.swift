@@ -1,7 +1,7 @@
-import Consensus
-import FlowControl
-import Leases
-import Utilities
+import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 
 /// One simulated controller. Its disk survives a crash. Its `Node`, which contains Raft and the leases, does not.
 ///

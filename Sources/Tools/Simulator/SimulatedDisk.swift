@@ -1,7 +1,7 @@
-package import Consensus
 import DequeModule
-import FlowControl
-import Utilities
+package import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastUtilities
 
 /// The disk of a simulated controller. Writes are queued until `sync` carries them out in order.
 ///

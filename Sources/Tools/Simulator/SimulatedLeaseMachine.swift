@@ -1,5 +1,5 @@
-package import Consensus
-package import Leases
+package import HoldfastConsensus
+package import HoldfastLeases
 
 /// The replicated state machine of a simulated controller. It contains a real `LeaseState`.
 package struct SimulatedLeaseMachine: ReplicatedStateMachine {

@@ -1,6 +1,6 @@
-import Consensus
-import Leases
-import Utilities
+import HoldfastConsensus
+import HoldfastLeases
+import HoldfastUtilities
 
 /// The simulated clients. They send random operations, for example claims. If a client receives no result, it sends the
 /// operation again.

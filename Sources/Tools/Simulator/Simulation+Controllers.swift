@@ -1,7 +1,7 @@
-import Consensus
-import FlowControl
-import Leases
-import Utilities
+import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 
 /// Passes events to the nodes of the controllers, and carries out the actions that the nodes return. In a real
 /// controller, `manifolds/Raft` does this with a real disk and a real clock.

@@ -1,7 +1,7 @@
-import Consensus
-import FlowControl
-import Leases
-import Utilities
+import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 
 /// The faults that the simulation causes at the moment. The faults of each disk are in `SimulatedController`.
 struct FaultProfile {

@@ -1,7 +1,7 @@
-import Consensus
-import FlowControl
-import Leases
-import Utilities
+import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 
 /// The path of an operation from a client's controller to the leader's queue, and back. In a real controller, the lease manager, the
 /// lease transport and the operation hub connect the same values.

@@ -1,7 +1,7 @@
-import Consensus
-import FlowControl
-import Leases
-import Utilities
+import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 
 /// Connects a controller's `Proposer` to its queue, its clock and its node, as `RaftShell` does in a real controller.
 extension Simulation {

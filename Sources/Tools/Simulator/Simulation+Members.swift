@@ -1,6 +1,6 @@
-import Consensus
-import Leases
-import Utilities
+import HoldfastConsensus
+import HoldfastLeases
+import HoldfastUtilities
 
 /// A simulated operator, who adds and removes controllers during all other faults, and takes backups, and restores old copies of disks.
 extension Simulation {

@@ -1,5 +1,5 @@
-import Consensus
-import Utilities
+import HoldfastConsensus
+import HoldfastUtilities
 
 /// The simulated network.
 extension Simulation {

@@ -1,7 +1,7 @@
-import Consensus
-import Holding
-import Leases
-import Utilities
+import HoldfastConsensus
+import HoldfastHolding
+import HoldfastLeases
+import HoldfastUtilities
 
 /// One run of a program that holds a lease with the client library.
 ///

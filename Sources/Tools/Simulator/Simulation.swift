@@ -1,7 +1,7 @@
-import Consensus
-import FlowControl
-import Leases
-import Utilities
+import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 
 /// Simulates a whole cluster with its network, disks, clocks and clients, in one thread. Time is virtual: it advances
 /// to the time of the next event without waiting. All random choices depend on the seed, so a run can be repeated

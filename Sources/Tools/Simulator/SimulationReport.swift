@@ -1,4 +1,4 @@
-package import Consensus
+package import HoldfastConsensus
 
 /// The settings of a simulation. Two runs with the same settings and the same version of the code are identical.
 package struct SimulationOptions: Sendable {

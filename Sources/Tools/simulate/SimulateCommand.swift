@@ -1,12 +1,12 @@
 import ArgumentParser
-import Consensus
 import Glibc
-import Simulator
+import HoldfastConsensus
+import HoldfastSimulator
 
 @main
 struct SimulateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "simulate",
+        commandName: "holdfast-simulate",
         abstract: "Runs whole clusters in virtual time with random faults, and checks every guarantee after every step."
     )
 
@@ -90,7 +90,7 @@ struct SimulateCommand: AsyncParsableCommand {
 
     /// Returns the command line that repeats the run of this report.
     private func command(repeating report: SimulationReport) -> String {
-        var command = "swift run -c release simulate --seed \(report.seed) --virtual-seconds \(self.virtualSeconds)"
+        var command = "swift run -c release holdfast-simulate --seed \(report.seed) --virtual-seconds \(self.virtualSeconds)"
         if let controllers { command += " --controllers \(controllers)" }
         if let workaroundsOff { command += " --guards-off \(workaroundsOff.argument)" }
         if let sabotage { command += " --sabotage \(sabotage.rawValue)" }

@@ -1,5 +1,5 @@
 import FoundationEssentials
-import Holding
+import HoldfastHolding
 import Testing
 
 @testable import HoldfastClient

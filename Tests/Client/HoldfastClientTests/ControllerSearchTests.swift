@@ -1,4 +1,4 @@
-import Holding
+import HoldfastHolding
 import Testing
 
 /// Runs a search in virtual time, in steps of 10 ms.

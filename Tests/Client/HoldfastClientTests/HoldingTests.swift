@@ -1,13 +1,13 @@
 import Dispatch
-import Holding
-import JSON
+import HoldfastHolding
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastTestSupport
+import HoldfastUtilities
 import Logging
 import MetricsTestKit
 import NIOCore
-import RPC
-import TestSupport
 import Testing
-import Utilities
 
 @testable import HoldfastClient
 

@@ -1,8 +1,8 @@
-import JSON
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 import NIOPosix
-import RPC
 import Testing
-import Utilities
 
 @testable import HoldfastClient
 

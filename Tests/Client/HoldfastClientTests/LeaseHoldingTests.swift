@@ -1,5 +1,5 @@
 import Foundation
-import Holding
+import HoldfastHolding
 import Testing
 
 @Suite("When a client claims, extends and revokes")

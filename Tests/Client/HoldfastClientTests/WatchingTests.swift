@@ -1,7 +1,7 @@
-import JSON
-import RPC
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @testable import HoldfastClient
 

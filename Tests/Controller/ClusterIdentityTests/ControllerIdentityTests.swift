@@ -1,8 +1,8 @@
-import ClusterIdentity
 import FoundationEssentials
+import HoldfastClusterIdentity
+import HoldfastUtilities
 import NIOSSL
 import Testing
-import Utilities
 
 @Suite struct ControllerIdentityTests {
     private static let controllers = [

@@ -1,5 +1,5 @@
-import ClusterIdentity
 import FoundationEssentials
+import HoldfastClusterIdentity
 import Testing
 
 @Suite struct MemberTests {

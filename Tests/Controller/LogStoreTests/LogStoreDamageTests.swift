@@ -1,9 +1,9 @@
-import Consensus
 import FoundationEssentials
 import Glibc
-import LogStore
+import HoldfastConsensus
+import HoldfastLogStore
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @Suite struct LogStoreDamageTests {
     @Test("a changed byte is detected or has no effect", arguments: [UInt64.random(in: 0 ... .max)])

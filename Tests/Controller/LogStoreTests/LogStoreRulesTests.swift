@@ -1,7 +1,7 @@
-import Consensus
+import HoldfastConsensus
 import Testing
 
-@testable import LogStore
+@testable import HoldfastLogStore
 
 @Suite struct LogStoreRulesTests {
     @Test("a new log contains term 1, no vote, and the configuration as entry 1")

@@ -1,9 +1,9 @@
-import Consensus
 import FoundationEssentials
+import HoldfastConsensus
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import LogStore
+@testable import HoldfastLogStore
 
 @Suite struct LostDataTests {
     /// The files of an open log by their suffix, as a kill would leave them, and the state that the log had acknowledged.

@@ -1,5 +1,5 @@
-import Consensus
-import LogStore
+import HoldfastConsensus
+import HoldfastLogStore
 import Testing
 
 @Suite struct SlowedLogStoreTests {

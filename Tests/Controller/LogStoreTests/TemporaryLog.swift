@@ -1,7 +1,7 @@
-import Consensus
 import FoundationEssentials
 import Glibc
-import LogStore
+import HoldfastConsensus
+import HoldfastLogStore
 
 /// A Raft log in a temporary directory. The directory is deleted when this object is deallocated.
 final class TemporaryLog: Sendable {

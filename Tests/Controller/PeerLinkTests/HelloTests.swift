@@ -1,10 +1,10 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastPeerTesting
 import NIOCore
 import NIOEmbedded
-import PeerTesting
 import Testing
 
-@testable import PeerLink
+@testable import HoldfastPeerLink
 
 @Suite struct HelloTests {
     /// A connection from controller 2 to controller 1, without a socket. The test acts as controller 2, and the code

@@ -1,13 +1,13 @@
-import ClusterIdentity
 import FoundationEssentials
+import HoldfastClusterIdentity
+import HoldfastPeerTesting
+import HoldfastTestSupport
 import NIOCore
 import NIOEmbedded
 import NIOPosix
-import PeerTesting
-import TestSupport
 import Testing
 
-@testable import PeerLink
+@testable import HoldfastPeerLink
 
 /// Collects the messages that a controller receives on one stream.
 private struct Inbox: Sendable {

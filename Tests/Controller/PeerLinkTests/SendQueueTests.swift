@@ -1,8 +1,8 @@
+import HoldfastUtilities
 import NIOCore
 import Testing
-import Utilities
 
-@testable import PeerLink
+@testable import HoldfastPeerLink
 
 @Suite struct SendQueueTests {
     /// Decodes the frames that one write contains.

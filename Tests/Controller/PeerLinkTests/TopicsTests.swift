@@ -1,7 +1,7 @@
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import PeerLink
+@testable import HoldfastPeerLink
 
 @Suite struct TopicsTests {
     /// Collects the messages that one subscriber receives, each with the id of its publisher.

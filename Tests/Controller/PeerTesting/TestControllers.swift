@@ -1,13 +1,13 @@
-package import ClusterIdentity
 import FoundationEssentials
+package import HoldfastClusterIdentity
+package import HoldfastPeerLink
+import HoldfastRPCServer
 package import HoldfastResources
+import HoldfastUtilities
 package import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-package import PeerLink
-import RPCServer
-import Utilities
 
 /// An API server that only accepts connections from other controllers. It listens on a real port with TLS.
 package final class TestAPIServer: APIServer {

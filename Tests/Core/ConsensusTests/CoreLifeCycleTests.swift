@@ -1,4 +1,4 @@
-import Consensus
+import HoldfastConsensus
 import Testing
 
 @Suite struct CoreLifeCycleTests {

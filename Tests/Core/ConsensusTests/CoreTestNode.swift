@@ -1,4 +1,4 @@
-import Consensus
+import HoldfastConsensus
 
 /// A controller for tests. It consists of a `RaftCore` and of everything that `RaftCore` does not store itself: the
 /// log, the snapshot, and the messages to send.

@@ -1,6 +1,6 @@
-import Consensus
+import HoldfastConsensus
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @Suite struct MessageCodecTests {
     static var samples: [Message] {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Consensus
+@testable import HoldfastConsensus
 
 @Suite struct NodeLogTests {
     @Test("releasing memory empties only the oldest applied commands, and their sizes stay known")

@@ -1,5 +1,5 @@
-import Consensus
-import Simulator
+import HoldfastConsensus
+import HoldfastSimulator
 import Testing
 
 extension NodeTestCluster {

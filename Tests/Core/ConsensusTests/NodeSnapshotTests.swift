@@ -1,7 +1,7 @@
-import Simulator
+import HoldfastSimulator
 import Testing
 
-@testable import Consensus
+@testable import HoldfastConsensus
 
 @Suite struct NodeSnapshotTests {
     @Test("a snapshot is taken after enough entries, and then the log keeps only the trailing entries")

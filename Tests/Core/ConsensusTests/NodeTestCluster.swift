@@ -1,5 +1,5 @@
-import Consensus
-import Simulator
+import HoldfastConsensus
+import HoldfastSimulator
 
 /// A state machine that stores all commands.
 struct RecordingMachine: ReplicatedStateMachine {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Consensus
+@testable import HoldfastConsensus
 
 @Suite struct NodeWritingTests {
     @Test("a failed write halts the node, which then ignores all events")

@@ -1,4 +1,4 @@
-import Consensus
+import HoldfastConsensus
 import Testing
 
 /// Tests the `LibraftWorkarounds` for elections and timers.

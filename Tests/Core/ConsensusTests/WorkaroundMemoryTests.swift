@@ -1,6 +1,6 @@
-import CRaft
-import Consensus
 import Glibc
+import HoldfastCRaft
+import HoldfastConsensus
 import Testing
 
 /// Checks that `RaftCore` and the C library libraft free their memory. Other tests run at the same time, so each test

@@ -1,5 +1,5 @@
-import CRaft
-import Consensus
+import HoldfastCRaft
+import HoldfastConsensus
 import Testing
 
 /// Tests `staleTermReply`, a workaround for a bug of the C library libraft.

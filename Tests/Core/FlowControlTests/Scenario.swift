@@ -1,7 +1,7 @@
-import FlowControl
-import Leases
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 import Testing
-import Utilities
 
 /// Connects one controller's outbox to a leader's queue, and describes in words what each command causes.
 ///

@@ -1,6 +1,6 @@
-import FlowControl
-import Leases
-import Utilities
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 
 /// Simulates three controllers in virtual time. Controller 0 is the leader and commits up to 32 operations every 20 ms.
 /// Clients send operations at a given rate, even if the controllers reject them.

@@ -1,6 +1,6 @@
-import FlowControl
-import Leases
-import Utilities
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 
 func percentile(_ part: Double, of values: [Int]) -> Int {
     values.isEmpty ? 0 : values.sorted()[min(values.count - 1, Int(Double(values.count) * part))]

@@ -1,5 +1,5 @@
-import FlowControl
-import Leases
+import HoldfastFlowControl
+import HoldfastLeases
 import Testing
 
 @Suite struct PipelineTests {

@@ -1,6 +1,6 @@
-import Consensus
-import FlowControl
-import Leases
+import HoldfastConsensus
+import HoldfastFlowControl
+import HoldfastLeases
 import Testing
 
 @Suite struct ProposerTests {

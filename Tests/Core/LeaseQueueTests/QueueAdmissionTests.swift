@@ -1,5 +1,5 @@
-import FlowControl
-import Leases
+import HoldfastFlowControl
+import HoldfastLeases
 import Testing
 
 /// Tests which operations the queue accepts, and which ones it rejects immediately.

@@ -1,5 +1,5 @@
-import FlowControl
-import Leases
+import HoldfastFlowControl
+import HoldfastLeases
 import Testing
 
 /// Tests which of the queued operations are in the next batch, and in which order.

@@ -1,5 +1,5 @@
-import FlowControl
-import Leases
+import HoldfastFlowControl
+import HoldfastLeases
 import Testing
 
 /// Tests the queue under constant load, in virtual time. Unless stated otherwise, the leader commits 256 operations

@@ -1,5 +1,5 @@
-import FlowControl
-import Leases
+import HoldfastFlowControl
+import HoldfastLeases
 import Testing
 
 /// Tests overloads, and the time after them. Most tests simulate three controllers in virtual time. During the

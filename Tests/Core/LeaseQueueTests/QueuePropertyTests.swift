@@ -1,7 +1,7 @@
-import FlowControl
-import Leases
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 import Testing
-import Utilities
 
 /// Tests the queue with random operations. The dictionary `expected` contains the operations that must be in the queue.
 @Suite struct QueuePropertyTests {

@@ -1,7 +1,7 @@
-import FlowControl
-import Leases
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastUtilities
 import Testing
-import Utilities
 
 struct TestOperation: QueuedPayload, Hashable {
     var number: Int

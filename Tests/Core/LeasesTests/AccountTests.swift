@@ -1,7 +1,7 @@
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import Leases
+@testable import HoldfastLeases
 
 @Suite struct AccountTests {
     private static let user = StoredAccount.active(.user, tokenHash: "00", models: [0])

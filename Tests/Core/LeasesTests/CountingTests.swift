@@ -1,6 +1,6 @@
-import Leases
+import HoldfastLeases
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @Suite struct CountingTests {
     private func counts(_ state: LeaseState) -> [Int] { NamespaceKind.allCases.map { state.heldByNamespace[$0] } }

@@ -1,4 +1,4 @@
-@testable import Leases
+@testable import HoldfastLeases
 
 extension LeaseOperation {
     func encoded() -> [UInt8] {

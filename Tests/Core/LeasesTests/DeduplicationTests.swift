@@ -1,7 +1,7 @@
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import Leases
+@testable import HoldfastLeases
 
 /// Tests that an operation is applied only once, even if it is sent again with the same id. It is never applied after
 /// its time limit, `notAfter`.

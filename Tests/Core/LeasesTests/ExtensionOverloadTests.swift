@@ -1,4 +1,4 @@
-import Leases
+import HoldfastLeases
 import Testing
 
 /// Tests what the leader does if there are too many extensions. First, it extends leases for longer than requested, so

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Leases
+@testable import HoldfastLeases
 
 @Suite struct HistoryTests {
     @Test("the history contains the holder, the token, the dates and the end of each tenure")

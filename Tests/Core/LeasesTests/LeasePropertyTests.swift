@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Leases
+@testable import HoldfastLeases
 
 /// Applies random batches. Checks the results against the guarantees in `docs/leases/guarantees.md` and against a simple
 /// reference model. The argument of each test case is its seed.

@@ -1,4 +1,4 @@
-import Leases
+import HoldfastLeases
 import Testing
 
 @Suite struct LeaseRulesTests {

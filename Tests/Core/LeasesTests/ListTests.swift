@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Leases
+@testable import HoldfastLeases
 
 @Suite struct ListTests {
     private static func filled() -> Scene {

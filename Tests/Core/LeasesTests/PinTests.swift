@@ -1,4 +1,4 @@
-import Leases
+import HoldfastLeases
 import Testing
 
 /// Tests pins. A lease with a pin does not expire, even if its holder no longer extends it.

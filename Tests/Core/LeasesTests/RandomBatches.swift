@@ -1,4 +1,4 @@
-@testable import Leases
+@testable import HoldfastLeases
 
 /// Creates random batches with few keys and few holders. They contain repeated, late and invalid operations.
 struct RandomBatches {

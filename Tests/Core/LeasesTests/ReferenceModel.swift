@@ -1,4 +1,4 @@
-import Leases
+import HoldfastLeases
 
 /// A simple implementation of the lease rules that scans its dictionaries for each query. The property tests compare
 /// the real state with it.

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Leases
+@testable import HoldfastLeases
 
 /// Tests `LeaseCommand.resolve`, with which a client finds out whether another operation was applied. The result
 /// *never* means that this operation was not applied. If it arrives later, it is rejected.

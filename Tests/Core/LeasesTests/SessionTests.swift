@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Leases
+@testable import HoldfastLeases
 
 /// Tests leases that last as long as a session.
 @Suite struct SessionTests {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Leases
+@testable import HoldfastLeases
 
 /// Tests rules that concern several sessions, models or kinds of operations at once.
 @Suite struct SharedStateTests {

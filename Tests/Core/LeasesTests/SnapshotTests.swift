@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Leases
+@testable import HoldfastLeases
 
 @Suite struct SnapshotTests {
     /// A state with extended, revoked and pinned leases, pins of free leases, and stored results.

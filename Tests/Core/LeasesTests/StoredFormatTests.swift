@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Leases
+@testable import HoldfastLeases
 
 /// Tests that stored log entries and snapshots can still be read.
 ///

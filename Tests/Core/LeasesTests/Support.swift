@@ -1,6 +1,6 @@
-import Leases
+import HoldfastLeases
+import HoldfastUtilities
 import Testing
-import Utilities
 
 /// Random numbers that are the same for the same seed.
 struct Seeded: RandomNumberGenerator {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Leases
+@testable import HoldfastLeases
 
 /// Tests the functions that read eight bytes at a time, with a difference at each position of texts of each length.
 @Suite struct TextTests {

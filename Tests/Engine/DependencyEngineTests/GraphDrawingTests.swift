@@ -1,6 +1,6 @@
 import DependencyEngine
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @testable import DependencyEngineTools
 

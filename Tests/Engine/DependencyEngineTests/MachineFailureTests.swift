@@ -1,5 +1,5 @@
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @testable import DependencyEngine
 

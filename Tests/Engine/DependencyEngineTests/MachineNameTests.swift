@@ -1,6 +1,6 @@
 import DependencyEngineTesting
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @testable import DependencyEngine
 

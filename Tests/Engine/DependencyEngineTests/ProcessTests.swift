@@ -1,5 +1,5 @@
 import Foundation
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
 /// Tests how a process with an engine ends. Each test starts the program `EngineProcess`.
@@ -18,7 +18,7 @@ import Testing
 
     private static func runAndWait(_ name: String, isTerminated: Bool) throws -> (status: Int32, output: String) {
         let process = Process()
-        process.executableURL = program("EngineProcess")
+        process.executableURL = program("HoldfastEngineProcess")
         process.arguments = [name]
         let pipe = Pipe()
         process.standardOutput = pipe

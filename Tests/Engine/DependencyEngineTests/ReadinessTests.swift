@@ -1,7 +1,7 @@
 import DependencyEngineTesting
+import HoldfastUtilities
 import ServiceLifecycle
 import Testing
-import Utilities
 
 @testable import DependencyEngine
 

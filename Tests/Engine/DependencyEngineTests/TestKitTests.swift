@@ -1,7 +1,7 @@
 import DependencyEngine
 import DependencyEngineTesting
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @Suite(.timeLimit(.minutes(1))) struct TestKitTests {
     @Test("a manual clock wakes tasks exactly at their deadlines")

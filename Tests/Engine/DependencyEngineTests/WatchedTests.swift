@@ -1,7 +1,7 @@
 import DependencyEngine
 import DependencyEngineTesting
+import HoldfastUtilities
 import Testing
-import Utilities
 
 private struct Settings: Sendable, Equatable {
     var port = 80

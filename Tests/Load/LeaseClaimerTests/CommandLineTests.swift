@@ -1,8 +1,8 @@
 import ArgumentParser
-import CommandLineSupport
 import FoundationEssentials
 import HoldfastClient
-import LoadReport
+import HoldfastCommandLineSupport
+import HoldfastLoadReport
 import NIOCore
 import Testing
 

@@ -1,6 +1,6 @@
-import JSON
+import HoldfastJSON
+import HoldfastRPC
 import NIOCore
-import RPC
 import Testing
 
 @testable import leaseclaimer

@@ -1,6 +1,6 @@
+import HoldfastUtilities
 import NIOCore
 import Testing
-import Utilities
 
 @testable import leaseclaimer
 

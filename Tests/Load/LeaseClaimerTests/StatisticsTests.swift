@@ -1,4 +1,4 @@
-import LoadReport
+import HoldfastLoadReport
 import NIOCore
 import Testing
 

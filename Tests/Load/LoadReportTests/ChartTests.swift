@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Testing
 
-@testable import LoadReport
+@testable import HoldfastLoadReport
 
 /// These tests check the texts and the shapes of charts, but not exact positions.
 @Suite("Charts and pages")

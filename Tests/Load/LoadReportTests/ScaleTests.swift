@@ -1,6 +1,6 @@
 import Testing
 
-@testable import LoadReport
+@testable import HoldfastLoadReport
 
 @Suite("Axes and numbers")
 struct ScaleTests {

@@ -1,17 +1,17 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastPeerLink
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
-import Leases
+import HoldfastUtilities
 import NIOCore
 import NIOPosix
 import NIOSSL
-import PeerLink
-import RPC
-import RPCServer
 import Testing
-import Utilities
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite(.timeLimit(.minutes(1))) struct APIServerTests {
     private let claim: JSONValue = ["lease": "db", "holder": "a", "duration-ms": 30_000]

@@ -1,11 +1,11 @@
-import ClusterIdentity
 import DependencyEngine
-import JSON
-import Leases
-import RPC
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
 import Testing
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite(.timeLimit(.minutes(1))) struct CurrentIdentityTests {
     @Test("reading the current identity fails while none is provided, and then returns the provided one")

@@ -1,15 +1,15 @@
-import ClusterIdentity
 import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastRPC
 import HoldfastResources
-import JSON
 import Logging
 import NIOCore
 import NIOPosix
 import NIOSSL
-import RPC
 import Testing
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 /// Runs the API server's manifold in a real engine, with fake workers as its inputs.
 @Suite(.timeLimit(.minutes(1))) struct EngineTests {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite struct EntityTagTests {
     @Test(

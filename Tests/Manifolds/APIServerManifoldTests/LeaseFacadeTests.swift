@@ -1,13 +1,13 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
 import HoldfastResources
-import JSON
-import Leases
+import HoldfastUtilities
 import NIOCore
-import RPC
 import Testing
-import Utilities
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite struct LeaseFacadeTests {
     private static let id = "0123456789abcdef0123456789abcdef"

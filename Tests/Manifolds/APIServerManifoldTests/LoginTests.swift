@@ -1,12 +1,12 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
 import HoldfastResources
-import JSON
-import Leases
 import NIOCore
-import RPC
 import Testing
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite struct LoginTests {
     @Test("a session is freed when its connection has closed", arguments: [true, false])

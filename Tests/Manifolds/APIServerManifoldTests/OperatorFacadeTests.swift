@@ -1,10 +1,10 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastRPC
 import HoldfastResources
-import JSON
-import RPC
 import Testing
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite struct OperatorFacadeTests {
     @Test("Status works without Raft, and includes Raft's status while Raft is available")

@@ -1,9 +1,9 @@
-import JSON
-import Leases
-import RPC
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
 import Testing
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite struct ParameterTests {
     private func message(_ body: () throws(RPCFailure) -> Void) -> String? {

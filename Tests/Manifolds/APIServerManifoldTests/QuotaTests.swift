@@ -1,16 +1,16 @@
-import ClusterIdentity
 import DependencyEngine
 import FoundationEssentials
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
-import Leases
+import HoldfastTestSupport
 import Logging
-import RPC
-import RPCServer
-import TestSupport
 import Testing
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite(.timeLimit(.minutes(5))) struct QuotaTests {
     private func services(_ leases: FakeLeases = FakeLeases(), _ configure: (inout APILimits) -> Void) throws

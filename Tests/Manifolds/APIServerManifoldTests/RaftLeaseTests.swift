@@ -1,13 +1,13 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
 import HoldfastResources
-import JSON
-import Leases
+import HoldfastUtilities
 import NIOPosix
-import RPC
 import Testing
-import Utilities
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite(.timeLimit(.minutes(1))) struct RaftLeaseTests {
     private static let granted = OperationResult.granted(

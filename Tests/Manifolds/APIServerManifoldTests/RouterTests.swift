@@ -1,14 +1,14 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastPeerLink
+import HoldfastRPCServer
 import HoldfastResources
+import HoldfastUtilities
 import NIOCore
 import NIOHTTP1
 import NIOSSL
-import PeerLink
-import RPCServer
 import Testing
-import Utilities
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite struct RouterTests {
     private let agent: TestServices

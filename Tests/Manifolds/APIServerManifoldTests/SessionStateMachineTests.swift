@@ -1,8 +1,8 @@
-import Leases
+import HoldfastLeases
 import NIOCore
 import Testing
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite struct SessionStateMachineTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)

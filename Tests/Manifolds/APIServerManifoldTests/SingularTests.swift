@@ -1,12 +1,12 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
 import HoldfastResources
-import JSON
-import Leases
-import RPC
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite struct SingularTests {
     private func claim(_ agent: TestServices, claimant: JSONValue = "machine-0", _ duration: JSONValue = 60_000_000_000)

@@ -1,9 +1,9 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
-@testable import GlobalClockUpdaterManifold
+@testable import HoldfastGlobalClockUpdaterManifold
 
 @Suite(.timeLimit(.minutes(10))) struct GlobalClockUpdaterTests {
     let clock = VirtualClock()

@@ -1,9 +1,9 @@
 import FoundationEssentials
+import HoldfastLeases
 import HoldfastResources
-import Leases
 import Testing
 
-@testable import HealthMonitorManifold
+@testable import HoldfastHealthMonitorManifold
 
 @Suite struct HealthEventTests {
     @Test("warnings begin at their thresholds, and repeat hourly for the disk and daily for the certificate")

@@ -1,10 +1,10 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
+import HoldfastTestSupport
+import HoldfastTiming
 import Testing
-import Timing
 
-@testable import LeaseManagerManifold
+@testable import HoldfastLeaseManagerManifold
 
 @Suite(.timeLimit(.minutes(1))) struct LeaseManagerAdmissionTests {
     /// Starts a lease manager on a follower. In the replicated state, the holder `a` has the lease `db` for 30 more

@@ -1,9 +1,9 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
-@testable import LeaseManagerManifold
+@testable import HoldfastLeaseManagerManifold
 
 @Suite(.timeLimit(.minutes(1))) struct LeaseManagerReadingTests {
     @Test("a check gets a read index from the leader, and reads the replica after that index is applied")

@@ -1,11 +1,11 @@
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
+import HoldfastTestSupport
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import LeaseManagerManifold
+@testable import HoldfastLeaseManagerManifold
 
 @Suite(.timeLimit(.minutes(1))) struct LeaseManagerTests {
     @Test("on the leader, operations are submitted to the operation hub with a deadline and a notAfter")

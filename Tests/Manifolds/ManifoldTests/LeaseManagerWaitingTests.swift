@@ -1,11 +1,11 @@
-import Consensus
+import HoldfastConsensus
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
+import HoldfastTestSupport
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import LeaseManagerManifold
+@testable import HoldfastLeaseManagerManifold
 
 @Suite(.timeLimit(.minutes(1))) struct LeaseManagerWaitingTests {
     /// Starts a lease manager on a follower. In the replicated state, the lease `db` is held for 30 more seconds.

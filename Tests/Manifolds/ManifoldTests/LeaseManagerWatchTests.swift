@@ -1,10 +1,10 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
+import HoldfastTestSupport
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import LeaseManagerManifold
+@testable import HoldfastLeaseManagerManifold
 
 @Suite(.timeLimit(.minutes(1))) struct LeaseManagerWatchTests {
     private let query = WatchQuery(namespace: "lease", model: "model", limit: 100)

@@ -1,9 +1,9 @@
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
 import Testing
 
-@testable import LeaseRoutes
+@testable import HoldfastLeaseRoutes
 
 @Suite struct LeaseMessagesTests {
     private static func item(_ command: LeaseCommand?, _ number: UInt64 = 1, remaining: UInt32 = 9) -> LeaseRequest.Item

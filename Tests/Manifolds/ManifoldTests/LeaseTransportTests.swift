@@ -1,18 +1,18 @@
 import DependencyEngine
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
+import HoldfastPeerLink
+import HoldfastPeerTesting
 import HoldfastResources
-import Leases
+import HoldfastTestSupport
+import HoldfastTiming
+import HoldfastUtilities
 import NIOCore
-import PeerLink
-import PeerTesting
-import TestSupport
 import Testing
-import Timing
-import Utilities
 
-@testable import LeaseRoutes
-@testable import LeaseTransportManifold
-@testable import RaftForwarderManifold
+@testable import HoldfastLeaseRoutes
+@testable import HoldfastLeaseTransportManifold
+@testable import HoldfastRaftForwarderManifold
 
 private let second = Leader(id: 2, address: "controller-2:17070")
 private let third = Leader(id: 3, address: "controller-3:17070")

@@ -1,16 +1,16 @@
 import DependencyEngine
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
+import HoldfastTestSupport
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import LeaseManagerManifold
-@testable import LeaseRoutes
-@testable import LeaseTransportManifold
-@testable import OperationHubManifold
-@testable import RaftForwarderManifold
+@testable import HoldfastLeaseManagerManifold
+@testable import HoldfastLeaseRoutes
+@testable import HoldfastLeaseTransportManifold
+@testable import HoldfastOperationHubManifold
+@testable import HoldfastRaftForwarderManifold
 
 /// Applies all queued operations immediately, like the leader of a cluster with one controller.
 private final class ApplyingConsumer: OperationConsumer {

@@ -1,14 +1,14 @@
 import DependencyEngine
 import Foundation
+import HoldfastLeases
+import HoldfastMetricsClient
+import HoldfastPrometheus
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Logging
-import MetricsClient
-import Prometheus
 import Testing
-import Utilities
 
-@testable import MetricsManifold
+@testable import HoldfastMetricsManifold
 
 @Suite struct MetricsTests {
     private let sources = MetricSources(

@@ -1,11 +1,11 @@
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
+import HoldfastTestSupport
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import OperationHubManifold
+@testable import HoldfastOperationHubManifold
 
 private final class Consumer: OperationConsumer {
     let wakes = Counter()

@@ -1,13 +1,13 @@
-import APIMessages
-import ClusterIdentity
 import DependencyEngine
+import HoldfastAPIMessages
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastRPC
 import HoldfastResources
-import JSON
-import RPC
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import OverviewManifold
+@testable import HoldfastOverviewManifold
 
 @Suite struct OverviewTests {
     /// The view of controller 1 on a cluster that controller 1 leads.

@@ -1,13 +1,13 @@
-import ClusterIdentity
 import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastPeerLink
+import HoldfastPeerTesting
 import HoldfastResources
+import HoldfastTestSupport
 import NIOPosix
-import PeerLink
-import PeerTesting
-import TestSupport
 import Testing
 
-@testable import PeerLinksManifold
+@testable import HoldfastPeerLinksManifold
 
 @Suite(.timeLimit(.minutes(10))) struct PeerLinksWorkerTests {
     @Test("connections stay open when the API server stops, and the next API server accepts new ones")

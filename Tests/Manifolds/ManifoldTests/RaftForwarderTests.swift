@@ -1,12 +1,12 @@
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
+import HoldfastTestSupport
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import LeaseRoutes
-@testable import RaftForwarderManifold
+@testable import HoldfastLeaseRoutes
+@testable import HoldfastRaftForwarderManifold
 
 @Suite(.timeLimit(.minutes(10))) struct RaftForwarderTests {
     private let clock = VirtualClock()

@@ -1,7 +1,7 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @Suite struct RepliesTests {
     @Test("each receiver gets all its outcomes together")

@@ -1,7 +1,7 @@
 import HoldfastResources
-import TestSupport
+import HoldfastTestSupport
+import HoldfastTiming
 import Testing
-import Timing
 
 @Suite(.timeLimit(.minutes(10))) struct SoonestTimerTests {
     private let clock = VirtualClock()

@@ -1,8 +1,8 @@
 import HoldfastResources
-import TestSupport
+import HoldfastTestSupport
+import HoldfastTiming
+import HoldfastUtilities
 import Testing
-import Timing
-import Utilities
 
 @Suite(.timeLimit(.minutes(10))) struct TimersTests {
     let clock = VirtualClock()

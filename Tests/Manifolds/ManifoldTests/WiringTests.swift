@@ -1,18 +1,18 @@
 import DependencyEngine
 import DependencyEngineTesting
+import HoldfastPeerTesting
 import HoldfastResources
+import HoldfastTestSupport
 import Logging
-import PeerTesting
-import TestSupport
 import Testing
 
-@testable import GlobalClockUpdaterManifold
-@testable import LeaderFlagManifold
-@testable import LeaseManagerManifold
-@testable import LeaseTransportManifold
-@testable import OperationHubManifold
-@testable import PeerLinksManifold
-@testable import RaftForwarderManifold
+@testable import HoldfastGlobalClockUpdaterManifold
+@testable import HoldfastLeaderFlagManifold
+@testable import HoldfastLeaseManagerManifold
+@testable import HoldfastLeaseTransportManifold
+@testable import HoldfastOperationHubManifold
+@testable import HoldfastPeerLinksManifold
+@testable import HoldfastRaftForwarderManifold
 
 /// Runs several manifolds of the agent in an engine, to test that they work together. Simple workers provide their
 /// other inputs.

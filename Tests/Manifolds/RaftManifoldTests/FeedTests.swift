@@ -1,10 +1,10 @@
 import Foundation
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import RaftManifold
+@testable import HoldfastRaftManifold
 
 @Suite struct FeedTests {
     private static func entry(_ index: UInt64) -> LeaseEvents { LeaseEvents(index: index, events: [], gap: false) }

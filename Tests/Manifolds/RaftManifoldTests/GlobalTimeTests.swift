@@ -1,9 +1,9 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import RaftManifold
+@testable import HoldfastRaftManifold
 
 /// Tests how the leader sets the global time of log entries, with a simulated clock.
 @Suite struct GlobalTimeTests {

@@ -1,7 +1,7 @@
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import RaftManifold
+@testable import HoldfastRaftManifold
 
 @Suite struct LagReportTests {
     @Test("a controller is reported once when it is ten seconds behind, and once when it has caught up")

@@ -1,9 +1,9 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import RaftManifold
+@testable import HoldfastRaftManifold
 
 @Suite struct LeaseReplicaTests {
     private func entry(_ id: UInt64, at clock: UInt64, _ command: LeaseCommand) -> [UInt8] {

@@ -1,13 +1,13 @@
-import ClusterIdentity
-import Consensus
 import Glibc
+import HoldfastClusterIdentity
+import HoldfastConsensus
+import HoldfastLeases
+import HoldfastPeerTesting
 import HoldfastResources
-import Leases
-import PeerTesting
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import RaftManifold
+@testable import HoldfastRaftManifold
 
 @Suite(.serialized, .timeLimit(.minutes(2))) struct RaftClusterTests {
     @Test("three controllers elect one leader and apply the same operations")

@@ -1,13 +1,13 @@
-import ClusterIdentity
-import Consensus
 import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastConsensus
+import HoldfastLeases
+import HoldfastLogStore
+import HoldfastPeerLink
 import HoldfastResources
-import Leases
-import LogStore
-import PeerLink
 import Testing
 
-@testable import RaftManifold
+@testable import HoldfastRaftManifold
 
 /// Tests what happens when Raft cannot read a log entry or a snapshot.
 @Suite(.serialized, .timeLimit(.minutes(1))) struct RaftHaltTests {

@@ -1,14 +1,14 @@
-import Consensus
+import HoldfastConsensus
 import HoldfastResources
+import HoldfastUtilities
 import Logging
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import Testing
-import Utilities
 
-@testable import Leases
-@testable import RaftManifold
+@testable import HoldfastLeases
+@testable import HoldfastRaftManifold
 
 @Suite(.timeLimit(.minutes(1))) struct RaftShellTests {
     @Test("a halt is reported even if the pending save of the term and the vote fails")

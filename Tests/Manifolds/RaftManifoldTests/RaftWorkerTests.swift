@@ -1,14 +1,14 @@
-import ClusterIdentity
-import Consensus
 import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastConsensus
+import HoldfastLeases
+import HoldfastLogStore
+import HoldfastPeerLink
 import HoldfastResources
-import Leases
-import LogStore
-import PeerLink
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import RaftManifold
+@testable import HoldfastRaftManifold
 
 @Suite(.serialized, .timeLimit(.minutes(2))) struct RaftWorkerTests {
     @Test("a single controller leads its cluster, and clock ticks advance global time, but not faster than real time")

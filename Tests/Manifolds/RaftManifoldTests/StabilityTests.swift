@@ -1,6 +1,6 @@
 import Testing
 
-@testable import RaftManifold
+@testable import HoldfastRaftManifold
 
 @Suite struct StabilityTests {
     /// Returns the first second from 100 on in which a controller stays stable. It starts at second 100.

@@ -1,9 +1,9 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastLeases
+import HoldfastPeerTesting
 import HoldfastResources
-import Leases
-import PeerTesting
 
-@testable import RaftManifold
+@testable import HoldfastRaftManifold
 
 /// Controllers in one process that are connected by real sockets with TLS.
 struct TestCluster: Sendable {

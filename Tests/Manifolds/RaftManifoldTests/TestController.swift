@@ -1,18 +1,18 @@
-import ClusterIdentity
-import Consensus
 import DependencyEngine
 import FoundationEssentials
+import HoldfastClusterIdentity
+import HoldfastConsensus
+import HoldfastLeases
+import HoldfastLogStore
+import HoldfastPeerLink
+import HoldfastPeerTesting
 import HoldfastResources
-import Leases
-import LogStore
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOPosix
-import PeerLink
-import PeerTesting
-import Utilities
 
-@testable import RaftManifold
+@testable import HoldfastRaftManifold
 
 /// An entry was not applied in time, or the controller has stopped.
 struct NotApplied: Error {}

@@ -1,9 +1,9 @@
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import NIOCore
 import NIOPosix
-import Utilities
 
 /// An operation hub that accepts any number of operations.
 final class TestOperations: OperationHub {

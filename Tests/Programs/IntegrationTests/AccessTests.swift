@@ -1,8 +1,8 @@
-import ClusterIdentity
 import Foundation
 import HoldfastClient
-import RPC
-import TestSupport
+import HoldfastClusterIdentity
+import HoldfastRPC
+import HoldfastTestSupport
 import Testing
 
 /// Tests accounts, certificates and other programs' clients with real controllers.

@@ -1,5 +1,5 @@
 import Foundation
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
 /// Tests the program `shop`, which is built on the library `EngineAgent`.
@@ -8,10 +8,10 @@ import Testing
         let install = """
             dpkg-deb --extract holdfast.deb /package
             export LD_LIBRARY_PATH=/package/usr/lib/holdfast
-            install shop /usr/local/bin
+            install holdfast-shop /usr/local/bin/shop
             get() { exec 4<>/dev/tcp/127.0.0.1/9100; printf 'GET %s HTTP/1.1\\r\\n\\r\\n' "$1" >&4; cat <&4; }
             """
-        try await Container.run("\(install)\n\(script)", with: ["shop"] + files)
+        try await Container.run("\(install)\n\(script)", with: ["holdfast-shop"] + files)
     }
 
     @Test("an agent runs with its own unit, reloads, explains itself, and gets the time that its workers need to stop")
@@ -150,7 +150,7 @@ import Testing
         let folder = program("plugin-\(UUID())")
         defer { try? FileManager.default.removeItem(at: folder) }
         let build = """
-            Scripts/plugin-sdk --build "${0%/*}" --program shop --output "$0/sdk"
+            Scripts/plugin-sdk --build "${0%/*}" --program holdfast-shop --output "$0/sdk"
             Examples/PluginTemplate/build --sdk "$0/sdk" --output "${0%/*}" --debug
             """
         let arguments = ["--chdir", Project.root.path, "sh", "-ec", build, folder.path]

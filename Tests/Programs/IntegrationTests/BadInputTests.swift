@@ -1,8 +1,8 @@
-import ClusterIdentity
 import EngineAgent
 import Foundation
+import HoldfastClusterIdentity
 import HoldfastController
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
 @Suite(.serialized) struct BadInputTests {

@@ -1,6 +1,6 @@
 import Foundation
 import HoldfastClient
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
 /// Tests a Swift program that occupies all of Swift's threads and SwiftNIO's shared event loops.
@@ -12,7 +12,7 @@ import Testing
     func busy(kind: String) async throws {
         try await Shell.with { shell throws in
             // The program blocks its threads instead of computing, so that it does not slow down other tests.
-            let holder = try shell.start("exec \(program("BusyHolder").path) \(kind) db 15 blocking")
+            let holder = try shell.start("exec \(program("HoldfastBusyHolder").path) \(kind) db 15 blocking")
             try await eventually("the work begins") { !shell.text("steps").isEmpty }
             let token = try await shell.client.check("db", timeout: .seconds(60)).token
             #expect(try await shell.cluster.terminate(1) == 0)

@@ -1,9 +1,9 @@
-import ClusterIdentity
 import Foundation
 import HoldfastClient
-import JSON
-import RPC
-import TestSupport
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastTestSupport
 import Testing
 
 @Suite(.serialized) struct CommandTests {

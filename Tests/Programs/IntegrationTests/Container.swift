@@ -1,5 +1,5 @@
 import Foundation
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
 /// The files of the source tree.

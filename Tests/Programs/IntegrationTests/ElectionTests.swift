@@ -1,9 +1,9 @@
 import DependencyEngine
 import HoldfastClient
 import HoldfastLeadership
-import TestSupport
+import HoldfastTestSupport
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @Suite(.serialized, .timeLimit(.minutes(5))) struct ElectionTests {
     /// A program that takes part in an election, and stores the events.

@@ -1,8 +1,8 @@
-import ClusterIdentity
 import HoldfastClient
-import JSON
-import RPC
-import TestSupport
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastTestSupport
 import Testing
 
 @Suite(.serialized) struct FailoverTests {

@@ -1,5 +1,5 @@
-import JSON
-import RPC
+import HoldfastJSON
+import HoldfastRPC
 import Testing
 
 /// The result of a call for a single lease.

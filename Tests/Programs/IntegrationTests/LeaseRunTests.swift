@@ -1,8 +1,8 @@
 import Foundation
 import HoldfastClient
-import JSON
-import RPC
-import TestSupport
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastTestSupport
 import Testing
 
 @Suite(.serialized, .timeLimit(.minutes(5))) struct LeaseRunTests {

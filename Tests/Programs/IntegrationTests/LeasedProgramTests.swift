@@ -2,8 +2,8 @@ import DependencyEngine
 import Foundation
 import HoldfastClient
 import HoldfastLeadership
+import HoldfastTestSupport
 import ProcessWorkers
-import TestSupport
 import Testing
 
 /// Tests programs that an agent runs under a lease.

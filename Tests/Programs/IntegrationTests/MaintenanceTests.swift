@@ -1,13 +1,13 @@
-import ClusterIdentity
 import Foundation
 import HoldfastClient
-import JSON
-import MetricsClient
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastMetricsClient
+import HoldfastRPC
+import HoldfastTestSupport
+import HoldfastUtilities
 import NIOCore
-import RPC
-import TestSupport
 import Testing
-import Utilities
 
 extension TestCluster {
     /// Runs `holdfast`, which must succeed, and returns its output.

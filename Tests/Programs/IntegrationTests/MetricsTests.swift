@@ -1,11 +1,11 @@
-import JSON
-import MetricsClient
+import HoldfastJSON
+import HoldfastMetricsClient
+import HoldfastRPC
+import HoldfastTestSupport
+import HoldfastUtilities
 import NIOCore
 import NIOHTTP1
-import RPC
-import TestSupport
 import Testing
-import Utilities
 
 @Suite struct MetricsTests {
     @Test("metrics have a valid format")

@@ -1,5 +1,5 @@
-import ClusterIdentity
 import Foundation
+import HoldfastClusterIdentity
 import Testing
 
 /// Tests what `docs/cluster/network.md` describes.

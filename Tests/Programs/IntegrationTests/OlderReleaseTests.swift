@@ -1,6 +1,6 @@
 import Foundation
 import HoldfastClient
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
 @Suite struct OlderReleaseTests {

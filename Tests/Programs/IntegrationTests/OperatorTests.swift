@@ -1,4 +1,4 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
 import Testing
 
 /// Tests what the commands, the probes and the metrics tell an operator.

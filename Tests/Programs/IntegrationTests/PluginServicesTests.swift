@@ -1,14 +1,14 @@
-import ClusterIdentity
 import ControllerServices
 import CoreMetrics
 import DependencyEngine
 import EngineAgent
 import Foundation
 import HoldfastClient
+import HoldfastClusterIdentity
+import HoldfastPrometheus
+import HoldfastUtilities
 import Logging
-import Prometheus
 import Testing
-import Utilities
 
 @testable import HoldfastController
 

@@ -1,9 +1,9 @@
-import ClusterIdentity
 import Foundation
-import JSON
-import MetricsClient
-import RPC
-import TestSupport
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastMetricsClient
+import HoldfastRPC
+import HoldfastTestSupport
 import Testing
 
 @Suite(.serialized) struct PluginTests {

@@ -1,6 +1,6 @@
 import Foundation
 import HoldfastClient
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
 func runScheduler(client: LeaseClient, address: String) async throws {

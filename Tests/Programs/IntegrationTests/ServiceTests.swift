@@ -1,10 +1,10 @@
-import ClusterIdentity
 import EngineAgent
 import Foundation
+import HoldfastClusterIdentity
 import HoldfastController
-import JSON
-import RPC
-import TestSupport
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastTestSupport
 import Testing
 
 /// Tests the agent as a service without systemd. See also `PackageTests`.

@@ -1,9 +1,9 @@
 import HoldfastClient
-import JSON
-import RPC
-import TestSupport
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastTestSupport
+import HoldfastUtilities
 import Testing
-import Utilities
 
 /// Tests sessions and candidates with a real cluster and the client library.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct SessionTests {

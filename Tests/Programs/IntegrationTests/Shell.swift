@@ -1,6 +1,6 @@
 import Foundation
 import HoldfastClient
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
 /// Runs shell scripts that use `holdfast`, in the directory of a cluster.

@@ -8,12 +8,12 @@ import Testing
             dpkg-deb --extract holdfast.deb /package
             mkfifo commands
             exec 3<>commands
-            printf '%s\n' [Service] Type=notify ExecStart=/test/SystemdProcess StandardInput=file:/test/commands \
+            printf '%s\n' [Service] Type=notify ExecStart=/test/HoldfastSystemdProcess StandardInput=file:/test/commands \
                 StandardOutput=append:/test/answer Environment=LD_LIBRARY_PATH=/package/usr/lib/holdfast >/etc/systemd/system/probe.service
             start() { systemctl stop probe; override probe "$@"; systemctl start --no-block probe; }
             send() { : >answer; echo "$*" >&3; await grep -qx done answer; sed '$d' answer; }
             """#
-        try await Container.run("\(functions)\n\(script)", with: ["SystemdProcess"])
+        try await Container.run("\(functions)\n\(script)", with: ["HoldfastSystemdProcess"])
     }
 
     @Test("the notifier avoids the messages that systemd ignores, ends a failed reload, and controls the time-outs")

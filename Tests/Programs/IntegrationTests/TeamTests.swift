@@ -1,11 +1,11 @@
-import ClusterIdentity
 import Foundation
 import HoldfastClient
-import JSON
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 @Suite(.serialized, .timeLimit(.minutes(10))) struct TeamTests {
     @Test("no method shows or changes anything of a model for an account of another one")

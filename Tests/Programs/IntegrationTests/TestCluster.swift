@@ -1,15 +1,15 @@
-import ClusterIdentity
 import Foundation
 import HoldfastClient
+import HoldfastClusterIdentity
 import HoldfastController
-import JSON
-import MetricsClient
+import HoldfastJSON
+import HoldfastMetricsClient
+import HoldfastRPC
+import HoldfastTestSupport
+import HoldfastUtilities
 import NIOPosix
 import NIOSSL
-import RPC
-import TestSupport
 import Testing
-import Utilities
 
 /// A cluster whose controllers are real processes on free ports, with their files in a new directory.
 final class TestCluster {

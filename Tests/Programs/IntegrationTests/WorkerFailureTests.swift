@@ -1,6 +1,6 @@
-import JSON
-import RPC
-import TestSupport
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastTestSupport
 import Testing
 
 @Suite(.serialized) struct WorkerFailureTests {

@@ -1,7 +1,7 @@
 import DependencyEngine
 import DependencyEngineTesting
+import HoldfastPrometheus
 import NIOHTTP1
-import Prometheus
 import Testing
 
 @testable import EngineAgent

@@ -1,9 +1,9 @@
 import DependencyEngine
 import DependencyEngineTesting
 import FoundationEssentials
+import HoldfastUtilities
 import Logging
 import Testing
-import Utilities
 
 @testable import EngineAgent
 

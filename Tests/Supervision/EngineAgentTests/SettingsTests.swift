@@ -1,6 +1,6 @@
 import FoundationEssentials
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @testable import EngineAgent
 

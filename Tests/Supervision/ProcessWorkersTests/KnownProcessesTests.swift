@@ -1,8 +1,8 @@
 import Foundation
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
-@testable import Processes
+@testable import HoldfastProcesses
 
 @Suite struct KnownProcessesTests {
     @Test("a process stays known until it has ended, and a search ends at its deadline")

@@ -1,11 +1,11 @@
 import DependencyEngine
 import DependencyEngineTesting
 import Glibc
+import HoldfastTestSupport
+import HoldfastUtilities
 import Logging
 import ProcessWorkers
-import TestSupport
 import Testing
-import Utilities
 
 @Suite(.timeLimit(.minutes(5))) struct ProcessTests {
     private struct Log: LogHandler {

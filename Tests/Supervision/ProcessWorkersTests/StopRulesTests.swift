@@ -1,8 +1,8 @@
 import Glibc
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import Processes
+@testable import HoldfastProcesses
 
 @Suite struct StopRulesTests {
     private static func deadlines(_ stop: Int, _ kill: Int) -> StopRules.Event {

@@ -1,8 +1,8 @@
-import MetricsClient
+import HoldfastMetricsClient
+import HoldfastUtilities
 import Testing
-import Utilities
 
-@testable import Prometheus
+@testable import HoldfastPrometheus
 
 @Suite struct ExpositionTests {
     @Test func `a page has the OpenMetrics format`() {

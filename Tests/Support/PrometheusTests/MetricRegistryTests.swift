@@ -1,8 +1,8 @@
 import CoreMetrics
-import MetricsClient
+import HoldfastMetricsClient
 import Testing
 
-@testable import Prometheus
+@testable import HoldfastPrometheus
 
 @Suite struct MetricRegistryTests {
     private let registry = MetricRegistry(prefix: "holdfast_", helps: ["engine_starts": "Starts."], seriesLimit: 60)

@@ -1,11 +1,11 @@
 import Glibc
-import Listening
+import HoldfastListening
+import HoldfastRPC
+import HoldfastRPCServer
+import HoldfastTestSupport
 import Logging
 import NIOCore
 import NIOPosix
-import RPC
-import RPCServer
-import TestSupport
 import Testing
 
 @Suite struct AcceptFailureTests {

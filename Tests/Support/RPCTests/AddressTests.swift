@@ -1,11 +1,11 @@
 import Dispatch
+import HoldfastTestSupport
 import NIOCore
 import NIOPosix
-import TestSupport
 import Testing
 
-@testable import RPC
-@testable import RPCServer
+@testable import HoldfastRPC
+@testable import HoldfastRPCServer
 
 @Suite(.timeLimit(.minutes(5))) struct AddressTests {
     private let loop = MultiThreadedEventLoopGroup.singleton.any()

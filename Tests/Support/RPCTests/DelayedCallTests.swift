@@ -1,10 +1,10 @@
-import JSON
+import HoldfastJSON
 import NIOCore
 import NIOEmbedded
 import Testing
 
-@testable import RPC
-@testable import RPCServer
+@testable import HoldfastRPC
+@testable import HoldfastRPCServer
 
 @Suite("Calls that may wait for others")
 struct DelayedCallTests {

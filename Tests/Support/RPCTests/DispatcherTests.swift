@@ -1,11 +1,11 @@
-import JSON
+import HoldfastJSON
+import HoldfastUtilities
 import NIOCore
 import NIOEmbedded
 import Testing
-import Utilities
 
-@testable import RPC
-@testable import RPCServer
+@testable import HoldfastRPC
+@testable import HoldfastRPCServer
 
 @Suite("Passing requests to a handler")
 struct DispatcherTests {

@@ -1,8 +1,8 @@
+import HoldfastRPC
+import HoldfastRPCServer
 import NIOCore
 import NIOEmbedded
 import NIOWebSocket
-import RPC
-import RPCServer
 
 extension ByteBuffer {
     /// Appends one frame that contains `payload` as a complete message.

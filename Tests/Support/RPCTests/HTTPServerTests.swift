@@ -1,16 +1,16 @@
-import JSON
+import HoldfastJSON
+import HoldfastTestSupport
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOWebSocket
-import TestSupport
 import Testing
-import Utilities
 
-@testable import RPC
-@testable import RPCServer
+@testable import HoldfastRPC
+@testable import HoldfastRPCServer
 
 @Suite("The server with valid and invalid clients", .timeLimit(.minutes(10)))
 struct HTTPServerTests {

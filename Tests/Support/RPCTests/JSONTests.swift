@@ -1,10 +1,10 @@
+import HoldfastUtilities
 import NIOCore
 import Testing
-import Utilities
 
-@testable import JSON
-@testable import RPC
-@testable import RPCServer
+@testable import HoldfastJSON
+@testable import HoldfastRPC
+@testable import HoldfastRPCServer
 
 @Suite("JSON")
 struct JSONTests {

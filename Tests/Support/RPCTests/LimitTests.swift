@@ -1,15 +1,15 @@
-import JSON
+import HoldfastJSON
+import HoldfastTestSupport
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
 import NIOWebSocket
-import TestSupport
 import Testing
-import Utilities
 
-@testable import RPC
-@testable import RPCServer
+@testable import HoldfastRPC
+@testable import HoldfastRPCServer
 
 @Suite("The limits of the server", .timeLimit(.minutes(10)))
 struct LimitTests {

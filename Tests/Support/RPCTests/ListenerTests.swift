@@ -1,10 +1,10 @@
-import JSON
+import HoldfastJSON
+import HoldfastUtilities
 import NIOSSL
 import Testing
-import Utilities
 
-@testable import RPC
-@testable import RPCServer
+@testable import HoldfastRPC
+@testable import HoldfastRPCServer
 
 @Suite("The listening socket", .timeLimit(.minutes(10)))
 struct ListenerTests {

@@ -1,9 +1,9 @@
-import JSON
+import HoldfastJSON
 import NIOCore
 import Testing
 
-@testable import RPC
-@testable import RPCServer
+@testable import HoldfastRPC
+@testable import HoldfastRPCServer
 
 @Suite("RPC messages")
 struct MessageTests {

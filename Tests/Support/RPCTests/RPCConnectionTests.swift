@@ -1,15 +1,15 @@
-import JSON
+import HoldfastJSON
+import HoldfastTestSupport
+import HoldfastUtilities
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOWebSocket
-import TestSupport
 import Testing
-import Utilities
 
-@testable import RPC
-@testable import RPCServer
+@testable import HoldfastRPC
+@testable import HoldfastRPCServer
 
 @Suite("Calls over a real connection", .timeLimit(.minutes(10)))
 struct RPCConnectionTests {

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// Collects values from any thread.
 final class Recorder<Value: Sendable>: Sendable {

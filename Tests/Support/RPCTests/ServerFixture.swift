@@ -1,14 +1,14 @@
-import JSON
+import HoldfastJSON
+import HoldfastTestSupport
 import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOWebSocket
-import TestSupport
 
-@testable import RPC
-@testable import RPCServer
+@testable import HoldfastRPC
+@testable import HoldfastRPCServer
 
 /// A server on a free port of the loopback interface, and clients for it.
 struct ServerFixture {

@@ -1,8 +1,8 @@
-import CSystemd
 import FoundationEssentials
 import Glibc
+import HoldfastCSystemd
+import HoldfastSystemd
 import Logging
-import Systemd
 
 // Executes one command of the Systemd library for each line of standard input. `SystemdLibraryTests` runs this as a service.
 

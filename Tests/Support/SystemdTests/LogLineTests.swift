@@ -2,7 +2,7 @@ import FoundationEssentials
 import Logging
 import Testing
 
-@testable import Systemd
+@testable import HoldfastSystemd
 
 @Suite struct LogLineTests {
     private let line = LogLine(

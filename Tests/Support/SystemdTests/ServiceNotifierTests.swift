@@ -1,7 +1,7 @@
 import Glibc
 import Testing
 
-@testable import Systemd
+@testable import HoldfastSystemd
 
 @Suite(.serialized) struct ServiceNotifierTests {
     @Test("line feeds in a status are removed, so that it cannot contain another state")

@@ -1,5 +1,5 @@
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @Suite struct TokenBucketTests {
     @Test("a bucket allows a burst, then one token for each interval, and saves no more than its capacity")

@@ -1,5 +1,5 @@
+import HoldfastUtilities
 import Testing
-import Utilities
 
 @Suite struct UtilitiesTests {
     @Test("delays double up to the longest, and each is shortened by up to half")

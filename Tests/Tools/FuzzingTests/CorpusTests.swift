@@ -1,5 +1,5 @@
 import Foundation
-import FuzzTargets
+import HoldfastFuzzTargets
 import Testing
 
 @Suite struct CorpusTests {

@@ -1,4 +1,4 @@
-import Simulator
+import HoldfastSimulator
 import Testing
 
 @Suite struct ClusterTests {
@@ -11,7 +11,7 @@ import Testing
         let report = Simulation.run(SimulationOptions(seed: seed, controllers: controllers, virtualSeconds: 24))
         #expect(
             report.violation == nil,
-            "repeat: swift run simulate --seed \(seed) --controllers \(controllers) --virtual-seconds 24"
+            "repeat: swift run holdfast-simulate --seed \(seed) --controllers \(controllers) --virtual-seconds 24"
         )
         #expect(report.totals[.elections] > 0)
         #expect(report.totals[.applied] > 20)

@@ -1,6 +1,6 @@
-import Consensus
 import Glibc
-import Simulator
+import HoldfastConsensus
+import HoldfastSimulator
 import Testing
 
 /// Checks that the simulation detects bugs of the C library libraft.

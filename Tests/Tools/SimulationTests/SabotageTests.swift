@@ -1,4 +1,4 @@
-import Simulator
+import HoldfastSimulator
 import Testing
 
 /// Checks that the simulation detects errors. Each test breaks one rule on purpose.

@@ -1,9 +1,9 @@
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
-import Leases
-import RPC
-import RPCServer
-import Utilities
+import HoldfastUtilities
 
 /// A client that has logged in, and the operations that its role permits. Thread-safe.
 final class APIClient: Sendable {

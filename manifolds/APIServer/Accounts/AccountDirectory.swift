@@ -1,12 +1,12 @@
-import ClusterIdentity
 import DependencyEngine
 import FoundationEssentials
+import HoldfastClusterIdentity
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Logging
-import RPC
-import RPCServer
-import Utilities
 
 /// The accounts that this controller has applied, and the clients that are logged in with them. Thread-safe.
 final class AccountDirectory: Sendable {

@@ -1,9 +1,9 @@
 import DequeModule
-import Fairness
-import Leases
-import RPC
-import RPCServer
-import Utilities
+import HoldfastFairness
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
+import HoldfastUtilities
 
 /// What all accounts use together on this controller. Thread-safe.
 final class SharedQuota: Sendable {

@@ -1,6 +1,6 @@
-import ClusterIdentity
+import HoldfastClusterIdentity
+import HoldfastLeases
 import HoldfastResources
-import Leases
 
 struct APIAccount: Sendable, Hashable {
     /// A tag, such as `user-alice` or `application-mysql`. For an agent outside the first model, a colon and its model follow.

@@ -1,8 +1,8 @@
+import HoldfastLeases
+import HoldfastRPC
 import HoldfastResources
-import Leases
+import HoldfastUtilities
 import Logging
-import RPC
-import Utilities
 
 /// Logs which client did what. Thread-safe.
 ///

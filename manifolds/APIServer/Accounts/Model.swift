@@ -1,4 +1,4 @@
-import RPC
+import HoldfastRPC
 
 /// A set of lease names of its own, to which accounts are granted access.
 struct Model: Sendable, Hashable {

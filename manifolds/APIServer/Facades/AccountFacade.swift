@@ -1,9 +1,9 @@
-import APIMessages
-import ClusterIdentity
+import HoldfastAPIMessages
+import HoldfastClusterIdentity
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import Leases
-import RPC
-import RPCServer
 
 extension Facade {
     /// `Account` version 1, with which administrators manage accounts.

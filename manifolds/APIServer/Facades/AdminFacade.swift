@@ -1,9 +1,9 @@
-import ClusterIdentity
 import FoundationEssentials
-import JSON
-import Leases
-import RPC
-import Utilities
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastUtilities
 
 extension Facade {
     /// `Admin` version 3, with which clients log in. `APISession` handles log-ins itself until one has succeeded. The

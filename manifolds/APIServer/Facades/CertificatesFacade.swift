@@ -1,8 +1,8 @@
-import ClusterIdentity
 import FoundationEssentials
-import JSON
-import Leases
-import RPC
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
 
 extension Facade {
     /// `Certificates` version 1, with which administrators see and replace the certificates of one controller. `CertificateStore`

@@ -1,9 +1,9 @@
-import APIMessages
+import HoldfastAPIMessages
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
-import Leases
-import RPC
-import RPCServer
 
 extension Facade {
     /// `Engine` version 1, with which operators query and control this controller's workers.

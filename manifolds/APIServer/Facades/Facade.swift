@@ -1,10 +1,10 @@
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
-import Leases
+import HoldfastUtilities
 import NIOCore
-import RPC
-import RPCServer
-import Utilities
 
 /// A group of API methods with a name and a version. As in Juju, clients name the facade, its version and the method in
 /// each call.

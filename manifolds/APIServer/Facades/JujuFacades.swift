@@ -1,11 +1,11 @@
-import ClusterIdentity
 import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
-import Leases
 import NIOCore
-import RPC
-import RPCServer
 
 // The facades through which Juju's agents and controllers claim leases. Juju's clients compare some error codes and
 // messages, so these are the same as in Juju.

@@ -1,8 +1,8 @@
-import ClusterIdentity
-import JSON
-import RPC
-import RPCServer
-import Utilities
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastRPCServer
+import HoldfastUtilities
 
 extension Facade {
     /// The methods that python-libjuju calls in `Controller.connect` and `Model.connect`. Each facade has one version for the

@@ -1,8 +1,8 @@
 import DependencyEngine
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import Leases
-import RPC
-import RPCServer
 
 extension Facade {
     /// `Lease` version 1, with which clients use leases. Most calls have a list of items, and each item gets its own

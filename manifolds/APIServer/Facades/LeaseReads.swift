@@ -1,11 +1,11 @@
 import DependencyEngine
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
-import Leases
+import HoldfastUtilities
 import NIOCore
-import RPC
-import RPCServer
-import Utilities
 
 /// The read-only methods of the `Lease` facade.
 enum LeaseReads {

@@ -1,8 +1,8 @@
+package import HoldfastJSON
+package import HoldfastLeases
+import HoldfastRPC
 import HoldfastResources
-package import JSON
-package import Leases
 import NIOCore
-import RPC
 
 // Writes the responses of the `Lease` facade. They are written directly as text, without creating a `JSONValue`,
 // because there can be 100,000 results a second.

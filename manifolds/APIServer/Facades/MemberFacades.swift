@@ -1,12 +1,12 @@
-import APIMessages
-import ClusterIdentity
 import DependencyEngine
 import FoundationEssentials
+import HoldfastAPIMessages
+import HoldfastClusterIdentity
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import Leases
-import RPC
-import RPCServer
-import Utilities
+import HoldfastUtilities
 
 extension Facade {
     /// `Members` version 1, with which administrators add and remove controllers. Only the leader accepts these calls.

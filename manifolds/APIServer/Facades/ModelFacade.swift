@@ -1,10 +1,10 @@
-import APIMessages
 import DependencyEngine
 import FoundationEssentials
+import HoldfastAPIMessages
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import Leases
-import RPC
-import RPCServer
 
 extension Facade {
     /// `Model` version 1. Users list their models, and administrators change models and grants. All calls can be repeated.

@@ -1,11 +1,11 @@
 import DependencyEngine
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
-import Leases
+import HoldfastUtilities
 import NIOCore
-import RPC
-import RPCServer
-import Utilities
 
 extension Facade {
     /// Juju's `RaftLease` version 2, for programs that already use it. Only the leader accepts its commands.

@@ -1,13 +1,13 @@
-import APIMessages
-import ClusterIdentity
-import Consensus
 import DependencyEngine
+import HoldfastAPIMessages
+import HoldfastClusterIdentity
+import HoldfastConsensus
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
-import Leases
 import NIOCore
-import RPC
-import RPCServer
 
 extension Facade {
     /// `Pinger` version 1. Agents call it regularly to keep their connection open.

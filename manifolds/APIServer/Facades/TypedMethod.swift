@@ -1,8 +1,8 @@
-import APIMessages
-import JSON
-import Leases
-import RPC
-import RPCServer
+import HoldfastAPIMessages
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 
 /// The implementation of an `APIMethod`. It receives decoded parameters, and returns a value that the server encodes.
 struct TypedMethod: Sendable {

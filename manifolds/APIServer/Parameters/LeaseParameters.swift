@@ -1,7 +1,7 @@
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
 import HoldfastResources
-import JSON
-import Leases
-import RPC
 
 /// The limits for the parameters of API calls. The limits that every replica checks are in `LeaseLimits`.
 enum LeaseCallLimits {

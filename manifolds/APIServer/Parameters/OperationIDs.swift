@@ -1,6 +1,6 @@
-import JSON
-import Leases
-import RPC
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
 import Synchronization
 
 /// Generates the ids of operations that one client sent without an id. Thread-safe.

@@ -1,5 +1,5 @@
+import HoldfastRPCServer
 package import NIOCore
-import RPCServer
 
 /// The limits of one connection.
 package struct SessionLimits: Sendable, Hashable {

@@ -1,14 +1,14 @@
-import ClusterIdentity
 import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
-import Leases
+import HoldfastUtilities
 import NIOCore
 import NIOHTTP1
 import NIOSSL
-import RPC
-import RPCServer
-import Utilities
 
 /// The session of one client connection. It handles the log-in, passes calls to the API methods (see `Facade`), and
 /// ends the calls in progress when the connection closes.

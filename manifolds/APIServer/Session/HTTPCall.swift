@@ -1,8 +1,8 @@
-import JSON
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastRPCServer
 import NIOCore
 import NIOHTTP1
-import RPC
-import RPCServer
 
 /// A call of a facade's method as a plain HTTP request. docs/leases/openapi.yaml describes these calls.
 struct HTTPCall: Sendable {

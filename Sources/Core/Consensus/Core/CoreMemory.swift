@@ -1,4 +1,4 @@
-internal import CRaft
+internal import HoldfastCRaft
 
 // Conversions between Swift values and the C structures of libraft, the C library that implements Raft. libraft frees
 // some of these structures itself. The comments say which ones the caller must free.

@@ -1,4 +1,4 @@
-internal import CRaft
+internal import HoldfastCRaft
 
 // This file passes the events in `RaftCoreEvent` to libraft, except for messages. It also converts libraft's updates to
 // `RaftCoreUpdate`.

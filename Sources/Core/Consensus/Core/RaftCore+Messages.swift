@@ -1,4 +1,4 @@
-internal import CRaft
+internal import HoldfastCRaft
 
 // This file passes messages from peers to libraft, and converts messages from and to the structures of libraft. The
 // conversion must include every field. For example, without the field `version`, the reply to a pre-vote would count as

@@ -1,4 +1,4 @@
-package import Leases
+package import HoldfastLeases
 
 /// A call, with what the local replica knows about its operations. A call without operations is a linearizable read.
 package struct AssessedCall: Sendable {

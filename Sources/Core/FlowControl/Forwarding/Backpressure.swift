@@ -1,5 +1,5 @@
-import Leases
-import Utilities
+import HoldfastLeases
+import HoldfastUtilities
 
 /// Repeats the leader's refusals on this controller, so that a flood does not reach Raft's thread. Applies only to operations that rank as claims.
 ///

@@ -1,5 +1,5 @@
-package import Leases
-package import Utilities
+package import HoldfastLeases
+package import HoldfastUtilities
 
 /// Operations and reads that a controller sends to the leader.
 ///

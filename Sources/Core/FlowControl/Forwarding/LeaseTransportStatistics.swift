@@ -1,5 +1,5 @@
-package import Leases
-import Utilities
+package import HoldfastLeases
+import HoldfastUtilities
 
 /// Statistics of a lease transport since its worker started.
 package struct LeaseTransportStatistics: Sendable, Hashable {

@@ -1,5 +1,5 @@
-import Leases
-import Utilities
+import HoldfastLeases
+import HoldfastUtilities
 
 /// A call in the `Outbox`, with the progress of each operation.
 struct OpenCall: Sendable {

@@ -1,7 +1,7 @@
-import Fairness
 import HeapModule
-package import Leases
-package import Utilities
+import HoldfastFairness
+package import HoldfastLeases
+package import HoldfastUtilities
 
 /// The calls of one controller's clients, until each operation has an outcome. Decides when operations are sent to the leader.
 ///

@@ -1,5 +1,5 @@
-package import Leases
-package import Utilities
+package import HoldfastLeases
+package import HoldfastUtilities
 
 /// The operations that this controller forwards to the leader, until each has an outcome. They are first queued, and
 /// then sent in requests.

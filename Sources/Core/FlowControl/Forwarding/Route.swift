@@ -1,4 +1,4 @@
-package import Leases
+package import HoldfastLeases
 
 /// How operations reach the leader from this controller.
 package enum Route: Sendable, Hashable {

@@ -1,4 +1,4 @@
-package import Leases
+package import HoldfastLeases
 
 extension Submission: QueuedPayload {}
 

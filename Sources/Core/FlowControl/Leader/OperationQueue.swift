@@ -1,4 +1,4 @@
-import Leases
+import HoldfastLeases
 
 /// The data that the caller stores with each queued operation. The queue returns it when the operation leaves the
 /// queue.

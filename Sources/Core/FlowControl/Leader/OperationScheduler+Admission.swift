@@ -1,5 +1,5 @@
-import Fairness
-import Leases
+import HoldfastFairness
+import HoldfastLeases
 
 // The cluster's admission policy: these functions decide whether a new operation is accepted. An operation that would have to wait
 // too long is rejected immediately, because that costs less than rejecting it later.

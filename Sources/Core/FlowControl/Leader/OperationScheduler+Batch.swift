@@ -1,6 +1,6 @@
-import Fairness
-import Leases
-import Utilities
+import HoldfastFairness
+import HoldfastLeases
+import HoldfastUtilities
 
 // Selects the operations for the next log entry.
 extension OperationScheduler {

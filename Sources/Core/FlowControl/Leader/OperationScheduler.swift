@@ -1,5 +1,5 @@
-import Fairness
-import Leases
+import HoldfastFairness
+import HoldfastLeases
 
 /// Decides which operations are accepted, which ones go into the next log entry, and which ones are rejected.
 ///

@@ -1,5 +1,5 @@
-package import Leases
-package import Utilities
+package import HoldfastLeases
+package import HoldfastUtilities
 
 /// Statistics about the operation queue, for metrics.
 package struct OperationStatistics: Sendable, Hashable {

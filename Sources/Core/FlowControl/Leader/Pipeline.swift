@@ -1,4 +1,4 @@
-package import Leases
+package import HoldfastLeases
 
 /// The log entries that a leader has proposed but not applied yet. Decides when the leader may propose another one.
 ///

@@ -1,5 +1,5 @@
-package import Consensus
-package import Leases
+package import HoldfastConsensus
+package import HoldfastLeases
 
 /// Decides when a leader proposes a log entry, which global time the entry has, and what the callers of a failed proposal receive.
 ///

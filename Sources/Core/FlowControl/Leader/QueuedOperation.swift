@@ -1,4 +1,4 @@
-package import Leases
+package import HoldfastLeases
 
 /// The properties of an operation that the queue needs to order it, and to decide whether to accept it.
 @usableFromInline package struct QueuedOperation: Sendable {

@@ -1,5 +1,5 @@
-import Fairness
-import Leases
+import HoldfastFairness
+import HoldfastLeases
 
 /// Shares the replicas' space for results among the accounts, so that one account cannot make them refuse the operations of all.
 ///

@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// Identifies an account when controllers share their capacity among accounts. It is a hash of the account's name.
 package typealias AccountID = UInt64

@@ -1,4 +1,4 @@
-package import Utilities
+package import HoldfastUtilities
 
 /// One attempt to get an operation or a linearizable read into the leader's queue.
 package struct Submission: Sendable {

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 extension LeaseBatch {
     /// The maximum number of operations in one batch.

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 extension LeaseState {
     /// Reads a snapshot that `encodedSnapshot` has written.

@@ -1,6 +1,6 @@
 // What each command does. `applyOnce` has already checked that the operation is new, valid and in time.
 
-import Utilities
+import HoldfastUtilities
 
 extension LeaseState {
     /// Carries out a command, and returns its outcome.

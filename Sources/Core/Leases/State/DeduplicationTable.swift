@@ -1,5 +1,5 @@
 import DequeModule
-import Utilities
+import HoldfastUtilities
 
 /// Stores the outcomes of recent operations by operation id. If an operation arrives again, it gets the stored outcome
 /// and is not applied twice.

@@ -1,5 +1,5 @@
 import HeapModule
-package import Utilities
+package import HoldfastUtilities
 
 /// All held leases, all pins, the accounts, and the results of recent operations. Every controller has a copy of this state. Two
 /// controllers that have applied the same log entries have the same state, except for `extensionSlack` and `durationPercent`.

@@ -1,5 +1,5 @@
 import HeapModule
-import Utilities
+import HoldfastUtilities
 
 /// The data of one lease, except for its name and its holder, which are in `LeaseTexts`.
 ///

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 extension Engine {
     /// Adds manifolds. If one of them is not valid, this method throws an error and adds none of them. If the engine is

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// Why `Engine.install` or `Engine.update` has failed. The call has changed nothing.
 public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {

@@ -1,6 +1,6 @@
+import HoldfastUtilities
 import Logging
 import Synchronization
-import Utilities
 
 /// Sends events to the observers and to the log. Each of these receivers has a buffer of limited size. A slow receiver
 /// loses the oldest events, and does not delay the others.

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// Stores the messages to the engine in the order in which they arrive, until the engine processes them. Any thread can
 /// add messages.

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// Stores the current value of one provider, so that handles such as `Deferred` can read it.
 ///

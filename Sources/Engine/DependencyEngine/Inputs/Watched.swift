@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// A value that can change while it is used, such as a configuration that is reloaded.
 ///

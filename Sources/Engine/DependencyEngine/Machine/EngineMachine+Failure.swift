@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 extension EngineMachine {
     /// How often in a row a manifold can ask for a restart at short intervals before the restarts are delayed.

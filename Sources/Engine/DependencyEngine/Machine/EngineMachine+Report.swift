@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 extension EngineMachine {
     /// Updates `idsByName`, the order of the manifolds in reports.

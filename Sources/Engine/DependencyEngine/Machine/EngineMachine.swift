@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// Decides which workers the engine must start, stop or restart, and when. This is a value without side effects: it
 /// receives messages and the current time, and returns the actions that the engine must carry out. It has no clock,

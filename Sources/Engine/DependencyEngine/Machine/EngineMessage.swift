@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// A message to the engine from a worker, a timer or a caller. `EngineMachine` decides how the engine reacts to it.
 package enum EngineMessage: Sendable {

@@ -1,5 +1,5 @@
+import HoldfastUtilities
 public import ServiceLifecycle
-import Utilities
 
 extension Manifold {
     /// Declares the manifold that provides `resource`.

@@ -1,5 +1,5 @@
+import HoldfastUtilities
 import Logging
-import Utilities
 
 extension Engine {
     /// Whether the engine runs or shuts down.

@@ -1,6 +1,6 @@
 import Dispatch
 import HeapModule
-import Utilities
+import HoldfastUtilities
 
 /// The thread on which all engines of the process run, with their timers.
 ///

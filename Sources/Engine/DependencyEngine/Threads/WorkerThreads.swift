@@ -1,6 +1,6 @@
 import DequeModule
 import Dispatch
-import Utilities
+import HoldfastUtilities
 
 /// The threads that run the start functions and workers of all engines, and that write the engines' log lines.
 ///

@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// How the engine finds out that a worker is stuck, although it has not ended.
 ///

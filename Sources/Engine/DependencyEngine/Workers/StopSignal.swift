@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// Tells a worker when it must drain (finish its current work and accept no new work), and when it must end. It can be
 /// used from any task.

@@ -1,5 +1,5 @@
+import HoldfastUtilities
 public import Logging
-import Utilities
 
 /// Something that runs until it is asked to end.
 ///

@@ -1,5 +1,5 @@
+import HoldfastUtilities
 import Logging
-import Utilities
 
 /// Runs a manifold once: first its start function, and then the worker that this function returns. Reports to the
 /// engine when they return or throw an error, and when the worker is ready.

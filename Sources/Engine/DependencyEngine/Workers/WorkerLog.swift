@@ -1,5 +1,5 @@
+import HoldfastUtilities
 import Logging
-import Utilities
 
 /// Data that the loggers of all workers of one engine share.
 final class EngineLog: Sendable {

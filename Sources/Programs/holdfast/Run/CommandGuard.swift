@@ -1,10 +1,10 @@
-import CProcess
-import CommandLineSupport
 import Dispatch
 import Glibc
+import HoldfastCProcess
 import HoldfastClient
-import Processes
-import Utilities
+import HoldfastCommandLineSupport
+import HoldfastProcesses
+import HoldfastUtilities
 
 /// The process that starts the command of `lease run`, and ends all its processes before the lease ends.
 ///

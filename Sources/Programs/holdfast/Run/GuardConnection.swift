@@ -1,9 +1,9 @@
-import CProcess
-import CommandLineSupport
 import Dispatch
 import Glibc
-import Processes
-import Utilities
+import HoldfastCProcess
+import HoldfastCommandLineSupport
+import HoldfastProcesses
+import HoldfastUtilities
 
 /// A message from `lease run` to its `CommandGuard`.
 enum GuardMessage: Codable {

@@ -1,12 +1,12 @@
 import ArgumentParser
-import CProcess
-import CommandLineSupport
 import Dispatch
 import Glibc
+import HoldfastCProcess
 import HoldfastClient
-import Processes
-import Systemd
-import Utilities
+import HoldfastCommandLineSupport
+import HoldfastProcesses
+import HoldfastSystemd
+import HoldfastUtilities
 
 struct LeaseRun: ClusterCommand {
     static let configuration = CommandConfiguration(

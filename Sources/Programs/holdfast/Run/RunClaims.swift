@@ -1,7 +1,7 @@
-import CommandLineSupport
 import FoundationEssentials
 import HoldfastClient
-import Utilities
+import HoldfastCommandLineSupport
+import HoldfastUtilities
 
 /// Claims the leases of one `lease run`, and tells the user what it waits for.
 struct RunClaims: Sendable {

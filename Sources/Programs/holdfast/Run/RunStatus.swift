@@ -1,8 +1,8 @@
-import CommandLineSupport
 import Dispatch
 import FoundationEssentials
 import Glibc
 import HoldfastClient
+import HoldfastCommandLineSupport
 
 /// The contents of the file for `lease run --status-file`. `docs/leases/lease-run.md` describes it.
 struct RunStatus: Encodable {

@@ -1,9 +1,9 @@
 import FoundationEssentials
 import Glibc
 import HoldfastClient
-import Processes
-import Systemd
-import Utilities
+import HoldfastProcesses
+import HoldfastSystemd
+import HoldfastUtilities
 
 /// Sends the messages that systemd expects from the main process of a unit, on behalf of the command. Thread-safe.
 ///

@@ -1,10 +1,10 @@
-import CommandLineSupport
 import DependencyEngine
 import EnginePlugins
 import FoundationEssentials
-import JSON
+import HoldfastCommandLineSupport
+import HoldfastJSON
+import HoldfastUtilities
 import Logging
-import Utilities
 
 /// The effective settings of an agent, with the source of each value. These include `log-level` and `plugins`, which every agent has.
 package struct LoadedSettings<Settings: AgentSettings>: Sendable {

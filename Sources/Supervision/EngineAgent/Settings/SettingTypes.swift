@@ -1,5 +1,5 @@
 import FoundationEssentials
-import Utilities
+import HoldfastUtilities
 
 /// A setting such as a password, which the agent never shows and does not pass on to programs.
 ///

@@ -1,6 +1,6 @@
-import CommandLineSupport
 import FoundationEssentials
-import JSON
+import HoldfastCommandLineSupport
+import HoldfastJSON
 
 /// What is wrong with a value, as the rest of a sentence that begins with its key.
 struct SettingProblem: Error {

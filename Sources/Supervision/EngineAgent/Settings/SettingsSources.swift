@@ -1,6 +1,6 @@
 import FoundationEssentials
 import Glibc
-import JSON
+import HoldfastJSON
 
 /// The parts of a key such as `http.port`.
 typealias SettingKey = [String]

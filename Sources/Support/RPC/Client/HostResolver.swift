@@ -1,8 +1,8 @@
 import Dispatch
 import Glibc
+import HoldfastUtilities
 package import NIOCore
 import NIOPosix
-import Utilities
 
 /// Looks up host names, and uses the last known addresses while DNS is slow or fails. Thread-safe.
 package final class HostResolver: Sendable {

@@ -1,9 +1,9 @@
-package import JSON
+package import HoldfastJSON
+import HoldfastUtilities
 package import NIOCore
 package import NIOSSL
 import NIOWebSocket
 import Synchronization
-import Utilities
 
 /// The error for a call that received no response. The controller may still have executed the call.
 package struct RPCCallError: Error, Sendable, Hashable, CustomStringConvertible {

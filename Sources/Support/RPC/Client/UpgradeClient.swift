@@ -1,10 +1,10 @@
-import JSON
+import HoldfastJSON
+import HoldfastUtilities
 package import NIOCore
 import NIOHTTP1
 import NIOPosix
 package import NIOSSL
 import NIOWebSocket
-import Utilities
 
 /// Connects to a controller over TLS and upgrades the connection from HTTP to another protocol.
 package enum UpgradeClient {

@@ -1,7 +1,7 @@
 import ArgumentParser
-import CommandLineSupport
 import FoundationEssentials
 import HoldfastClient
+import HoldfastCommandLineSupport
 import NIOCore
 
 /// The options with which this program behaves like Juju's own load tool.

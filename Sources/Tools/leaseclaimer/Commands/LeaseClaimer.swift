@@ -1,8 +1,8 @@
 import ArgumentParser
-import CommandLineSupport
 import FoundationEssentials
-import LoadReport
-import Utilities
+import HoldfastCommandLineSupport
+import HoldfastLoadReport
+import HoldfastUtilities
 
 /// `leaseclaimer` generates load on a cluster's leases, and checks the results, for example that no lease is lost.
 @main

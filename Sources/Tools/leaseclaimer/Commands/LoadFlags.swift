@@ -1,5 +1,5 @@
 import ArgumentParser
-import CommandLineSupport
+import HoldfastCommandLineSupport
 import NIOCore
 
 /// The options for the size and the duration of the load.

@@ -1,8 +1,8 @@
 import ArgumentParser
 import HoldfastClient
+import HoldfastUtilities
 import NIOCore
 import NIOSSL
-import Utilities
 
 /// The settings of a run, from the command line.
 struct LoadOptions: Sendable {

@@ -1,5 +1,5 @@
 import Glibc
-import LoadReport
+import HoldfastLoadReport
 import NIOCore
 import NIOPosix
 import SwiftOverlayShims

@@ -1,6 +1,6 @@
 import ArgumentParser
-import CommandLineSupport
-import LoadReport
+import HoldfastCommandLineSupport
+import HoldfastLoadReport
 import NIOCore
 
 /// The options of an open loop. In an open loop, operations are due at a given rate, even if earlier ones have no

@@ -1,7 +1,7 @@
 import ArgumentParser
-import CommandLineSupport
 import HoldfastClient
-import LoadReport
+import HoldfastCommandLineSupport
+import HoldfastLoadReport
 import NIOCore
 
 /// `leaseclaimer run`, which is also the default command.

@@ -1,6 +1,6 @@
-import JSON
+import HoldfastJSON
+import HoldfastRPC
 import NIOCore
-import RPC
 
 /// Writes calls to the `Lease` facade (a named group of API methods) as JSON, directly into a buffer.
 ///

@@ -1,6 +1,6 @@
-import JSON
+import HoldfastJSON
+import HoldfastRPC
 import NIOCore
-import RPC
 
 /// A controller's answer to one operation.
 struct Answer: Sendable, Hashable {

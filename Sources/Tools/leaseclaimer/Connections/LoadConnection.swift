@@ -1,7 +1,7 @@
-import JSON
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastUtilities
 import NIOCore
-import RPC
-import Utilities
 
 /// A connection to a controller. After a failure it connects to the next controller.
 ///

@@ -1,10 +1,10 @@
 import DequeModule
 import HeapModule
-import JSON
-import LoadReport
+import HoldfastJSON
+import HoldfastLoadReport
+import HoldfastRPC
+import HoldfastUtilities
 import NIOCore
-import RPC
-import Utilities
 
 /// The part of a run that uses one event loop. It has its own connections, timers, counters and `Workload`. A run has
 /// one `LoadLoop` for each of its `--threads`.

@@ -1,5 +1,5 @@
-import CommandLineSupport
 import Glibc
+import HoldfastCommandLineSupport
 import NIOCore
 
 /// Prints lines about the events of contenders, for example when one has claimed or lost a lease. The lines have the

@@ -1,5 +1,5 @@
 import Histogram
-import LoadReport
+import HoldfastLoadReport
 import NIOCore
 
 /// Counts the operations of one kind, and stores their latencies by outcome.

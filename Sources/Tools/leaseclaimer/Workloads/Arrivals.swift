@@ -1,7 +1,7 @@
-import CommandLineSupport
 import Glibc
+import HoldfastCommandLineSupport
+import HoldfastUtilities
 import NIOCore
-import Utilities
 
 /// The number of operations per second that an `OpenWorkload` should send. It can change during the run.
 struct RateSchedule: Sendable, Hashable {

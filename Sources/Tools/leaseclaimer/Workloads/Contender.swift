@@ -1,5 +1,5 @@
+import HoldfastUtilities
 import NIOCore
-import Utilities
 
 /// A simulated client that competes with others for a lease. This type does no I/O: it receives an input, and returns
 /// the next step and the events to count.

@@ -1,5 +1,5 @@
 import DequeModule
-import LoadReport
+import HoldfastLoadReport
 import NIOCore
 
 /// Runs the contenders of one event loop. It executes the steps that each `Contender` returns, and passes the results

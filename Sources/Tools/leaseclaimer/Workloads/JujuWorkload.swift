@@ -1,8 +1,8 @@
-import CommandLineSupport
-import JSON
-import LoadReport
+import HoldfastCommandLineSupport
+import HoldfastJSON
+import HoldfastLoadReport
+import HoldfastRPC
 import NIOCore
-import RPC
 
 /// Generates the same load as Juju's own load tool. Units (instances of an application) claim the leadership of their
 /// application through Juju's own API. Each unit has its own connection, and stops when a request fails.

@@ -1,6 +1,6 @@
-import LoadReport
+import HoldfastLoadReport
+import HoldfastUtilities
 import NIOCore
-import Utilities
 
 /// Sends operations as an open loop: each one is sent when it is due, even if earlier ones have no response yet. If an
 /// operation cannot be sent, for example because too many others have no response, it is dropped and counted.

@@ -1,13 +1,13 @@
-import JSON
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastRPCServer
+import HoldfastTestSupport
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
-import RPC
-import RPCServer
-import TestSupport
-import Utilities
 
 @testable import HoldfastClient
 

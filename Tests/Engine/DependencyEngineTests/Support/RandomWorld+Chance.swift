@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 @testable import DependencyEngine
 

@@ -1,5 +1,5 @@
 import Foundation
-import TestSupport
+import HoldfastTestSupport
 import Testing
 
 @testable import EnginePlugins

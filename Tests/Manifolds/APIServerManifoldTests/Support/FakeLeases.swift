@@ -1,11 +1,11 @@
+import HoldfastJSON
+import HoldfastLeases
+import HoldfastRPC
 import HoldfastResources
-import JSON
-import Leases
+import HoldfastUtilities
 import NIOCore
-import RPC
-import Utilities
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 /// A fake lease manager. It returns the results that its `Script` defines, and records the calls.
 final class FakeLeases: LeaseService {

@@ -1,7 +1,7 @@
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 /// A fake Raft service with a fixed status.
 struct FakeRaftService: RaftService {

@@ -1,7 +1,7 @@
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 /// An operation hub that stores the submitted operations, so that a test can reply to them later. If `isRefused`
 /// returns `true` for an operation, the hub rejects it immediately instead.

@@ -1,17 +1,17 @@
-import ClusterIdentity
 import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastPeerLink
+import HoldfastRPC
 import HoldfastResources
-import JSON
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
-import PeerLink
-import RPC
-import Utilities
 
-@testable import APIServerManifold
+@testable import HoldfastAPIServerManifold
 
 /// An API server worker that runs on a free port, without an engine.
 struct RunningServer {

@@ -1,16 +1,16 @@
-import ClusterIdentity
 import DependencyEngine
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastRPCServer
 import HoldfastResources
-import JSON
+import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOPosix
-import RPC
-import RPCServer
-import Utilities
 
-@testable import APIServerManifold
-@testable import Leases
+@testable import HoldfastAPIServerManifold
+@testable import HoldfastLeases
 
 /// The services that an API server uses. Tests can replace the identity, the lease manager, Raft and the metrics while
 /// the server runs.

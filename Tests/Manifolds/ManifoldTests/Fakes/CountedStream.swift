@@ -1,4 +1,4 @@
-import Utilities
+import HoldfastUtilities
 
 /// A stream that can report whether its reader has processed all elements.
 ///

@@ -1,8 +1,8 @@
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
-import Utilities
+import HoldfastTestSupport
+import HoldfastUtilities
 
 /// An operation hub that stores submissions, so that the test can reply to them.
 final class FakeOperations: OperationHub {

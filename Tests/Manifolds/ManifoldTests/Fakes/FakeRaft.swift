@@ -1,6 +1,6 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 /// A Raft service whose status and log the test controls.
 final class FakeRaft: RaftService {

@@ -1,8 +1,8 @@
-import FlowControl
+import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
-import Utilities
+import HoldfastTestSupport
+import HoldfastUtilities
 
 /// A transport that sends nothing. It stores the submissions for the leader, so that the test can reply to them.
 final class FakeTransport: LeaseTransport {

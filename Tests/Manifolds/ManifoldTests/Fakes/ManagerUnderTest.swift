@@ -1,12 +1,12 @@
 import DependencyEngine
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import TestSupport
+import HoldfastTestSupport
+import HoldfastTiming
+import HoldfastUtilities
 import Testing
-import Timing
-import Utilities
 
-@testable import LeaseManagerManifold
+@testable import HoldfastLeaseManagerManifold
 
 /// A lease manager on controller 1. Its operation hub, transport, Raft service and clock are fakes that the test
 /// controls.

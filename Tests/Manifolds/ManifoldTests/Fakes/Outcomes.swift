@@ -1,6 +1,6 @@
+import HoldfastLeases
 import HoldfastResources
-import Leases
-import Utilities
+import HoldfastUtilities
 
 /// Collects the outcomes of a call, from any thread.
 final class Outcomes: Sendable {

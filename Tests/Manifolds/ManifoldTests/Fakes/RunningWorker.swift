@@ -1,7 +1,7 @@
 import DependencyEngine
 import HoldfastResources
+import HoldfastUtilities
 import Logging
-import Utilities
 
 /// Runs a worker without an engine.
 struct RunningWorker: Sendable {

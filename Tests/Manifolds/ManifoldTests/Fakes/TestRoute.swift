@@ -1,8 +1,8 @@
+import HoldfastPeerLink
 import HoldfastResources
-import PeerLink
-import Utilities
+import HoldfastUtilities
 
-@testable import LeaseRoutes
+@testable import HoldfastLeaseRoutes
 
 /// Transports messages between two controllers in memory. Controller 2 is a follower and sends requests. Controller 1
 /// is the leader and responds to them. Messages for which `loses` returns true are lost.

@@ -1,6 +1,6 @@
 import HoldfastResources
-import Timing
-import Utilities
+import HoldfastTiming
+import HoldfastUtilities
 
 /// A clock that advances only when the test calls `advance`.
 final class VirtualClock: UptimeClock {

@@ -1,20 +1,20 @@
-import FlowControl
-import JSON
+import HoldfastFlowControl
+import HoldfastJSON
 
 // The targets use internal declarations, which only debug builds export. These builds also check the bounds of unsafe buffers.
 #if DEBUG
-    import ClusterIdentity
-    import Consensus
     import Glibc
-    @testable import LeaseRoutes
-    @testable import Leases
+    import HoldfastClusterIdentity
+    import HoldfastConsensus
+    @testable import HoldfastLeaseRoutes
+    @testable import HoldfastLeases
+    @testable import HoldfastPeerLink
+    import HoldfastRPC
+    import HoldfastRPCServer
     import Logging
     import NIOCore
     import NIOEmbedded
     import NIOHTTP1
-    @testable import PeerLink
-    import RPC
-    import RPCServer
 
     /// Code that reads external input. `run` stops the program if the code crashes or breaks a rule.
     package enum FuzzTarget: String, CaseIterable, Sendable {

@@ -1,17 +1,17 @@
-import JSON
-import Utilities
+import HoldfastJSON
+import HoldfastUtilities
 
 #if DEBUG
-    @testable import APIServerManifold
-    import ClusterIdentity
     import DependencyEngine
     import Dispatch
+    @testable import HoldfastAPIServerManifold
+    import HoldfastClusterIdentity
+    import HoldfastLeases
+    @testable import HoldfastRPC
+    @testable import HoldfastRPCServer
     import HoldfastResources
-    import Leases
     import NIOCore
     import NIOPosix
-    @testable import RPC
-    @testable import RPCServer
 
     /// Runs the API's methods with a lease state in memory.
     final class InMemoryAPI: LeaseService, EngineAccess {

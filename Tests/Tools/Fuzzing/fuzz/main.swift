@@ -1,8 +1,8 @@
 // The program of `make fuzz`. It passes its arguments to libFuzzer, which is linked only in that build.
 
 #if FUZZING
-    import FuzzTargets
     import Glibc
+    import HoldfastFuzzTargets
 
     @_silgen_name("LLVMFuzzerRunDriver")
     func runDriver(
