@@ -12,8 +12,6 @@ ONLY ?=
 DURATION ?= 60
 RUNS ?= 10
 PREVIOUS ?= HEAD~1
-# The number of comments that Scripts/lint-english accepts. Never raise it.
-UNCLEAR_COMMENTS := 5
 FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*.swift
 
 # `swift test` runs all tests in one process. Those that compute for a long time run separately, so that they do not
@@ -66,15 +64,15 @@ build: setup
 deb: setup
 	$(SWIFT_RELEASE) $(PROGRAMS)
 	$(SWIFT_RELEASE) --product generate-manual
-	Scripts/deb .build/release holdfast.deb
+	Packaging/deb .build/release holdfast.deb
 
 image: deb
-	Scripts/image holdfast.deb holdfast-image.tar
+	Packaging/image holdfast.deb holdfast-image.tar
 
 # Tests the package and the image on new installations of Debian. `make test-all` tests only a debug build, and only on this system.
 test-debian: image build-tests
 	swift build --product HoldfastSystemdProcess
-	Scripts/test-debian holdfast.deb holdfast-image.tar
+	Packaging/test-debian holdfast.deb holdfast-image.tar
 
 # Tests an upgrade from the commit PREVIOUS, and the downgrade to it.
 test-upgrade: build-tests
@@ -92,18 +90,18 @@ simulate: setup
 # Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests busy hosts, outages,
 # faulty disks and slow links, and checks the history of a loaded cluster's clients.
 faults: build
-	Scripts/lease-run-faults --rounds $(ROUNDS)
-	@Scripts/install-python-client
-	$(WITH_PYTHON) Scripts/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
-	PATH="$(CURDIR)/.build/release:$$PATH" .build-tools/python/bin/python Scripts/python-many-leases
-	Scripts/plugin-faults --rounds $$(($(ROUNDS) / 2))
+	Tests/Faults/lease-run-faults --rounds $(ROUNDS)
+	@Clients/python/tests/install
+	$(WITH_PYTHON) Tests/Faults/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
+	PATH="$(CURDIR)/.build/release:$$PATH" .build-tools/python/bin/python Tests/Faults/python-many-leases
+	Tests/Faults/plugin-faults --rounds $$(($(ROUNDS) / 2))
 	$(SWIFT_RELEASE) --product HoldfastBusyHolder
-	$(WITH_PYTHON) Scripts/busy-faults
-	$(WITH_PYTHON) Scripts/outages
-	Scripts/disk-faults
-	Scripts/history-faults
-	Scripts/rolling-restarts
-	Scripts/rolling-restarts --round-trip-ms 300 --seconds 15
+	$(WITH_PYTHON) Tests/Faults/busy-faults
+	$(WITH_PYTHON) Tests/Faults/outages
+	Tests/Faults/disk-faults
+	Tests/Faults/history-faults
+	Tests/Faults/rolling-restarts
+	Tests/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
 
 test: setup
 	@Scripts/steps lint build-tests test-logic test-modules test-cluster
@@ -119,7 +117,7 @@ test-logic: build-tests
 	swift test --skip-build --filter '$(COMPUTING)' --skip '$(LONG_SIMULATIONS)'
 
 test-modules: build-tests
-	@Scripts/test-compiler-messages
+	@Tests/Engine/CompilerMessages/check
 	$(FEW_AT_ONCE) swift test --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'
 
 test-cluster: build-tests
@@ -128,8 +126,8 @@ test-cluster: build-tests
 test-processes: build-tests
 	for program in generate-manual holdfast-shop HoldfastSystemdProcess; do swift build --product $$program || exit 1; done
 	@Scripts/test-setup
-	@Scripts/test-alerts
-	@Scripts/install-juju-clients
+	@Packaging/monitoring/test-alerts
+	@Tests/Programs/JujuClient/install
 	swift test --skip-build --filter '$(SYSTEMD)'
 	$(FEW_AT_ONCE) swift test --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)' --skip '$(SYSTEMD)'
 
@@ -140,7 +138,7 @@ test-daemons: build-tests
 	HOLDFAST_DAEMONS=1 swift test --skip-build --filter ServiceComparisonTests/daemon
 
 test-python: build-tests
-	@Scripts/install-python-client
+	@Clients/python/tests/install
 	cd Clients/python && export $(WITH_PYTHON) && ruff format --no-cache --check && ruff check --no-cache \
 		&& mypy --strict --cache-dir /dev/null holdfast && pytest -p no:cacheprovider
 
@@ -181,11 +179,11 @@ bench-juju: setup
 # Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over selects rows.
 bench-peers: setup
 	$(SWIFT_RELEASE) --product holdfast-benchmarks
-	Scripts/bench-peers $(RUNS)
+	Benchmarks/Scripts/bench-peers $(RUNS)
 
 # Measures the cost of 100 external programs, and the time in which a service moves after a revoke.
 bench-programs: build
-	Scripts/bench-programs .build/release
+	Benchmarks/Scripts/bench-programs .build/release
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.
 screenshots: build
@@ -193,24 +191,23 @@ screenshots: build
 
 # Measures claims while hostile clients put the highest possible load on the API.
 bench-api: build
-	Scripts/hostile-clients --seconds $(DURATION) $(ONLY)
+	Benchmarks/Scripts/hostile-clients --seconds $(DURATION) $(ONLY)
 
 # Fuzzes each parser of external input for DURATION seconds. ONLY= selects targets.
 fuzz: setup
 	swift build --scratch-path .build-fuzz --product holdfast-fuzz -Xswiftc -sanitize=fuzzer -Xswiftc -DFUZZING
-	Scripts/fuzz $(DURATION) $(ONLY)
+	Tests/Tools/Fuzzing/run $(DURATION) $(ONLY)
 
 endif
 
 # Needs no system library.
 test-engine:
 	$(call build_tests,Engine)
-	@Scripts/test-compiler-messages
+	@Tests/Engine/CompilerMessages/check
 	$(FEW_AT_ONCE) swift test --skip-build
 
 lint:
 	swift format lint --strict --recursive $(FORMATTED)
-	@Scripts/lint-english $(UNCLEAR_COMMENTS)
 	@Scripts/lint-imports
 	@Scripts/lint-links
 

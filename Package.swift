@@ -353,7 +353,7 @@ let package = Package(
                 argumentParser, lifecycle, logging, nioCore, nioPosix, nioSSL,
             ],
             path: "Benchmarks",
-            exclude: ["Peers"],
+            exclude: ["Peers", "Scripts"],
             swiftSettings: settings
         ),
 

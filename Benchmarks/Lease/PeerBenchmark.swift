@@ -5,7 +5,7 @@ import HoldfastUtilities
 
 /// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes. Holdfast's clients have the role `user`.
 ///
-/// `etcd` and `etcdbench` must be on the `PATH`; see `Scripts/bench-peers`.
+/// `etcd` and `etcdbench` must be on the `PATH`; see `Benchmarks/Scripts/bench-peers`.
 struct PeerBenchmark {
     let runs: Int
     let children: ChildProcesses

@@ -2,7 +2,7 @@ import ControllerServices
 import DependencyEngine
 import EnginePlugins
 
-/// Holds the lease `plugin` once, and computes on all of Swift's threads meanwhile. `Scripts/busy-faults` adds `Work.swift`.
+/// Holds the lease `plugin` once, and computes on all of Swift's threads meanwhile. `Tests/Faults/busy-faults` adds `Work.swift`.
 enum Plugin: EnginePlugin {
     static func graph(_ context: PluginContext) throws -> Graph {
         Manifold("busy", needs: .leases) { leases in

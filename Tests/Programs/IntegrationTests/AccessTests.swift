@@ -181,7 +181,7 @@ import Testing
                     let areRunning = clients.allSatisfy(\.isRunning)
                     try #require(
                         areRunning,
-                        "run Scripts/install-juju-clients first? \(shell.text("output"))"
+                        "run Tests/Programs/JujuClient/install first? \(shell.text("output"))"
                     )
                     return versions.allSatisfy { shell.text($0) == name }
                 }

@@ -27,7 +27,7 @@ enum Container {
     private static let package = Task {
         if let path = ProcessInfo.processInfo.environment["HOLDFAST_TEST_PACKAGE"] { return URL(filePath: path) }
         let file = program("holdfast.deb")
-        let status = try await Self.start("deb", file.deletingLastPathComponent().path, file.path).status()
+        let status = try await Self.start("Packaging/deb", file.deletingLastPathComponent().path, file.path).status()
         try #require(status == 0, "cannot create the package: 'make test-processes' builds and installs what it needs")
         return file
     }
@@ -83,7 +83,7 @@ enum Container {
             encoding: .utf8
         )
         chmod("\(directory.path)/steps", 0o755)
-        let process = try self.start("with-systemd", directory.path)
+        let process = try self.start("Tests/Programs/with-systemd", directory.path)
         defer { if process.isRunning { kill(process.processIdentifier, SIGKILL) } }
         let status = try? await process.status()
         let output = String(decoding: try Data(contentsOf: directory.appending(path: "output")), as: UTF8.self)
@@ -92,7 +92,7 @@ enum Container {
     }
 
     private static func start(_ script: String, _ arguments: String...) throws -> Process {
-        let command = ["--default-signal", "DPKG_DEB_COMPRESSOR_TYPE=none", "\(Project.root.path)/Scripts/\(script)"]
+        let command = ["--default-signal", "DPKG_DEB_COMPRESSOR_TYPE=none", "\(Project.root.path)/\(script)"]
         return try Process.run(URL(filePath: "/usr/bin/env"), arguments: command + arguments)
     }
 }

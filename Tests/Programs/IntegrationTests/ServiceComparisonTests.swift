@@ -6,7 +6,7 @@ import Testing
     private func run(_ command: String) async throws {
         let paths =
             ["supervisors", "sample", "comparison", "daemons"].map { "Tests/Programs/Services/\($0).py" } + [
-                "Scripts/local_cluster.py"
+                "Tests/Faults/local_cluster.py"
             ]
         let copies = try paths.map { "cat >/services/$(basename \($0)) <<'END'\n\(try Project.text($0))END" }
         try await Container.run(
