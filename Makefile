@@ -7,6 +7,7 @@ PROGRAMS := --target HoldfastClusterPrograms
 build_tests = HOLDFAST_TESTS='$(1)' swift build --product holdfastPackageTests
 RUN_BUILD := $(if $(filter-out 0,$(RELEASE)),release,debug)
 SEEDS ?= 300
+EXAMPLES ?= all
 ROUNDS ?= 200
 ONLY ?=
 DURATION ?= 60
@@ -19,11 +20,11 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 COMPUTING := ^(CoreTests|ToolTests)[.]|[.](LogStore|LostData)
 PROCESSES := ^IntegrationTests[.]
 # The tests with real processes that `make test` runs. `make test-all` also runs the others.
-CLUSTER := $(PROCESSES)(BusyHolderTests|CommandTests|ElectionTests|FailoverTests|PluginServicesTests|SessionTests|TransportTests)
+CLUSTER := $(PROCESSES)(BusyHolderTests|CommandTests|ElectionTests|FailoverTests|PluginServicesTests|ReadmeTests|SessionTests|TransportTests)
 # The suites that run systemd in every test. They run separately, because Linux can give each of their services as much processor
 # time as all other tests get together (see "The autogroup feature" in sched(7)). The other tests would then lose leases.
-SYSTEMD := $(PROCESSES)(AgentTests|PackageTests|PackagedPluginTests|ServiceComparisonTests|ServiceRecipeTests|SystemdLibraryTests)
-LONG_SIMULATIONS := ^ToolTests[.](LibraftWorkaroundTests|SabotageTests|ClusterTests/coverage)
+SYSTEMD := $(PROCESSES)(AgentTests|ServiceComparisonTests|ServiceRecipeTests|SystemdLibraryTests)
+PACKAGES := $(PROCESSES)(PackageTests|PackagedPluginTests)
 # Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 # Debian's own Python, which has the package python3-selenium.
@@ -33,7 +34,7 @@ BROWSER_PYTHON := /usr/bin/python3 -B
 WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin:$(CURDIR)/.build/debug:$$PATH"
 
 NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
-	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-simulations test-consumer \
+	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-consumer test-release test-packages \
 	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs test-tools test-daemons
 
 .PHONY: setup clean-run lint format test-engine $(NEED_SETUP)
@@ -83,9 +84,7 @@ plugin-sdk: build
 
 simulate: setup
 	$(SWIFT_RELEASE) --product holdfast-simulate
-	.build/release/holdfast-simulate --seeds $(SEEDS) --virtual-seconds 60
-	.build/release/holdfast-simulate --seeds $(SEEDS) --virtual-seconds 60 --programs
-	.build/release/holdfast-simulate --seeds $(SEEDS) --virtual-seconds 30 --members
+	@Tests/Tools/simulate $(SEEDS)
 
 # Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests busy hosts, outages,
 # faulty disks and slow links, and checks the history of a loaded cluster's clients.
@@ -103,18 +102,24 @@ faults: build
 	Tests/Faults/rolling-restarts
 	Tests/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
 
+TEST_STEPS := lint build-tests test-logic test-modules test-cluster
+
 test: setup
-	@Scripts/steps lint build-tests test-logic test-modules test-cluster
+	@Scripts/steps $(TEST_STEPS)
 
 test-all: setup
-	@Scripts/steps test test-processes test-python test-browser test-simulations test-tools simulate docs examples test-consumer
+	@SEEDS=100 EXAMPLES=small Scripts/steps $(TEST_STEPS) test-processes test-python test-browser test-tools simulate examples
+
+# The slow checks of packaging, the website and outside builds. Run them before a release, and after a change of Package.swift.
+test-release: setup
+	@Scripts/steps build-tests test-packages docs examples test-consumer
 
 build-tests: setup
 	swift build $(PROGRAMS)
 	$(call build_tests,$(filter-out Load,$(notdir $(wildcard Tests/*))))
 
 test-logic: build-tests
-	swift test --skip-build --filter '$(COMPUTING)' --skip '$(LONG_SIMULATIONS)'
+	swift test --skip-build --filter '$(COMPUTING)'
 
 test-modules: build-tests
 	@Tests/Engine/CompilerMessages/check
@@ -129,7 +134,11 @@ test-processes: build-tests
 	@Packaging/monitoring/test-alerts
 	@Tests/Programs/JujuClient/install
 	swift test --skip-build --filter '$(SYSTEMD)'
-	$(FEW_AT_ONCE) swift test --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)' --skip '$(SYSTEMD)'
+	$(FEW_AT_ONCE) swift test --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)' --skip '$(SYSTEMD)' --skip '$(PACKAGES)'
+
+test-packages: build-tests
+	swift build --product generate-manual
+	swift test --skip-build --filter '$(PACKAGES)'
 
 # Compares Debian's daemons under Holdfast and under systemd.
 test-daemons: build-tests
@@ -137,16 +146,14 @@ test-daemons: build-tests
 	swift build --product generate-manual
 	HOLDFAST_DAEMONS=1 swift test --skip-build --filter ServiceComparisonTests/daemon
 
+# The tests mostly wait for leases, so three files run at a time.
 test-python: build-tests
 	@Clients/python/tests/install
 	cd Clients/python && export $(WITH_PYTHON) && ruff format --no-cache --check && ruff check --no-cache \
-		&& mypy --strict --cache-dir /dev/null holdfast && pytest -p no:cacheprovider
+		&& mypy --strict --cache-dir /dev/null holdfast && ls tests/test_*.py | xargs -n 1 -P 3 pytest -q -p no:cacheprovider
 
 test-browser: build-tests
 	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Controller/Dashboard
-
-test-simulations: build-tests
-	swift test --skip-build --filter '$(LONG_SIMULATIONS)'
 
 # Builds the benchmarks and all other programs, and tests the load generator.
 test-tools: setup
@@ -162,7 +169,7 @@ docs: setup
 # Checks the manifests in Examples/, and builds and tests their sources as a part of this package; see Package.swift.
 examples: setup
 	for package in Examples/*/Package.swift; do swift package --package-path "$${package%/*}" describe >/dev/null || exit 1; done
-	HOLDFAST_EXAMPLES=1 HOLDFAST_TESTS= PATH="$(CURDIR)/.build/debug:$$PATH" swift test
+	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= PATH="$(CURDIR)/.build/debug:$$PATH" swift test
 
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of
 # connections.

@@ -67,7 +67,8 @@ let forQuickStart: [LinkerSetting] = [
 
 /// The products whose names have no prefix.
 let unprefixedNames = [
-    "ControllerServices", "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EngineAgent", "EnginePlugins", "leaseclaimer", "ProcessWorkers",
+    "ControllerServices", "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EngineAgent",
+    "EnginePlugins", "leaseclaimer", "ProcessWorkers",
 ]
 
 /// A target has the name of its folder with a prefix, because the modules of all packages in a build need different names.
@@ -91,7 +92,10 @@ func library(_ path: String, _ dependencies: [Target.Dependency] = [], exclude: 
 func manifold(_ folder: String, _ dependencies: [Target.Dependency] = []) -> Target {
     .target(
         name: "Holdfast\(folder)Manifold",
-        dependencies: ["HoldfastResources", "HoldfastConsensus", "DependencyEngine", "HoldfastTiming", "HoldfastUtilities", logging]
+        dependencies: [
+            "HoldfastResources", "HoldfastConsensus", "DependencyEngine", "HoldfastTiming", "HoldfastUtilities",
+            logging,
+        ]
             + dependencies,
         path: "manifolds/\(folder)",
         swiftSettings: settings
@@ -126,7 +130,10 @@ let package = Package(
         .library(name: "DependencyEngine", targets: ["DependencyEngine"]),
         .library(name: "DependencyEngineTools", targets: ["DependencyEngineTools"]),
         .library(name: "DependencyEngineTesting", targets: ["DependencyEngineTesting"]),
-        .library(name: "EngineAgent", targets: ["EngineAgent", "HoldfastAgentCommands", "DependencyEngine", "ProcessWorkers"]),
+        .library(
+            name: "EngineAgent",
+            targets: ["EngineAgent", "HoldfastAgentCommands", "DependencyEngine", "ProcessWorkers"]
+        ),
         .library(name: "ProcessWorkers", targets: ["ProcessWorkers"]),
         .library(name: "EnginePlugins", targets: ["EnginePlugins"]),
         .library(name: "ControllerServices", targets: ["ControllerServices"]),
@@ -180,7 +187,12 @@ let package = Package(
             pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"])]
         ),
-        .systemLibrary(name: "HoldfastCZlib", path: "Sources/Support/C/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(
+            name: "HoldfastCZlib",
+            path: "Sources/Support/C/CZlib",
+            pkgConfig: "zlib",
+            providers: [.apt(["zlib1g-dev"])]
+        ),
         // Without `pkgConfig`, packages that do not use this library get no warning if it is missing.
         .systemLibrary(name: "HoldfastCSystemd", path: "Sources/Support/C/CSystemd"),
         .target(name: "HoldfastCCrash", path: "Sources/Support/C/CCrash"),
@@ -199,7 +211,8 @@ let package = Package(
         library(
             "Sources/Support/RPCServer",
             [
-                "HoldfastFairness", "HoldfastJSON", "HoldfastListening", "HoldfastRPC", deque, heap, logging, nioCore, nioHTTP1, nioPosix, nioSSL,
+                "HoldfastFairness", "HoldfastJSON", "HoldfastListening", "HoldfastRPC", deque, heap, logging, nioCore,
+                nioHTTP1, nioPosix, nioSSL,
                 nioWebSocket,
             ]
         ),
@@ -219,17 +232,25 @@ let package = Package(
         .target(name: "HoldfastCWorkerGuard", path: "Sources/Supervision/CWorkerGuard"),
         library(
             "Sources/Supervision/ProcessWorkers",
-            ["HoldfastCProcess", "HoldfastCWorkerGuard", "DependencyEngine", "HoldfastProcesses", deque, logging, nioCore, nioPosix]
+            [
+                "HoldfastCProcess", "HoldfastCWorkerGuard", "DependencyEngine", "HoldfastProcesses", deque, logging,
+                nioCore, nioPosix,
+            ]
         ),
         library(
             "Sources/Supervision/AgentCommands",
-            ["HoldfastAPIMessages", "HoldfastCommandLineSupport", "HoldfastJSON", "HoldfastSystemd", argumentParser, nioCore, nioPosix]
+            [
+                "HoldfastAPIMessages", "HoldfastCommandLineSupport", "HoldfastJSON", "HoldfastSystemd", argumentParser,
+                nioCore, nioPosix,
+            ]
         ),
         library(
             "Sources/Supervision/EngineAgent",
             [
-                "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess", "DependencyEngine", "DependencyEngineTools", "HoldfastJSON",
-                "HoldfastCAgent", "HoldfastCCrash", "EnginePlugins", "HoldfastListening", "HoldfastProcesses", "ProcessWorkers", "HoldfastPrometheus",
+                "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess",
+                "DependencyEngine", "DependencyEngineTools", "HoldfastJSON",
+                "HoldfastCAgent", "HoldfastCCrash", "EnginePlugins", "HoldfastListening", "HoldfastProcesses",
+                "ProcessWorkers", "HoldfastPrometheus",
                 "HoldfastSystemd",
                 argumentParser,
                 logging, metrics, nioCore, nioHTTP1, nioPosix, unixSignals,
@@ -245,7 +266,10 @@ let package = Package(
         // Client
         library(
             "Sources/Client/HoldfastClient",
-            ["HoldfastAPIMessages", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastTiming", logging, metrics, nioCore, nioPosix, nioSSL]
+            [
+                "HoldfastAPIMessages", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastTiming", logging,
+                metrics, nioCore, nioPosix, nioSSL,
+            ]
         ),
         library(
             "Sources/Client/HoldfastLeadership",
@@ -262,24 +286,33 @@ let package = Package(
         library(
             "Sources/Controller/HoldfastResources",
             [
-                "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastConsensus", "DependencyEngine", "HoldfastFlowControl", "HoldfastJSON", "HoldfastLeases",
+                "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastConsensus", "DependencyEngine",
+                "HoldfastFlowControl", "HoldfastJSON", "HoldfastLeases",
                 "HoldfastPeerLink", "HoldfastTiming", nioCore,
             ]
         ),
-        library("Sources/Controller/LeaseRoutes", ["HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastPeerLink", nioCore]),
+        library(
+            "Sources/Controller/LeaseRoutes",
+            ["HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastPeerLink", nioCore]
+        ),
         .target(name: "HoldfastCDashboard", path: "Sources/Controller/CDashboard"),
         library("Sources/Controller/Dashboard", ["HoldfastCDashboard"], exclude: ["Page"]),
         library("Sources/Controller/ControllerServices", ["DependencyEngine", metrics]),
         library(
             "Sources/Controller/HoldfastController",
             [
-                "ControllerServices", "HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastDataDirectoryManifold",
+                "ControllerServices", "HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus",
+                "HoldfastDataDirectoryManifold",
                 "DependencyEngine", "DependencyEngineTools", "EnginePlugins", "HoldfastGlobalClockUpdaterManifold",
-                "HoldfastHealthMonitorManifold", "HoldfastClient", "HoldfastLeadership", "ProcessWorkers", "HoldfastResources",
+                "HoldfastHealthMonitorManifold", "HoldfastClient", "HoldfastLeadership", "ProcessWorkers",
+                "HoldfastResources",
                 "HoldfastHolding", "HoldfastIdentityManifold",
-                "HoldfastLeaderFlagManifold", "HoldfastLeaseManagerManifold", "HoldfastLeases", "HoldfastLogStore", "HoldfastLeaseTransportManifold",
-                "HoldfastMetricsManifold", "HoldfastOperationHubManifold", "HoldfastOverviewManifold", "HoldfastPeerLink", "HoldfastPeerLinksManifold",
-                "HoldfastPrometheus", "HoldfastRaftForwarderManifold", "HoldfastRaftManifold", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", "EngineAgent",
+                "HoldfastLeaderFlagManifold", "HoldfastLeaseManagerManifold", "HoldfastLeases", "HoldfastLogStore",
+                "HoldfastLeaseTransportManifold",
+                "HoldfastMetricsManifold", "HoldfastOperationHubManifold", "HoldfastOverviewManifold",
+                "HoldfastPeerLink", "HoldfastPeerLinksManifold",
+                "HoldfastPrometheus", "HoldfastRaftForwarderManifold", "HoldfastRaftManifold", "HoldfastJSON",
+                "HoldfastRPC", "HoldfastRPCServer", "EngineAgent",
                 "HoldfastSystemd", logging, metrics, nioCore, nioPosix,
             ]
         ),
@@ -291,20 +324,36 @@ let package = Package(
         manifold("PeerLinks", ["HoldfastClusterIdentity", "HoldfastPeerLink"]),
         manifold(
             "Raft",
-            ["HoldfastClusterIdentity", "HoldfastFlowControl", "HoldfastLeases", "HoldfastLogStore", "HoldfastPeerLink", nioCore, nioPosix]
+            [
+                "HoldfastClusterIdentity", "HoldfastFlowControl", "HoldfastLeases", "HoldfastLogStore",
+                "HoldfastPeerLink", nioCore, nioPosix,
+            ]
         ),
         manifold("LeaderFlag"),
         manifold("GlobalClockUpdater", ["HoldfastLeases"]),
         manifold("LeaseManager", ["HoldfastFlowControl", "HoldfastLeases", deque, heap, nioCore, nioPosix]),
-        manifold("LeaseTransport", ["HoldfastFlowControl", "HoldfastLeaseRoutes", "HoldfastLeases", "HoldfastPeerLink"]),
-        manifold("RaftForwarder", ["HoldfastFlowControl", "HoldfastLeaseRoutes", "HoldfastLeases", "HoldfastPeerLink"]),
+        manifold(
+            "LeaseTransport",
+            ["HoldfastFlowControl", "HoldfastLeaseRoutes", "HoldfastLeases", "HoldfastPeerLink"]
+        ),
+        manifold(
+            "RaftForwarder",
+            ["HoldfastFlowControl", "HoldfastLeaseRoutes", "HoldfastLeases", "HoldfastPeerLink"]
+        ),
         manifold("Metrics", ["HoldfastAPIMessages", "HoldfastFlowControl", "HoldfastLeases", "HoldfastPrometheus"]),
         manifold("HealthMonitor", ["HoldfastClusterIdentity", "HoldfastLeases"]),
-        manifold("Overview", ["HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastLeases", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC"]),
+        manifold(
+            "Overview",
+            [
+                "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastLeases", "HoldfastPeerLink", "HoldfastJSON",
+                "HoldfastRPC",
+            ]
+        ),
         manifold(
             "APIServer",
             [
-                "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastDashboard", "HoldfastFairness", "HoldfastLeases", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", deque,
+                "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastDashboard", "HoldfastFairness",
+                "HoldfastLeases", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", deque,
                 nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
@@ -313,7 +362,8 @@ let package = Package(
         executable(
             "Sources/Programs/holdfastd",
             [
-                "HoldfastClusterIdentity", "HoldfastCommandLineSupport", "HoldfastCProcess", "EngineAgent", "DependencyEngine",
+                "HoldfastClusterIdentity", "HoldfastCommandLineSupport", "HoldfastCProcess", "EngineAgent",
+                "DependencyEngine",
                 "DependencyEngineTools", "EnginePlugins", "HoldfastController", argumentParser, lifecycle, logging,
             ],
             linking: forPlugins
@@ -321,7 +371,8 @@ let package = Package(
         executable(
             "Sources/Programs/holdfast",
             [
-                "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess", "HoldfastClient", "HoldfastProcesses", "HoldfastJSON", "HoldfastRPC",
+                "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess",
+                "HoldfastClient", "HoldfastProcesses", "HoldfastJSON", "HoldfastRPC",
                 "HoldfastSystemd", argumentParser, nioCore, nioPosix,
             ],
             linking: forQuickStart
@@ -337,7 +388,8 @@ let package = Package(
         executable(
             "Sources/Tools/leaseclaimer",
             [
-                "HoldfastCommandLineSupport", "HoldfastClient", "HoldfastLoadReport", "HoldfastJSON", "HoldfastRPC", argumentParser, deque, heap,
+                "HoldfastCommandLineSupport", "HoldfastClient", "HoldfastLoadReport", "HoldfastJSON", "HoldfastRPC",
+                argumentParser, deque, heap,
                 histogram, nioCore, nioPosix, nioSSL,
             ]
         ),
@@ -349,7 +401,8 @@ let package = Package(
             dependencies: [
                 // Programs that the benchmarks start.
                 "holdfastd", "holdfast", "leaseclaimer",
-                "DependencyEngine", "HoldfastClient", "HoldfastLoadReport", "HoldfastMetricsClient", "HoldfastJSON", "HoldfastRPC", "HoldfastUtilities",
+                "DependencyEngine", "HoldfastClient", "HoldfastLoadReport", "HoldfastMetricsClient", "HoldfastJSON",
+                "HoldfastRPC", "HoldfastUtilities",
                 argumentParser, lifecycle, logging, nioCore, nioPosix, nioSSL,
             ],
             path: "Benchmarks",
@@ -359,46 +412,95 @@ let package = Package(
 
         // Tests, with one target for each group
         tests(
-            "DependencyEngineTests", in: "Engine",
-            ["DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins", "HoldfastEngineProcess", lifecycle, logging, metrics, metricsTestKit],
+            "DependencyEngineTests",
+            in: "Engine",
+            [
+                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins",
+                "HoldfastEngineProcess", lifecycle, logging, metrics, metricsTestKit,
+            ],
             exclude: ["behaviours.md", "CompilerMessages", "DocumentationTests", "EngineProcess"]
         ),
         // The code of the guides has its own module, because it uses everyday names.
         tests(
-            "DocumentationTests", in: "Engine/DocumentationTests",
-            ["DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins", lifecycle, logging, metrics, metricsTestKit, unixSignals]
+            "DocumentationTests",
+            in: "Engine/DocumentationTests",
+            [
+                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins", lifecycle,
+                logging, metrics, metricsTestKit, unixSignals,
+            ]
         ),
         tests(
-            "SupervisionTests", in: "Supervision",
-            ["HoldfastAPIMessages", "DependencyEngine", "DependencyEngineTesting", "EngineAgent", "HoldfastProcesses", "ProcessWorkers", "HoldfastPrometheus", logging, nioHTTP1],
-            exclude: ["shop"]
+            "SupervisionTests",
+            in: "Supervision",
+            [
+                "HoldfastAPIMessages", "DependencyEngine", "DependencyEngineTesting", "EngineAgent",
+                "HoldfastProcesses", "ProcessWorkers", "HoldfastPrometheus", logging, nioHTTP1,
+            ],
+            exclude: ["hello", "shop"]
         ),
-        tests("CoreTests", in: "Core", ["HoldfastConsensus", "HoldfastFairness", "HoldfastFlowControl", "HoldfastLeases", "HoldfastSimulator", raft], exclude: ["FlowControlTests/Scenarios"]),
         tests(
-            "ControllerTests", in: "Controller",
-            ["HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastLogStore", "HoldfastPeerLink", "HoldfastPeerTesting", nioCore, nioEmbedded, nioPosix, nioSSL],
+            "CoreTests",
+            in: "Core",
+            [
+                "HoldfastConsensus", "HoldfastFairness", "HoldfastFlowControl", "HoldfastLeases", "HoldfastSimulator",
+                raft,
+            ],
+            exclude: ["FlowControlTests/Scenarios"]
+        ),
+        tests(
+            "ControllerTests",
+            in: "Controller",
+            [
+                "HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastLogStore", "HoldfastPeerLink",
+                "HoldfastPeerTesting", nioCore, nioEmbedded, nioPosix, nioSSL,
+            ],
             exclude: ["Dashboard", "PeerTesting"]
         ),
         tests(
-            "ManifoldTests", in: "Manifolds",
-            ["DependencyEngine", "DependencyEngineTesting", "HoldfastController", "HoldfastMetricsClient", "HoldfastPeerTesting", logging, nioCore, nioHTTP1, nioPosix, nioSSL]
+            "ManifoldTests",
+            in: "Manifolds",
+            [
+                "DependencyEngine", "DependencyEngineTesting", "HoldfastController", "HoldfastMetricsClient",
+                "HoldfastPeerTesting", logging, nioCore, nioHTTP1, nioPosix, nioSSL,
+            ]
         ),
         tests(
-            "ClientTests", in: "Client",
-            ["HoldfastClient", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging, metrics, metricsTestKit, nioCore, nioHTTP1, nioPosix, nioSSL]
+            "ClientTests",
+            in: "Client",
+            [
+                "HoldfastClient", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging,
+                metrics, metricsTestKit, nioCore, nioHTTP1, nioPosix, nioSSL,
+            ]
         ),
         tests(
-            "IntegrationTests", in: "Programs/IntegrationTests",
-            ["HoldfastBusyHolder", "HoldfastController", "HoldfastMetricsClient", logging, metrics, nioCore, nioHTTP1, nioPosix, nioSSL]
+            "IntegrationTests",
+            in: "Programs/IntegrationTests",
+            [
+                "HoldfastBusyHolder", "holdfast-hello", "HoldfastController", "HoldfastMetricsClient", logging, metrics,
+                nioCore, nioHTTP1, nioPosix, nioSSL,
+            ]
         ),
-        tests("ToolTests", in: "Tools", ["HoldfastConsensus", "HoldfastFuzzTargets", "HoldfastLeases", "HoldfastSimulator"], exclude: ["Fuzzing"]),
         tests(
-            "LoadTests", in: "Load",
-            ["HoldfastCommandLineSupport", "HoldfastClient", "leaseclaimer", "HoldfastLoadReport", "HoldfastJSON", "HoldfastRPC", argumentParser, nioCore, nioHTTP1, nioPosix, nioSSL]
+            "ToolTests",
+            in: "Tools",
+            ["HoldfastConsensus", "HoldfastFuzzTargets", "HoldfastLeases", "HoldfastSimulator"],
+            exclude: ["Fuzzing", "simulate"]
         ),
         tests(
-            "SupportTests", in: "Support",
-            ["HoldfastJSON", "HoldfastMetricsClient", "HoldfastPrometheus", "HoldfastRPC", "HoldfastRPCServer", "HoldfastSystemd", logging, metrics, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL, nioWebSocket],
+            "LoadTests",
+            in: "Load",
+            [
+                "HoldfastCommandLineSupport", "HoldfastClient", "leaseclaimer", "HoldfastLoadReport", "HoldfastJSON",
+                "HoldfastRPC", argumentParser, nioCore, nioHTTP1, nioPosix, nioSSL,
+            ]
+        ),
+        tests(
+            "SupportTests",
+            in: "Support",
+            [
+                "HoldfastJSON", "HoldfastMetricsClient", "HoldfastPrometheus", "HoldfastRPC", "HoldfastRPCServer",
+                "HoldfastSystemd", logging, metrics, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL, nioWebSocket,
+            ],
             exclude: ["MetricsClient", "SystemdProcess", "TestSupport"]
         ),
 
@@ -407,16 +509,37 @@ let package = Package(
         library("Tests/Support/MetricsClient", ["HoldfastPrometheus", nioCore, nioHTTP1, nioPosix, nioSSL]),
         library(
             "Tests/Controller/PeerTesting",
-            ["HoldfastClusterIdentity", "HoldfastResources", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging, nioCore, nioHTTP1, nioPosix]
+            [
+                "HoldfastClusterIdentity", "HoldfastResources", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC",
+                "HoldfastRPCServer", logging, nioCore, nioHTTP1, nioPosix,
+            ]
         ),
         library(
             "Tests/Tools/Fuzzing/FuzzTargets",
-            ["HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus", "DependencyEngine", "HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastLeaseRoutes", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix]
+            [
+                "HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus", "DependencyEngine",
+                "HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastLeaseRoutes", "HoldfastPeerLink",
+                "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix,
+            ]
         ),
         executable("Tests/Tools/Fuzzing/fuzz", ["HoldfastFuzzTargets"]),
         executable("Tests/Engine/EngineProcess", ["DependencyEngine", logging]),
-        executable("Tests/Faults/BusyHolder", ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", nioCore, nioPosix]),
-        executable("Tests/Supervision/shop", ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging], linking: forPlugins),
+        executable(
+            "Tests/Faults/BusyHolder",
+            ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", nioCore, nioPosix]
+        ),
+        // The README's agent, with the default settings of a user's package.
+        .executableTarget(
+            name: "holdfast-hello",
+            dependencies: ["EngineAgent"],
+            path: "Tests/Supervision/hello",
+            packageAccess: false
+        ),
+        executable(
+            "Tests/Supervision/shop",
+            ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging],
+            linking: forPlugins
+        ),
         executable("Tests/Support/SystemdProcess", ["HoldfastSystemd", logging, systemd]),
     ],
     swiftLanguageModes: [.v6]
@@ -434,12 +557,8 @@ if let folders = Context.environment["HOLDFAST_TESTS"]?.split(separator: " ") {
 // MARK: Examples
 
 // Each example is a package of its own. `make examples` adds their targets to this package instead, so that the dependencies are
-// compiled only once.
-if Context.environment["HOLDFAST_EXAMPLES"] != nil {
-    package.dependencies += [
-        .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
-        .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
-    ]
+// compiled only once. Only the value `all` adds the example that needs further packages.
+if let examples = Context.environment["HOLDFAST_EXAMPLES"] {
     func addExample(_ name: String, in folder: String, hasTests: Bool = true, _ dependencies: [Target.Dependency]) {
         package.targets.append(
             .executableTarget(
@@ -459,13 +578,19 @@ if Context.environment["HOLDFAST_EXAMPLES"] != nil {
             )
         )
     }
-    addExample(
-        "Bookmarks",
-        in: "Bookmarks",
-        ["EngineAgent", optionalProduct("GRDB", "GRDB.swift"), optionalProduct("Hummingbird", "hummingbird")]
-    )
     addExample("LeaderWorker", in: "LeaderWorker", ["HoldfastClient", "HoldfastLeadership"])
     addExample("Quotes", in: "Tutorial", [nioCore, nioPosix])
     addExample("stack", in: "Stack", hasTests: false, ["EngineAgent", "ProcessWorkers"])
     addExample("Tides", in: "FirstSteps", hasTests: false, [])
+    if examples == "all" {
+        package.dependencies += [
+            .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
+            .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
+        ]
+        addExample(
+            "Bookmarks",
+            in: "Bookmarks",
+            ["EngineAgent", optionalProduct("GRDB", "GRDB.swift"), optionalProduct("Hummingbird", "hummingbird")]
+        )
+    }
 }

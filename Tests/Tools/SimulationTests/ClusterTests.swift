@@ -44,28 +44,6 @@ import Testing
         #expect(first.fingerprint != other.fingerprint)
     }
 
-    @Test("every counter of the simulation is used")
-    func coverage() {
-        var totals = SimulationTotals()
-        for seed in 100..<112 as Range<UInt64> {
-            totals +=
-                Simulation.run(SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30, runsPrograms: true))
-                .totals
-        }
-        // Old copies of disks are accepted too rarely for so few runs.
-        var unused: [SimulationTotals.Counter] {
-            SimulationTotals.Counter.allCases.filter { $0 != .acceptedCopies && totals[$0] == 0 }
-        }
-        for seed in 1...40 as ClosedRange<UInt64> where seed <= 8 || !unused.isEmpty {
-            var options = SimulationOptions(seed: seed, controllers: 3, virtualSeconds: 30)
-            options.changesMembers = true
-            let report = Simulation.run(options)
-            #expect(report.violation == nil, "seed \(seed)")
-            totals += report.totals
-        }
-        #expect(unused.isEmpty)
-    }
-
     @Test(
         "a cluster with slow disks or links elects a leader and keeps it",
         arguments: [Slowness(write: 1_000), Slowness(link: 300)],

@@ -1,0 +1,29 @@
+name: Release checks
+
+on:
+  push:
+    branches: [main]
+    paths: [Package.swift, Sources/Support/Utilities/Version.swift, Packaging/**]
+  pull_request:
+    paths: [Package.swift, Sources/Support/Utilities/Version.swift, Packaging/**]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: swift:6.3.1-bookworm
+      # The tests start systemd in namespaces, and need an init process that reaps orphans.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - run: apt-get update && apt-get install -y --no-install-recommends make procps zstd
+      - run: make test-release
