@@ -114,7 +114,7 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
             case .revoke(let request): (request.lease, request.operation, request.token)
             }
         let operation = LeaseOperation(
-            id: Leases.OperationID(high: .random(in: .min ... .max), low: .random(in: .min ... .max)),
+            id: HoldfastLeases.OperationID(high: .random(in: .min ... .max), low: .random(in: .min ... .max)),
             notAfter: .zero,
             command: Self.command(for: request, on: self.key(of: lease)),
             token: token.map { FencingToken($0) }
