@@ -47,7 +47,7 @@ import Testing
         #expect(Set(snapshots.map(\.bytes)).count == snapshots.count)
     }
 
-    private static func key(_ number: Int) -> LeaseKey { LeasesTests.key("lease-\(number)", model: "m\(number % 3)") }
+    private static func key(_ number: Int) -> LeaseKey { CoreTests.key("lease-\(number)", model: "m\(number % 3)") }
 
     private static func command(_ random: inout Seeded) -> LeaseCommand {
         let key = self.key(Int.random(in: 0..<self.keys + 300, using: &random))

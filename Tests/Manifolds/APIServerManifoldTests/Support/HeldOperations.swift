@@ -45,7 +45,3 @@ final class HeldOperations: OperationHub {
     func rejectAll(_ rejection: Rejection) {}
     var statistics: OperationStatistics { OperationStatistics() }
 }
-
-extension Submission {
-    func reply(_ outcome: OperationOutcome) { [self].reply(outcome) }
-}
