@@ -76,12 +76,14 @@ final class Certificate {
         guard let certificate = X509_new() else { throw OpenSSLError() }
         self.pointer = certificate
         let issuerPointer = issuer?.pointer ?? certificate
-        let subject = X509_get_subject_name(certificate)
+        let subject = X509_NAME_new()
+        defer { X509_NAME_free(subject) }
         guard X509_set_version(certificate, Int(X509_VERSION_3)) == 1,
             ASN1_INTEGER_set_uint64(X509_get_serialNumber(certificate), .random(in: 1...UInt64(Int64.max))) == 1,
             ASN1_TIME_set(X509_getm_notBefore(certificate), time_t(validity.lowerBound.timeIntervalSince1970)) != nil,
             ASN1_TIME_set(X509_getm_notAfter(certificate), time_t(validity.upperBound.timeIntervalSince1970)) != nil,
             X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_UTF8, name, -1, -1, 0) == 1,
+            X509_set_subject_name(certificate, subject) == 1,
             X509_set_issuer_name(certificate, X509_get_subject_name(issuerPointer)) == 1,
             X509_set_pubkey(certificate, key.pointer) == 1
         else { throw OpenSSLError() }
@@ -151,14 +153,16 @@ final class Certificate {
             && X509_get_key_usage(self.pointer) & UInt32(KU_DIGITAL_SIGNATURE) != 0
     }
 
-    var notBefore: Date { Self.date(X509_get0_notBefore(self.pointer)) }
-    var notAfter: Date { Self.date(X509_get0_notAfter(self.pointer)) }
+    var notBefore: Date { Self.date { ASN1_TIME_to_tm(X509_get0_notBefore(self.pointer), &$0) } }
+    var notAfter: Date { Self.date { ASN1_TIME_to_tm(X509_get0_notAfter(self.pointer), &$0) } }
 
-    private static func date(_ time: UnsafePointer<ASN1_TIME>?) -> Date {
+    /// Returns the date that `read` stores. This takes a function, because the Swift type of OpenSSL's times depends on
+    /// the version of OpenSSL.
+    private static func date(_ read: (inout tm) -> Int32) -> Date {
         var parts = tm()
         // If the time cannot be read, the result is in the year 1899. So a certificate whose end date cannot be read
         // counts as expired.
-        ASN1_TIME_to_tm(time, &parts)
+        _ = read(&parts)
         return Date(timeIntervalSince1970: TimeInterval(timegm(&parts)))
     }
 
