@@ -92,12 +92,12 @@ import Testing
                 )
             ),
             (
-                [1, 5, 0, 2, 9, 2, 1, 1, 1, 3, 97, 58, 49, 2, 1, 2],
+                [1, 5, 0, 2, 9, 2, 1, 1, 1, 3, 97, 58, 49, 0, 1, 0, 2, 1, 2],
                 .installSnapshot(.init(term: 2, snapshot: snapshot))
             ),
         ]
         for (bytes, message) in stored { #expect(try Message(decoding: bytes) == message) }
-        #expect(try ClusterConfiguration(decoding: [1, 1, 1, 3, 97, 58, 49]).servers == servers)
+        #expect(try ClusterConfiguration(decoding: [2, 1, 1, 3, 97, 58, 49, 0, 1, 0]).servers == servers)
     }
 
     @Test("an encoded heartbeat has at most 12 bytes")
@@ -246,6 +246,6 @@ import Testing
         }
         #expect(throws: MessageCodecError.unknownVersion(7)) { try ClusterConfiguration(decoding: [7, 0]) }
         #expect(throws: MessageCodecError.truncated) { try ClusterConfiguration(decoding: []) }
-        #expect(throws: MessageCodecError.badField("text")) { try ClusterConfiguration(decoding: [1, 1, 1, 1, 0xff]) }
+        #expect(throws: MessageCodecError.badField("text")) { try ClusterConfiguration(decoding: [2, 1, 1, 1, 0xff]) }
     }
 }
