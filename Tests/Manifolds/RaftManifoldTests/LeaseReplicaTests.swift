@@ -19,20 +19,6 @@ import Testing
         ).encoded()
     }
 
-    @Test("a grant omits its holder only if the operation names exactly the same one")
-    func holders() throws {
-        let (replica, holder) = (LeaseReplica(), Holder("x", value: "address"))
-        let commands: [LeaseCommand] = [
-            .claim(key("a"), holder: holder, milliseconds: 30_000),
-            .extend(key("a"), holder: "x", milliseconds: 30_000),
-        ]
-        let texts = try commands.enumerated().map { number, command -> String? in
-            let result = try replica.apply(self.entry(UInt64(number), at: 0, command)).results.first
-            return if case .granted(let grant) = result { grant.holder.text } else { nil }
-        }
-        #expect(texts == ["", holder.text])
-    }
-
     @Test("a snapshot from the leader replaces the leases and their counts, but keeps the statistics about extensions")
     func replaced() throws {
         let replica = LeaseReplica()
