@@ -43,6 +43,11 @@ paths:
                 session: {type: [boolean, "null"], description: "The lease lasts as long as the session of the instance, which is then required."}
                 priority: {type: [integer, "null"], minimum: 0, maximum: 100, description: "If the lease is held, the caller becomes a candidate."}
                 hand-over: {type: [boolean, "null"], description: "A holder with a lower priority cannot extend the lease. Requires a priority above 0."}
+                token:
+                  $ref: "#/components/schemas/Token"
+                  description: >-
+                    The token of the current holder. The claim has no effect if that tenure has ended. When it ends later, the
+                    candidacy is shortened to 4 s. Requires `priority` and `duration-ms`.
                 operation-id: {$ref: "#/components/schemas/OperationID"}
                 not-after-ms: {$ref: "#/components/schemas/NotAfter"}
                 timeout-ms: {$ref: "#/components/schemas/Timeout"}

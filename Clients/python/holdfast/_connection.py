@@ -8,7 +8,9 @@ import contextlib
 import itertools
 import logging
 import socket
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterator
+from math import inf
 from typing import Any
 
 import aiohttp
@@ -34,6 +36,8 @@ CONNECT_TIMEOUT = 5.0
 CONNECT_DELAY = 0.25
 # How long calls wait for a new connection before they use the old one, and how often refusals cause a new one.
 REPLACEMENT_TIME = 1.0
+# A controller gets at least this time to answer a ping.
+PING_TIMEOUT = 1.5
 
 
 class Resolver(AbstractResolver):
@@ -92,6 +96,7 @@ class Connection:
         self.address, self._on_last_id = address, on_last_id
         # When the controller last applied an operation.
         self.last_success = 0.0
+        self._last_response = self._round_trip = 0.0
         self._wait_turn = asyncio.Lock()
         self.is_usable = True
         self.ready: asyncio.Future[HoldfastError | None] = asyncio.Future()
@@ -145,6 +150,14 @@ class Connection:
         timeout = 60 * random.uniform(1, min(1 + len(self._calls) / 50, 10))
         return bool((await self.call_for_item("Wait", item, timeout))["outcome"] != "held")
 
+    async def responds(self, timeout: float) -> bool:
+        """Sends a ping, and returns whether any response has arrived in time. A slow link gets more time."""
+        start = now()
+        ping = spawn(self.call("Ping", {}, 30, facade="Pinger"))
+        if (await asyncio.wait([ping], timeout=max(timeout, self._round_trip * 2)))[0]:
+            self._round_trip = now() - start
+        return self._last_response >= start
+
     def stop_using(self) -> None:
         """Ends all waits. Closes the connection after the other calls, because late answers still count."""
         if self.is_usable:
@@ -181,6 +194,7 @@ class Connection:
                 self.ready.set_result(None)
                 while True:
                     message = await self._socket.receive_json()
+                    self._last_response = now()
                     if (call := self._calls.get(message["request-id"])) and not call[1].done():
                         call[1].set_result(message)
             except Exception as error:
@@ -199,10 +213,12 @@ class Connection:
 
     async def _log_in(self, configuration: Configuration) -> None:
         login = {"auth-tag": configuration.account, "credentials": configuration.token}
+        start = now()
         await self._socket.send_json(
             {"request-id": next(self._ids), "type": "Admin", "version": 3, "request": "Login", "params": login}
         )
         self._response(await self._socket.receive_json(), LoginError)
+        self._round_trip = now() - start
 
 
 class Controllers:
@@ -219,6 +235,11 @@ class Controllers:
         self._members: list[str] = []
         self._last_id = 0
         self._has_failed = False
+        # The longest silence that each wait accepts, with the number of such waits.
+        self._silence_limits = Counter[float]()
+        # The limit for which the next ping is planned.
+        self._planned_limit = inf
+        self._pinging: asyncio.Task[None] | None = None
 
     async def connection(self) -> Connection:
         if self._connecting and not self._connecting.done():
@@ -234,7 +255,31 @@ class Controllers:
         if connection is self.current and (is_urgent or now() > self._connecting_since + REPLACEMENT_TIME):
             self._start_connecting()
 
+    @contextlib.contextmanager
+    def limiting_silence(self, limit: float) -> Iterator[None]:
+        """While this is in effect, a controller is replaced if it answers nothing for `limit` seconds."""
+        self._silence_limits[limit] += 1
+        if limit < self._planned_limit:
+            if self._pinging:
+                self._pinging.cancel()
+            self._planned_limit, self._pinging = limit, spawn(self._send_pings())
+        try:
+            yield
+        finally:
+            self._silence_limits -= Counter([limit])
+
+    async def _send_pings(self) -> None:
+        while (limit := min(self._silence_limits, default=inf)) < inf:
+            self._planned_limit, timeout = limit, max(limit / 3, PING_TIMEOUT)
+            await asyncio.sleep(limit - timeout)
+            if (connection := self.current) and connection.is_usable and not await connection.responds(timeout):
+                self.replace(connection, is_urgent=True)
+        self._planned_limit = inf
+
     def disconnect(self) -> None:
+        if self._pinging:
+            self._pinging.cancel()
+        self._planned_limit = inf
         if self._connecting:
             self._connecting.cancel()
         if self.current:

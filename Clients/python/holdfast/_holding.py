@@ -14,8 +14,10 @@ INTERVAL = 1.0
 WATCH_DELAY = 0.1
 # How long a client that does not wait for other holders tries to reach the cluster.
 ANSWER_TIMEOUT = 5.0
+# The duration of a standby's candidacy. The cluster shortens it when the current tenure ends.
+STANDBY_DURATION = 60.0
 
-Request = Literal["claim", "candidate", "extend", "resolve", "revoke"]
+Request = Literal["claim", "candidate", "standby", "extend", "resolve", "revoke"]
 
 
 def safe_time(granted: float) -> float:
@@ -34,6 +36,8 @@ class Terms:
         self.longest_claim = min(duration, 30)
         self.grace = min(duration / 10, 5) if grace is None else grace
         self.renew_after = duration / 3
+        # A standby leaves a controller that has been silent for this long.
+        self.longest_silence = max(duration / 3, 3)
         # Four attempts to extend the lease fit into the time until the program must stop.
         self.attempt_interval = min(max((safe_time(duration) - self.grace - self.renew_after) / 4, 0.1), 2)
 
@@ -98,6 +102,10 @@ class Holding:
         self.held_since = self.safe_until = self.release_limit = self.next_equal_wait = 0.0
         self.last_wait: Wait | None = None
         self.is_held_by_other = self.is_candidate = self.is_waiting = False
+        # The token of the other holder's tenure, and how many answers in a row have reported it.
+        self.other_token = self.equal_answers = 0
+        # Whether the cluster has accepted a long candidacy for that tenure.
+        self.is_standby = False
         # Whether the latest attempt has failed or has no answer yet.
         self.lacks_answer = False
         # Whether the lease may be free or belong to this client, so that no candidacy is needed.
@@ -134,6 +142,7 @@ class Holding:
                 # The controller's replica may be outdated. The next claim or extension returns the current state.
                 if has_happened and wait == self._needed_wait():
                     self.may_be_available = True
+                    self._forget_other_tenure()
                     self._continue(now)
         if self._time_limit() <= now:
             actions += self._end(is_free=False) if self.phase == "releasing" else ["give-up", *self._release(now)]
@@ -151,11 +160,15 @@ class Holding:
     def _make_attempt(self, now: float) -> Attempt:
         self.attempts += 1
         duration, interval, timeout = self.terms.duration, INTERVAL, ANSWER_TIMEOUT
+        token = self.token
         request: Request = "extend"
         match self.phase:
             case "claiming" if self.terms.claims_directly and self.may_be_available and not self.unresolved_claim:
                 request, duration, self.unresolved_claim = "claim", self.terms.longest_claim, self.attempts
                 self.effective_claims += 1
+            case "claiming" if self.is_candidate and self.equal_answers >= 2 and self.expired_grants < 3:
+                request, duration, token = "standby", STANDBY_DURATION, self.other_token
+                interval = ANSWER_TIMEOUT if self.is_standby else INTERVAL
             case "claiming":
                 # Only a candidacy has a priority. A client that does not wait withdraws it if the lease is held.
                 request = "candidate" if self.waiting or not self.terms.claims_directly else "claim"
@@ -175,11 +188,11 @@ class Holding:
             case _:
                 request = "resolve"
         has_failed, self.lacks_answer, self.next_attempt = self.lacks_answer, True, now + interval
-        return Attempt(self.attempts, request, duration, self.token, self.unresolved_claim, has_failed, now, timeout)
+        return Attempt(self.attempts, request, duration, token, self.unresolved_claim, has_failed, now, timeout)
 
     def _needed_wait(self) -> Wait | None:
         if self.phase == "claiming" and self.is_held_by_other and self.is_candidate:
-            return Wait(None)
+            return Wait(self.other_token if self.is_standby else None)
         return Wait(self.token) if self.phase == "holding" else None
 
     def _next_wait_time(self) -> float:
@@ -187,7 +200,7 @@ class Holding:
             return inf
         if wait == self.last_wait:
             return inf if self.is_waiting else self.next_equal_wait
-        return self.held_since + WATCH_DELAY if wait.token else self.start
+        return self.held_since + WATCH_DELAY if self.phase == "holding" else self.start
 
     def _receive(self, answer: Answer, now: float) -> list[Action]:
         attempt, outcome = answer.attempt, answer.outcome
@@ -205,6 +218,8 @@ class Holding:
                 if attempt.number == self.attempts and self.lacks_answer:
                     self._pause(answer.retry_after, now)
             case "claiming", "claim" | "candidate":
+                return self._accept(answer, now)
+            case "claiming", "standby" if attempt.token == self.other_token:
                 return self._accept(answer, now)
             case "granted" | "holding", "extend" if attempt.token == self.token:
                 return self._accept(answer, now)
@@ -225,16 +240,35 @@ class Holding:
             case _, "holding":
                 return ["lose", *self._end()]
             case "held", _:
-                self.is_held_by_other, self.may_be_available = True, False
-                self.is_candidate = answer.attempt.request == "candidate"
-                # Become a candidate now, or repeat the claim before the candidacy ends.
-                self.next_attempt = answer.attempt.sent + self.terms.claim_duration * 0.4 if self.is_candidate else now
+                self._found_other_holder(answer, now)
+            case _ if answer.attempt.request == "standby":
+                # The tenure has ended, so the candidacy ends soon.
+                self._forget_other_tenure()
+                self.next_attempt = now
             case "not-held", _:
                 self.expired_grants += 1
         self.phase = "claiming"
         return []
 
+    def _found_other_holder(self, answer: Answer, now: float) -> None:
+        request, sent = answer.attempt.request, answer.attempt.sent
+        self.is_held_by_other, self.may_be_available = True, False
+        self.equal_answers = self.equal_answers + 1 if answer.token == self.other_token else 1
+        self.other_token = answer.token
+        self.is_candidate, self.is_standby = request in ("candidate", "standby"), request == "standby"
+        # Repeat a candidacy before it ends. Otherwise, become a candidate now.
+        if self.is_standby:
+            self.next_attempt = sent + STANDBY_DURATION * 0.75
+        else:
+            self.next_attempt = sent + self.terms.claim_duration * 0.4 if self.is_candidate else now
+
+    def _forget_other_tenure(self) -> None:
+        """Returns to short claims. A standby begins no new wait before it knows the new holder."""
+        self.is_candidate &= not self.is_standby
+        self.other_token, self.equal_answers, self.is_standby = 0, 0, False
+
     def _granted(self, answer: Answer, now: float) -> list[Action]:
+        self._forget_other_tenure()
         safe_until = answer.attempt.sent + safe_time(answer.remaining)
         if self.phase != "holding":
             self.token = answer.token

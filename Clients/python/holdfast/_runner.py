@@ -21,7 +21,7 @@ from ._holding import Action, Answer, Attempt, Event, Hold, Holding, Terms, Wait
 from ._lease import Lease, LeaseOptions
 from ._sender import Operation, Sender
 
-METHODS = {"claim": "Claim", "candidate": "Claim", "extend": "Extend", "resolve": "Resolve", "revoke": "Revoke"}
+METHODS = {"claim": "Claim", "candidate": "Claim", "standby": "Claim", "extend": "Extend", "resolve": "Resolve", "revoke": "Revoke"}
 
 
 class Claim:
@@ -162,7 +162,9 @@ class Runner:
             item = self.key | {"token": wait.token} if wait.token else self.identity
             if self.lease and not self.lease.requested.is_set():
                 item = item | {"revoking": True}
-            has_happened = await connection.wait(item)
+            is_standby = wait.token and not self.lease
+            with self.controllers.limiting_silence(self.claim.terms.longest_silence if is_standby else inf):
+                has_happened = await connection.wait(item)
         self.handle(WaitEnded(wait, has_happened))
 
     def _send(self, attempt: Attempt) -> None:
@@ -200,6 +202,9 @@ class Runner:
                     self._direct_claim = operation
                 item = self.identity | {"value": self.claim.value} | duration | operation
                 return item | self.claim.candidacy if attempt.request == "candidate" else item
+            case "standby":
+                item = self.identity | {"value": self.claim.value} | duration
+                return item | self.claim.candidacy | {"token": attempt.token}
             case "extend":
                 return self.identity | duration | {"token": attempt.token}
             case "resolve":
@@ -240,7 +245,7 @@ class Runner:
                 return Answer(attempt, "revoking")
             case "held", _:
                 self._report(LeaseHeldError(f"the lease {self.name} is held by {result['holder']}"))
-                return Answer(attempt, "held")
+                return Answer(attempt, "held", result["token"])
         self._report(
             UnavailableError(f"the cluster cannot serve the lease {self.name}: {result.get('message', reason)}")
         )

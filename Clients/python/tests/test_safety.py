@@ -12,6 +12,7 @@ import pytest
 from local_cluster import wait_for
 
 import holdfast
+from holdfast._connection import Controllers
 
 
 def wait_for_extension(lease):
@@ -157,6 +158,21 @@ def test_one_frozen_controller_ends_no_lease_of_five_seconds(cluster, cleanup, n
     cleanup.callback(cluster.controllers[index].send_signal, signal.SIGCONT)
     end = leases[-1]._safe_until + 3
     wait_for("all leases are extended", lambda: all(each.check() or each._safe_until > end for each in leases))
+
+
+def test_a_standby_leaves_a_silent_controller_long_before_its_next_claim(cluster, network, cleanup, name, monkeypatch):
+    limits, limiting_silence = [], Controllers.limiting_silence
+    monkeypatch.setattr(Controllers, "limiting_silence", lambda *all: limits.append(all) or limiting_silence(*all))
+    cluster.admin("lease", "claim", name, "--holder", "other", "--for", "10m")
+    lock = cleanup.enter_context(holdfast.Client(network.file)).lock(name, duration=5)
+    waiter = threading.Thread(target=lambda: lock.acquire(timeout=30) and (limits.append("granted"), lock.release()))
+    waiter.start()
+    wait_for("the waiter is a standby", lambda: limits and limits[-1][1] == 3)
+    address = limits[-1][0].current.address
+    next(each for each in network.links if address.endswith(f":{each.listener.getsockname()[1]}")).mode = "silent"
+    cluster.admin("lease", "revoke", name, "--holder", "other")
+    waiter.join()
+    assert "granted" in limits
 
 
 def test_a_forked_child_neither_releases_nor_renews_the_lease_of_its_parent(client, python):

@@ -15,6 +15,7 @@ def describe(action):
     match action:
         case Attempt():
             arguments = {"extend": f" {action.token}", "resolve": f" {action.unresolved_claim}", "revoke": ""}
+            arguments["standby"] = arguments["extend"]
             argument = arguments.get(action.request, f" {round(action.duration * 1000)}")
             return f"send {action.number} {action.request}{argument}{' elsewhere' * action.needs_another_controller}"
         case Wait(token):
@@ -37,6 +38,8 @@ def test_each_event_has_the_expected_actions(lines):
         match words:
             case ["answer", number, "granted", token, remaining]:
                 event = Answer(attempts[number], "granted", int(token), int(remaining) / 1000)
+            case ["answer", number, "held", token]:
+                event = Answer(attempts[number], "held", int(token))
             case ["answer", number, outcome, *pause]:
                 event = Answer(attempts[number], outcome, retry_after=int(*pause) / 1000)
             case ["wait-ended", result]:

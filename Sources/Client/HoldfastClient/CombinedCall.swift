@@ -51,7 +51,7 @@ extension ControllerConnection: OperationSender {
             )
         }
         switch request {
-        case .claim(let claim): add("Claim", claim)
+        case .claim(let claim): add("Claim", claim, mayWait: claim.mayWait)
         case .extend(let claim): add("Extend", claim, mayWait: claim.mayWait)
         case .revoke(let revoke): add("Revoke", revoke)
         }

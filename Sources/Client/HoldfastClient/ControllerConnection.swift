@@ -19,7 +19,7 @@ public final class ControllerConnection: Sendable {
     let unsent = Locked<[CombinedCall]>([])
     /// Passes the responses of the facade `Lease` to the connector.
     private let onResponse: @Sendable (JSONValue, ControllerConnection) -> Void
-    private let pings: Task<Void, Never>
+    let pinger: Pinger
     /// The waits and watches in progress.
     private let polls = Locked<Set<Task<JSONValue, any Error>>>([])
     private let nextCancellation = Locked(ContinuousClock.now)
@@ -30,6 +30,7 @@ public final class ControllerConnection: Sendable {
         serverVersion: String?,
         isShared: Bool,
         rpc: RPCClient,
+        roundTrip: Duration,
         connector: ControllerConnector
     ) {
         self.address = address
@@ -39,10 +40,13 @@ public final class ControllerConnection: Sendable {
         self.globalTime = connector.globalTime
         self.loop = connector.loop
         self.onResponse = { [weak connector] in connector?.learn(from: $0, on: $1) }
-        self.pings = connector.loop.start { [loop] in await Self.sendPings(rpc, on: loop) }
+        self.pinger = Pinger(rpc, on: connector.loop, roundTrip: roundTrip) { [hasTimedOut, polls] in
+            hasTimedOut.withLock { $0 = true }
+            for poll in polls.withLock({ $0 }) { poll.cancel() }
+        }
     }
 
-    deinit { self.pings.cancel() }
+    deinit { self.pinger.stop() }
 
     /// Connects to a controller and logs in.
     ///
@@ -75,6 +79,7 @@ public final class ControllerConnection: Sendable {
             throw LeaseClientError(error)
         }
         do {
+            let start = ContinuousClock.now
             let login = try await Self.logIn(rpc, settings.configuration)
             let version = (login["holdfast-version"] ?? login["server-version"])?.string
             let members = (login["servers"]?.array ?? []).compactMap(\.array?.first).map {
@@ -87,6 +92,7 @@ public final class ControllerConnection: Sendable {
                 serverVersion: version,
                 isShared: isShared,
                 rpc: rpc,
+                roundTrip: .now - start,
                 connector: connector
             )
             connector.learn(from: login, on: connection)
@@ -144,6 +150,7 @@ public final class ControllerConnection: Sendable {
                 params: params,
                 timeout: timeout
             )
+            self.pinger.recordResponse()
             if facade == "Lease" { self.onResponse(response, self) }
             return response
         } catch { throw self.failed(with: error) }
@@ -187,7 +194,10 @@ public final class ControllerConnection: Sendable {
             timeout: wait + Self.responseSlack,
             mayWait: mayWait
         ) { result in
-            if case .success(let response) = result { self.onResponse(response, self) }
+            if case .success(let response) = result {
+                self.pinger.recordResponse()
+                self.onResponse(response, self)
+            }
             completion(result.mapError(self.failed))
         }
     }
@@ -247,21 +257,7 @@ public final class ControllerConnection: Sendable {
 
     /// Closes the connection. Calls in progress fail.
     public func close() async {
-        self.pings.cancel()
+        self.pinger.stop()
         await self.rpc.close()
-    }
-
-    /// Sends a ping every minute, and closes the connection if there is no answer within 30 s. Controllers disconnect
-    /// clients that send no pings, unless the account belongs to a user, such as `user-admin`.
-    private static func sendPings(_ rpc: RPCClient, on loop: ClientLoop) async {
-        while rpc.isOpen {
-            do {
-                try await loop.sleep(for: .seconds(60))
-                _ = try await rpc.call(facade: "Pinger", version: 1, method: "Ping", timeout: .seconds(30))
-            } catch {
-                break
-            }
-        }
-        await rpc.close()
     }
 }

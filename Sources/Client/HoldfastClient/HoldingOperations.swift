@@ -8,6 +8,17 @@ package enum HoldingRequest: Sendable {
     case revoke(RevokeRequest)
 }
 
+/// A wait for an event of the lease of `claim`.
+package struct WaitRequest: Sendable {
+    package let event: LeaseHolding.Wait
+    package let claim: ClaimRequest
+    /// Whether an ordinary revoke or a request for a hand-over also counts as a change.
+    package let orRevoking: Bool
+    package var timeout = Duration.seconds(60)
+    /// If this is set, the wait fails when the controller has answered nothing for this long.
+    var longestSilence: Duration?
+}
+
 /// Sends each operation once.
 package protocol OperationSender: Sendable {
     /// Calls `completion` once, on any thread. It receives an error only if the operation was not applied.
@@ -26,11 +37,8 @@ package protocol HoldingOperations: Sendable {
     func makeSender(for request: HoldingRequest, timeout: Duration) async throws -> any OperationSender
     /// Ensures that a claim is not applied after this call has returned. Throws if the cluster has not confirmed this.
     func resolve(_ claim: ClaimRequest, timeout: Duration) async throws
-    /// Waits for an event of the lease of `claim`. Returns false if the event has not happened in time.
-    ///
-    /// - Parameter orRevoking: whether an ordinary revoke or a request for a hand-over also counts as a change.
-    func wait(for event: LeaseHolding.Wait, orRevoking: Bool, of claim: ClaimRequest, timeout: Duration) async throws
-        -> Bool
+    /// Returns false if the event has not happened in time.
+    func wait(for request: WaitRequest) async throws -> Bool
     /// Stops using the controller that has received the latest operation.
     func useAnotherController() async
 }
@@ -88,7 +96,8 @@ struct ControllerOperations: HoldingOperations {
     }
 
     private func needsGlobalTime(_ request: HoldingRequest) -> Bool {
-        if case .claim = request { self.client.connector.globalTime.isOutdated() } else { false }
+        guard case .claim(let claim) = request else { return false }
+        return !claim.operation.isLimitChosen && self.client.connector.globalTime.isOutdated()
     }
 
     private func connection() async throws -> ControllerConnection {
@@ -104,15 +113,14 @@ struct ControllerOperations: HoldingOperations {
         guard result.isFinal else { throw LeaseClientError(.timedOut, result.explanation) }
     }
 
-    func wait(for event: LeaseHolding.Wait, orRevoking: Bool, of claim: ClaimRequest, timeout: Duration) async throws
-        -> Bool
-    {
+    func wait(for request: WaitRequest) async throws -> Bool {
+        let claim = request.claim
         let expected =
-            switch event {
+            switch request.event {
             case .granted: CheckRequest(claim.lease, holder: claim.holder, instance: claim.instance)
             case .changed(let number): CheckRequest(claim.lease, token: number)
             }
-        return try await self.client.wait(for: expected, orRevoking: orRevoking, timeout: timeout)
+        return try await self.client.wait(for: expected, orRevoking: request.orRevoking, timeout: request.timeout, longestSilence: request.longestSilence)
     }
 
     func useAnotherController() async {

@@ -133,10 +133,12 @@ actor HoldingRunner {
         switch action {
         case .send(let attempt): self.send(attempt)
         case .wait(let event):
+            var request = WaitRequest(event: event, claim: self.claim, orRevoking: self.held?.isRevoked == false)
+            // Most candidates soon become standbys and cancel this wait, but the controller stores it until its time limit.
+            if event == .granted { request.timeout = .seconds(10) }
+            if event != .granted, self.held == nil { request.longestSilence = self.terms.longestSilence }
             self.wait?.cancel()
-            self.wait = self.context.loop.start { [orRevoking = self.held?.isRevoked == false] in
-                await self.wait(for: event, orRevoking: orRevoking)
-            }
+            self.wait = self.context.loop.start { [request] in await self.wait(for: request) }
         case .hold(let token, let safeUntil, let version):
             let status = HeldLease.Status(safeUntil: self.start + safeUntil, sessionVersion: Int64(clamping: version))
             if let held = self.held { return held.extend(until: status.safeUntil, version: status.sessionVersion) }
@@ -167,14 +169,9 @@ actor HoldingRunner {
         }
     }
 
-    private func wait(for event: LeaseHolding.Wait, orRevoking: Bool) async {
-        let hasHappened = try? await self.operations.wait(
-            for: event,
-            orRevoking: orRevoking,
-            of: self.claim,
-            timeout: .seconds(60)
-        )
-        if !Task.isCancelled { self.handle(.waitEnded(event, hasHappened: hasHappened ?? false)) }
+    private func wait(for request: WaitRequest) async {
+        let hasHappened = try? await self.operations.wait(for: request)
+        if !Task.isCancelled { self.handle(.waitEnded(request.event, hasHappened: hasHappened ?? false)) }
     }
 
     // MARK: Attempts
@@ -189,6 +186,10 @@ actor HoldingRunner {
                 (claim.priority, claim.requestsHandover) = (nil, false)
                 self.directClaims[attempt.number] = claim
             }
+            self.send(.claim(claim), for: attempt)
+        case .standby(let token):
+            (claim.standbyToken, claim.duration) = (token, HoldingTerms.standbyDuration)
+            (claim.operation, claim.mayWait) = (.forOneAttempt(), attempt.mayWait)
             self.send(.claim(claim), for: attempt)
         case .extend(let token):
             (claim.token, claim.operation, claim.mayWait) = (token, .forOneAttempt(), attempt.mayWait)

@@ -178,10 +178,12 @@ extension LeaseClient {
 
     /// Waits until a lease is free, has the holder of `request`, or has a larger token than `request`. Returns false if
     /// `timeout` has passed before that. If the controller cannot serve, throws, and later calls use another one.
-    func wait(for request: CheckRequest, orRevoking: Bool = false, timeout: Duration) async throws -> Bool {
+    func wait(for request: CheckRequest, orRevoking: Bool = false, timeout: Duration, longestSilence: Duration? = nil) async throws -> Bool {
         var item = request.json.object ?? [:]
         if orRevoking { item["revoking"] = true }
         let connection = try await self.connector.connection()
+        longestSilence.map(connection.pinger.addLimit)
+        defer { longestSilence.map(connection.pinger.removeLimit) }
         do {
             let response = try await connection.poll("Wait", ["leases": [.object(item)]], wait: timeout)
             let result = try response.results(count: 1)[0]

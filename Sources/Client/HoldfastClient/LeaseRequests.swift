@@ -31,6 +31,8 @@ public struct ClaimRequest: Sendable, Hashable {
     public var value: String?
     /// Whether the lease lasts as long as the session of `instance`. `duration` is then the duration of the session.
     var isInSession = false
+    /// For the claim of a standby, the token of the current holder.
+    package var standbyToken: UInt64?
     /// See `LeaseHolding.Attempt.mayWait`.
     var mayWait = false
     /// The id of the operation. All attempts of the same operation must use the same id.
@@ -146,7 +148,7 @@ extension ClaimRequest: LeaseRequest {
         return self.lease.json([
             "holder": .string(self.holder), "instance": self.instance.map { .string($0) },
             "duration-ms": self.isInSession ? nil : .int(self.duration.clampedMilliseconds),
-            "token": isClaim ? nil : .token(self.token), "session": self.isInSession ? true : nil,
+            "token": .token(isClaim ? self.standbyToken : self.token), "session": self.isInSession ? true : nil,
             "priority": isClaim ? self.priority.map { .int(Int64($0)) } : nil,
             "hand-over": isClaim && self.requestsHandover ? true : nil,
             "value": isClaim ? self.value.map { .string($0) } : nil,

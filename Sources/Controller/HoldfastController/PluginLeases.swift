@@ -110,7 +110,8 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
     ) {
         let (lease, id, token) =
             switch request {
-            case .claim(let request), .extend(let request): (request.lease, request.operation, request.token)
+            case .claim(let request): (request.lease, request.operation, request.standbyToken)
+            case .extend(let request): (request.lease, request.operation, request.token)
             case .revoke(let request): (request.lease, request.operation, request.token)
             }
         let operation = LeaseOperation(
@@ -162,17 +163,15 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
     /// Does nothing, because plugins use only their own controller.
     func useAnotherController() {}
 
-    func wait(for event: LeaseHolding.Wait, orRevoking: Bool, of claim: ClaimRequest, timeout: Duration) async throws
-        -> Bool
-    {
-        let key = self.key(of: claim.lease)
+    func wait(for request: WaitRequest) async throws -> Bool {
+        let (claim, key) = (request.claim, self.key(of: request.claim.lease))
         let condition: WaitCondition =
-            switch event {
+            switch request.event {
             case .granted: .held(by: Holder(claim.holder, instance: claim.instance))
-            case .changed(let number): .changed(since: number, orRevoking: orRevoking)
+            case .changed(let number): .changed(since: number, orRevoking: request.orRevoking)
             }
         let result = await self.result { cancellation, completion in
-            self.service.whenFree(key, or: condition, timeout: timeout, cancellation: cancellation, completion)
+            self.service.whenFree(key, or: condition, timeout: request.timeout, cancellation: cancellation, completion)
         }
         switch result {
         case .success(let outcome): return outcome != .timedOut

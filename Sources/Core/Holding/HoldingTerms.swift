@@ -7,6 +7,9 @@ package func safeTime(ofGranted granted: Duration) -> Duration { granted * 0.99 
 
 /// The times at which a client claims and extends a lease.
 package struct HoldingTerms: Sendable, Hashable {
+    /// The duration of a standby's candidacy. The cluster shortens it when the current tenure ends.
+    package static let standbyDuration = Duration.seconds(60)
+
     /// The duration of every extension.
     package let duration: Duration
     /// The duration of a candidacy. It is short, so that the lease is free soon if the client is killed while it waits.
@@ -31,6 +34,9 @@ package struct HoldingTerms: Sendable, Hashable {
         self.grace = grace ?? min(duration / 10, .seconds(5))
         self.renewAfter = renewAfter ?? duration / 3
     }
+
+    /// A standby leaves a controller that has been silent for this long. So it is back before the holder's lease can expire.
+    package var longestSilence: Duration { max(self.duration / 3, .seconds(3)) }
 
     /// How long the client waits for the answer to an extension before it also asks another controller. Four attempts fit
     /// into the time until the program must stop.

@@ -6,14 +6,21 @@ package import HoldfastUtilities
 ///
 /// Each attempt is a new operation. If its answer is overdue, the next attempt goes to another controller, and a late answer
 /// is still accepted. So neither a frozen controller nor a slow cluster causes the loss of the lease.
+///
+/// While another client holds the lease, this one repeats a short candidacy. If two answers report the same tenure, it becomes a standby:
+/// it sends a long candidacy for that tenure, and does little more until the tenure ends.
 package struct LeaseHolding: Sendable {
     package enum Request: Sendable, Hashable {
         case claim(Duration, asCandidate: Bool)
+        /// A candidacy for `HoldingTerms.standbyDuration`. If the tenure with this token has ended, the answer is `notHeld`.
+        case standby(token: UInt64)
         case extend(token: UInt64)
         /// Ensures that the claim of the attempt with this number is not applied later. Success has the answer `notHeld`.
         case resolve(attempt: Int)
         /// Ends the tenure or the candidacy.
         case revoke
+
+        fileprivate var isStandby: Bool { if case .standby = self { true } else { false } }
     }
 
     package struct Attempt: Sendable, Hashable {
@@ -21,8 +28,8 @@ package struct LeaseHolding: Sendable {
         /// Whether the client must stop using the controller of the previous attempt.
         package let needsAnotherController: Bool
         package let timeout: Duration
-        /// Whether the request can wait for a moment, to be sent together with those for other leases. This is true only for an
-        /// extension after which there is time for at least two more attempts.
+        /// Whether the request can wait for a moment, to be sent together with those for other leases. This is true for a
+        /// standby, and for an extension after which there is time for at least two more attempts.
         package let mayWait: Bool
         package let sent: Uptime
         package let number: Int
@@ -110,6 +117,10 @@ package struct LeaseHolding: Sendable {
     private var expiredGrants = 0
     private var isHeldByOther = false
     private var isCandidate = false
+    /// The other holder's tenure, and how many answers in a row have reported it.
+    private var otherTenure: (token: UInt64, answers: Int)?
+    /// Whether the cluster has accepted a long candidacy for `otherTenure`.
+    private var isStandby = false
     /// Whether the lease may be free or belong to this client, so that no candidacy is needed.
     private var mayBeAvailable: Bool
     /// The attempt with a direct claim that the cluster may still apply. It must be resolved before the last revoke.
@@ -158,6 +169,7 @@ package struct LeaseHolding: Sendable {
             // The controller's replica may be outdated. The next claim or extension returns the current state.
             if hasHappened, wait == self.neededWait {
                 (self.nextAttempt, self.lacksAnswer, self.mayBeAvailable) = (now, false, true)
+                self.forgetOtherTenure()
             }
         }
         if let limit = self.timeLimit, limit <= now {
@@ -184,8 +196,14 @@ package struct LeaseHolding: Sendable {
             self.unresolvedClaim = self.attempts + 1
             self.effectiveClaims += 1
         case .claiming:
-            // If the cluster is too slow for short claims, request more time.
-            let duration = self.expiredGrants < 3 ? self.terms.claimDuration : self.terms.longestClaim
+            // If the cluster is too slow for short claims, request more time. A standby would get only a short grant.
+            let isTooSlow = self.expiredGrants >= 3
+            if let tenure = self.otherTenure, tenure.answers >= 2, self.isCandidate, !isTooSlow {
+                (request, mayWait) = (.standby(token: tenure.token), true)
+                if self.isStandby { interval = Self.answerTimeout }
+                break
+            }
+            let duration = isTooSlow ? self.terms.longestClaim : self.terms.claimDuration
             // Only a candidacy has a priority. A client that does not wait withdraws it if the lease is held.
             request = .claim(duration, asCandidate: self.waiting != .zero || !self.terms.claimsDirectly)
             self.effectiveClaims += 1
@@ -231,6 +249,7 @@ package struct LeaseHolding: Sendable {
 
     private var neededWait: Wait? {
         switch self.phase {
+        case .claiming where self.isStandby: self.otherTenure.map { .changed(since: $0.token) }
         case .claiming: self.isHeldByOther && self.isCandidate ? .granted : nil
         case .holding(let token): .changed(since: max(token, self.sessionVersion))
         case .granted, .releasing, .ended: nil
@@ -240,7 +259,7 @@ package struct LeaseHolding: Sendable {
     private var nextWait: (wait: Wait, due: Uptime)? {
         guard let wait = self.neededWait else { return nil }
         guard let last = self.lastWait, last.wait == wait else {
-            return (wait, wait == .granted ? self.start : self.heldSince + Self.watchDelay)
+            return (wait, self.phase == .claiming ? self.start : self.heldSince + Self.watchDelay)
         }
         return last.isActive ? nil : (wait, last.sent + Self.interval)
     }
@@ -267,6 +286,7 @@ package struct LeaseHolding: Sendable {
         }
         switch (self.phase, attempt.request) {
         case (.claiming, .claim): break
+        case (.claiming, .standby(let token)): guard token == self.otherTenure?.token else { return [] }
         case (.granted(let token), .extend(let extended)), (.holding(let token), .extend(let extended)):
             guard token == extended else { return [] }
         case (.releasing, .revoke) where attempt.number > self.lastEarlyRevoke: return self.end(isFree: true)
@@ -288,16 +308,35 @@ package struct LeaseHolding: Sendable {
         case (_, .holding):
             let reason = now < self.safeUntil ? "it was revoked" : "it has expired"
             return [.lose(reason: reason)] + self.end(isFree: true)
-        case (.held, _):
-            (self.phase, self.isHeldByOther, self.mayBeAvailable) = (.claiming, true, false)
-            self.isCandidate = if case .claim(_, let isCandidate) = attempt.request { isCandidate } else { false }
-            // Become a candidate now, or repeat the claim before the candidacy ends.
-            self.nextAttempt = self.isCandidate ? attempt.sent + self.terms.claimDuration * 0.4 : now
+        case (.held(_, let token), _): self.foundOtherHolder(token, attempt, now: now)
+        case (_, .claiming) where attempt.request.isStandby:
+            // The tenure has ended, so the candidacy ends soon.
+            self.forgetOtherTenure()
+            self.nextAttempt = now
         default:
             if case .notHeld = answer { self.expiredGrants += 1 }
             self.phase = .claiming
         }
         return []
+    }
+
+    private mutating func foundOtherHolder(_ token: UInt64, _ attempt: Attempt, now: Uptime) {
+        (self.phase, self.isHeldByOther, self.mayBeAvailable) = (.claiming, true, false)
+        let answers = self.otherTenure.map { $0.token == token ? $0.answers : 0 } ?? 0
+        self.otherTenure = (token, answers + 1)
+        // Repeat a candidacy before it ends. Otherwise, become a candidate now.
+        (self.isCandidate, self.isStandby, self.nextAttempt) =
+            switch attempt.request {
+            case .standby: (true, true, attempt.sent + HoldingTerms.standbyDuration * 0.75)
+            case .claim(_, asCandidate: true): (true, false, attempt.sent + self.terms.claimDuration * 0.4)
+            default: (false, false, now)
+            }
+    }
+
+    /// Returns to short claims. A standby begins no new wait before it knows the new holder.
+    private mutating func forgetOtherTenure() {
+        if self.isStandby { self.isCandidate = false }
+        (self.otherTenure, self.isStandby) = (nil, false)
     }
 
     /// Whether an answer shows that the claim of an earlier attempt cannot be applied later.
@@ -309,6 +348,7 @@ package struct LeaseHolding: Sendable {
     private mutating func granted(_ token: UInt64, for remaining: Duration, _ attempt: Attempt, now: Uptime) -> [Action]
     {
         let safeUntil = attempt.sent + safeTime(ofGranted: remaining)
+        self.forgetOtherTenure()
         if self.phase != .holding(token: token) {
             let isShort =
                 if case .claim(let duration, _) = attempt.request { duration < self.terms.duration } else { false }

@@ -45,6 +45,8 @@ package enum LeaseLimits {
     package static let candidatesPerLease = 1_000
     /// The maximum number of candidates for all leases together.
     package static let candidates = 200_000
+    /// When a tenure ends, the candidacies of its standbys last for at most this many more milliseconds.
+    package static let standbyGrantMilliseconds: UInt64 = 4_000
     /// The highest priority of a candidate.
     package static let highestPriority: UInt8 = 100
 

@@ -44,6 +44,9 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// has waited for the longest time. This candidate's lease ends when its candidacy would have ended. To remain a
     /// candidate for longer, repeat the command. To withdraw, send a `revoke` as the holder.
     ///
+    /// If the operation has the token of the current tenure, the candidate is a *standby*. Its candidacy is shortened to
+    /// `LeaseLimits.standbyGrantMilliseconds` when that tenure ends. So it can be long, although the client may be killed.
+    ///
     /// - Parameters:
     ///   - priority: from 0 to 100.
     ///   - requestsHandover: if the current holder has a lower priority, its lease is revoked: the lease cannot be

@@ -26,6 +26,7 @@ struct LeaseChecker {
         var priority: UInt8
         /// The token that the holder's session had at the time of the claim.
         var sessionToken: FencingToken?
+        var isStandby: Bool
     }
 
     private(set) var globalTime = GlobalTime.zero
@@ -180,7 +181,11 @@ struct LeaseChecker {
         _ events: inout ArraySlice<LeaseEvent>,
         now: UInt64
     ) throws(Violation) {
-        let valid = (self.candidates[key] ?? []).filter { self.isValid($0, key) }
+        var valid = (self.candidates[key] ?? []).filter { self.isValid($0, key) }
+        for index in valid.indices where valid[index].isStandby {
+            valid[index].end = valid[index].end.map { min($0, self.globalTime.advanced(byMilliseconds: 4_000)) }
+            valid[index].isStandby = false
+        }
         let highest = valid.map(\.priority).max()
         guard let best = valid.first(where: { $0.priority == highest }) else {
             self.candidates[key] = nil
@@ -294,9 +299,13 @@ struct LeaseChecker {
             guard case .held = result, let lease = self.held[key] else { break }
             let end = milliseconds == 0 ? nil : self.globalTime.advanced(byMilliseconds: milliseconds)
             let token = self.session(of: holder, key).flatMap { self.held[$0]?.token }
-            let candidate = Candidate(holder: holder, end: end, priority: priority, sessionToken: token)
+            var candidate = Candidate(holder: holder, end: end, priority: priority, sessionToken: token, isStandby: operation.token != nil)
+            if candidate.isStandby { self.totals[.standbyClaims] += 1 }
             self.candidates[key] = self.candidates[key]?.filter { $0.holder != holder || self.isValid($0, key) }
             if let index = self.candidates[key]?.firstIndex(where: { $0.holder == holder }) {
+                if let old = self.candidates[key]?[index], old.isStandby, let oldEnd = old.end, let end, end < oldEnd {
+                    (candidate.end, candidate.isStandby) = (oldEnd, true)
+                }
                 self.candidates[key]?[index] = candidate
             } else {
                 self.candidates[key, default: []].append(candidate)

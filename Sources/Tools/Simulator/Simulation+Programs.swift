@@ -13,6 +13,8 @@ final class SimulatedProgram {
         case reply(OperationID, Simulation.Reply)
         case input(LeaseHolding.Event)
         case search(ControllerSearch.Event)
+        /// A standby that has begun the wait with this number finds out whether its controller answers.
+        case ping(wait: Int)
     }
 
     /// The lease that is held for longer than a claim may ask for.
@@ -30,6 +32,9 @@ final class SimulatedProgram {
     /// The operations that have reached the network, by the number of their attempt.
     var operations: [Int: LeaseOperation] = [:]
     var wait: LeaseHolding.Wait?
+    var waitNumber = 0
+    /// The tenure that the latest claim as a standby has named, and the last virtual time at which that tenure was seen.
+    var standbyFor: (token: UInt64, lastSeen: UInt64)?
     var timerNumber = 0
     /// The address of each controller is its index.
     var search: ControllerSearch
@@ -78,6 +83,8 @@ final class SimulatedProgram {
 
     /// The index of the controller that the program uses.
     var controller: Int? { self.search.current.flatMap { Int($0.address) } }
+
+    var isStandby: Bool { self.standbyFor.map { self.wait == .changed(since: $0.token) } ?? false }
 
     /// Converts a time on the program's clock to virtual time, rounded up.
     func virtualTime(_ time: Uptime) -> UInt64 { self.clock.time(of: UInt64(time.wholeMilliseconds) + 1) }
@@ -134,6 +141,10 @@ extension Simulation {
             program.holding.latency = program.latency.usual(now: now)
             try self.drive(program, .answered(attempt, reply.answer))
         case .input(let input): try self.drive(program, input)
+        case .ping(let number):
+            guard number == program.waitNumber, program.isStandby else { return }
+            self.ping(program)
+            try self.drive(program, .timer)
         }
         // A fault can follow each step. During its release, a program can only lose its controller.
         let isRunning = program.endedAt == nil
@@ -144,16 +155,35 @@ extension Simulation {
             if self.options.sabotage != .forgetRelease { try self.drive(program, .release) }
         case 7..<9 where isRunning:
             self.report.totals[.killedPrograms] += 1
+            if program.isStandby { self.report.totals[.failedStandbys] += 1 }
             self.end(program)
             program.isKilled = true
         case 9..<12 where isRunning:
             self.report.totals[.frozenPrograms] += 1
+            if program.isStandby { self.report.totals[.failedStandbys] += 1 }
             program.frozenUntil = self.now + self.random.pick(100...8_000)
         case 12..<25 where self.controllers.count > 1 && program.lostController == nil:
             self.report.totals[.lostControllers] += 1
             program.lostController = program.controller
         default: break
         }
+    }
+
+    /// Makes a standby leave a controller that is silent, or that ends its waits because it cannot serve.
+    private func ping(_ program: SimulatedProgram) {
+        if let dial = program.search.current, let index = program.controller,
+            index == program.lostController || self.controllers[index].node?.health.canServe != true
+        {
+            self.search(program, .broken(dial))
+        }
+        self.search(program, .needed)
+        self.schedulePing(program)
+    }
+
+    private func schedulePing(_ program: SimulatedProgram) {
+        guard program.isStandby, self.options.sabotage != .omitPings else { return }
+        let time = self.now + UInt64(program.terms.longestSilence.wholeMilliseconds)
+        self.queue.schedule(.program(program.index, .ping(wait: program.waitNumber)), at: time)
     }
 
     private func end(_ program: SimulatedProgram) {
@@ -174,7 +204,10 @@ extension Simulation {
                 if case .resolve(let number) = attempt.request { program.unsent.removeAll { $0.number == number } }
                 program.unsent.append(attempt)
                 self.search(program, .needed)
-            case .wait(let wait): program.wait = wait
+            case .wait(let wait):
+                program.wait = wait
+                program.waitNumber += 1
+                self.schedulePing(program)
             case .hold(let token, let safeUntil, _): try self.use(token, until: program.virtualTime(safeUntil), program)
             case .lose:
                 try self.checkLoss(program)
@@ -226,15 +259,15 @@ extension Simulation {
         let (key, holder) = (program.key, self.holder(of: program))
         let command: LeaseCommand
         var token: FencingToken?
+        func candidacy(for duration: Duration) -> LeaseCommand {
+            .candidate(key, holder: holder, milliseconds: UInt64(duration.wholeMilliseconds), priority: 0, requestsHandover: false)
+        }
         switch attempt.request {
-        case .claim(let duration, asCandidate: true):
-            command = .candidate(
-                key,
-                holder: holder,
-                milliseconds: UInt64(duration.wholeMilliseconds),
-                priority: 0,
-                requestsHandover: false
-            )
+        case .claim(let duration, asCandidate: true): command = candidacy(for: duration)
+        case .standby(let expected):
+            command = candidacy(for: HoldingTerms.standbyDuration)
+            token = FencingToken(expected)
+            program.standbyFor = (expected, self.now)
         case .claim(let duration, _):
             command = .claim(key, holder: holder, milliseconds: UInt64(duration.wholeMilliseconds))
         case .extend(let expected):
@@ -293,6 +326,14 @@ extension Simulation {
         throw Violation("\(program.holder) lost its lease, although at most one controller did not answer")
     }
 
+    /// Throws if a standby has not noticed the end of a tenure in time.
+    private func checkStandby(_ program: SimulatedProgram) throws(Violation) {
+        guard program.endedAt == nil, program.isStandby, let end = program.standbyFor?.lastSeen else { return }
+        let allowed = UInt64(program.terms.longestSilence.wholeMilliseconds) + 5_000
+        guard self.now > max(end, self.healthyAt, program.frozenUntil) + allowed else { return }
+        throw Violation("\(program.holder) still waits for a tenure that ended \(self.now - end) ms ago")
+    }
+
     /// Call this when a controller has applied a log entry. Ends the waits at this controller, and checks the programs.
     func updatePrograms(_ controller: SimulatedController) throws(Violation) {
         guard self.now < self.quietAt else { return }
@@ -319,14 +360,18 @@ extension Simulation {
         {
             throw Violation("\(lease.holder) blocks its lease for more than 30 s, although it has not seen a grant")
         }
-        guard self.now > self.healthyAt + 5_000, controller === self.leader else { return }
+        guard controller === self.leader else { return }
         for program in self.programs {
+            let token = controller.node?.machine.state.lease(program.key)?.token.rawValue
+            if token == program.standbyFor?.token { program.standbyFor?.lastSeen = self.now }
+            try self.checkStandby(program)
             // A killed program cannot revoke. If it has requested the whole duration, the lease lasts that long.
             // An overload can have made it four times as long.
             guard let endedAt = program.endedAt else { continue }
             let granted = UInt64(program.terms.duration.wholeMilliseconds) * 4
             let allowed = 5_000 + (program.isKilled && program.holding.hasRequestedLongGrant ? granted : 0)
-            guard self.now > max(endedAt, self.healthyAt) + allowed,
+            // A killed standby gets the lease when the tenure ends for which it has waited.
+            guard self.now > max(endedAt, self.healthyAt, program.standbyFor?.lastSeen ?? 0) + allowed,
                 controller.node?.machine.state.lease(program.key)?.holder == program.holder
             else { continue }
             throw Violation(

@@ -80,6 +80,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case claimWholeDuration = "claim-whole-duration"
     /// Programs keep using a controller that does not answer.
     case keepController = "keep-controller"
+    /// Standbys do not check whether their controller answers.
+    case omitPings = "omit-pings"
 }
 
 /// The error that a check throws when a guarantee is violated.
@@ -134,6 +136,8 @@ package struct SimulationTotals: Sendable, Hashable {
         case delayedRenewals = "delayed renewals"
         case pipelinedEntries = "pipelined entries"
         case programTenures = "tenures of programs"
+        case standbyClaims = "claims of standbys"
+        case failedStandbys = "killed or frozen standbys"
         case cancelledPrograms = "cancelled programs"
         case killedPrograms = "killed programs"
         case frozenPrograms = "frozen programs"

@@ -73,6 +73,37 @@ struct HoldingTests {
         }
     }
 
+    @Test("a standby leaves a controller that has frozen, long before its next claim is due")
+    func frozenUnderStandby() async throws {
+        let leases = FakeLeases()
+        leases.put("db", "other")
+        let frozen = Locked<Int?>(nil)
+        var controllers: [FakeController] = []
+        for index in 0..<2 {
+            controllers.append(
+                try await FakeController.start { request, _ in
+                    let namesToken = request.params["leases"]?.array?.first?["token"] != nil
+                    guard let frozenIndex = frozen.withLock({ $0 }) else {
+                        if request.method == "Wait", namesToken { frozen.withLock { $0 = index } }
+                        return request.method == "Wait" ? nil : .success(leases.answer(request))
+                    }
+                    guard index != frozenIndex else { return nil }
+                    guard request.method == "Wait" else { return .success(leases.answer(request)) }
+                    leases.put("db", nil)
+                    return .success(["results": [["outcome": "free"]]])
+                }
+            )
+        }
+        let client = try LeaseClient(.test(controllers.map(\.address)))
+        _ = try await client.hold("db", as: Contender(holder: "a", for: .seconds(5)))
+        let index = try #require(frozen.withLock { $0 })
+        #expect(controllers[index].received.last?.method == "Ping")
+        let standbyClaim = controllers[index].received.last { $0.method == "Claim" }?.params["leases"]?.array?.first
+        #expect(standbyClaim?["token"]?.int == 1 && standbyClaim?["duration-ms"]?.int == 60_000)
+        await client.close()
+        for controller in controllers { await controller.stop() }
+    }
+
     @Test("the body is cancelled at once if another holder has the lease")
     func lost() async throws {
         let leases = FakeLeases()

@@ -222,6 +222,48 @@ import Testing
         #expect(scene.apply(self.candidate("b", for: 8_000)) == granted("b", 2, 8_000))
     }
 
+    /// Makes a holder a standby for the tenure with this token, for 60 s.
+    @discardableResult
+    private func standBy(_ scene: inout Scene, _ holder: Holder, token: UInt64, priority: UInt8 = 0) -> OperationResult {
+        var operation = scene.operation(self.candidate(holder, priority: priority))
+        operation.token = FencingToken(token)
+        return scene.apply(operation).0
+    }
+
+    @Test("a claim as a standby has no effect unless it names the current tenure")
+    func standbyForOtherTenure() {
+        var scene = Scene()
+        #expect(self.standBy(&scene, "b", token: 1) == .notHeld)
+        scene.claim(by: "a")
+        #expect(self.standBy(&scene, "b", token: 2) == .notHeld && scene.state.candidateCount == 0)
+        #expect(self.standBy(&scene, "b", token: 1) == held("a", 1, 5_000) && scene.state.candidateCount == 1)
+    }
+
+    @Test("any number of killed standbys block a lease for 4 s, also after a snapshot", arguments: [false, true])
+    func killedStandbys(usesSnapshot: Bool) throws {
+        var scene = Scene()
+        scene.claim(by: "a", for: 30_000)
+        for holder: Holder in ["b", "c", "d"] { self.standBy(&scene, holder, token: 1, priority: holder == "c" ? 100 : 0) }
+        scene.apply(self.candidate("alive"))
+        if usesSnapshot { scene.state = try LeaseState(decoding: scene.state.encodedSnapshot()) }
+        scene.revoke(by: "a", clock: 20_000)
+        #expect(scene.state.lease(key("db"))?.holder == "c" && scene.tick(24_000).isEmpty)
+        #expect(scene.tick(24_001).last == .claimed(key("db"), holder: "alive", token: FencingToken(3)))
+        #expect(scene.state.lease(key("db"))?.remainingMilliseconds == 35_999)
+    }
+
+    @Test("a standby keeps its place, even if an earlier short claim arrives late")
+    func standbyOrder() {
+        var scene = Scene()
+        scene.claim(by: "a", for: 30_000)
+        for holder: Holder in ["b", "c"] { scene.apply(self.candidate(holder, for: 4_000)) }
+        for holder: Holder in ["c", "b"] { self.standBy(&scene, holder, token: 1) }
+        scene.apply(self.candidate("b", for: 4_000))
+        scene.revoke(by: "a", clock: 20_000)
+        #expect(scene.state.lease(key("db"))?.holder == "b")
+        #expect(scene.state.lease(key("db"))?.remainingMilliseconds == 4_000)
+    }
+
     @Test("a candidate can withdraw, and is no candidate after the end of its session")
     func withdrawal() {
         var scene = Scene()

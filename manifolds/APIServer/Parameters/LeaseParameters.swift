@@ -122,11 +122,11 @@ struct LeaseItem: Sendable {
     }
 
     static let claimFields: [String] = [
-        "holder", "instance", "value", "duration-ms", "session", "priority", "hand-over",
+        "holder", "instance", "value", "duration-ms", "session", "priority", "hand-over", "token",
     ]
 
     /// A claim. With `session`, the lease lasts as long as the session of the instance. With `priority`, the client becomes a
-    /// candidate if the lease is held.
+    /// candidate if the lease is held. With `token` too, it becomes a standby.
     func claim() throws(RPCFailure) -> LeaseCommand {
         let isInSession = try self.fields.flag("session") ?? false
         if isInSession, self.fields.raw("duration-ms") != nil {
@@ -137,6 +137,9 @@ struct LeaseItem: Sendable {
         let requestsHandover = try self.fields.flag("hand-over") ?? false
         if requestsHandover, priority ?? 0 == 0 {
             throw .notValid("\"hand-over\" requires a \"priority\" of at least 1")
+        }
+        if self.fields.raw("token") != nil, priority == nil || isInSession {
+            throw .notValid("a claim with a \"token\" requires a \"priority\" and a \"duration-ms\"")
         }
         guard priority != nil else {
             return .claim(self.key, holder: try self.holder(), milliseconds: milliseconds)

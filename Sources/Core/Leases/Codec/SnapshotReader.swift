@@ -141,12 +141,14 @@ private struct SnapshotReader {
     private mutating func candidate(for key: LeaseKey, _ state: LeaseState) throws(LeaseCodecError) -> Candidate {
         let holder = try self.holder()
         let time = try self.bytes.varint("end")
-        let priority = try self.priority()
-        guard time == 0 else { return Candidate(holder: holder, end: .time(time), priority: priority) }
+        let byte = try self.bytes.byte("priority")
+        let (priority, isStandby) = (byte & ~Candidate.standbyBit, byte & Candidate.standbyBit != 0)
+        try self.bytes.require(priority <= LeaseLimits.highestPriority && (time > 0 || !isStandby), "priority")
+        guard time == 0 else { return Candidate(holder: holder, end: .time(time), priority: priority, isStandby: isStandby) }
         let token = try self.bytes.varint("session", atMost: state.lastToken.rawValue)
         // The session may have ended. No lease has the slot `.max`, so the candidacy then counts as ended too.
         let slot = state.table.session(of: holder, model: key.model) ?? .max
-        return Candidate(holder: holder, end: .session(slot: slot, token: token), priority: priority)
+        return Candidate(holder: holder, end: .session(slot: slot, token: token), priority: priority, isStandby: false)
     }
 
     private mutating func priority() throws(LeaseCodecError) -> UInt8 {

@@ -140,7 +140,7 @@ extension LeaseTable {
                 switch candidate.end {
                 case .time(let end):
                     bytes.append(varint: end)
-                    bytes.append(candidate.priority)
+                    bytes.append(candidate.priority | (candidate.isStandby ? Candidate.standbyBit : 0))
                 case .session(_, let token):
                     bytes.append(varint: 0)
                     bytes.append(candidate.priority)

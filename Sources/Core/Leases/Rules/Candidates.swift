@@ -1,8 +1,9 @@
-// A candidate waits for a held lease, and gets it with the log entry that ends the current tenure.
+// A candidate waits for a held lease, and gets it with the log entry that ends the current tenure. A standby is a candidate that has named
+// this tenure. Its candidacy can be long, because it is shortened when the tenure ends.
 
 extension LeaseState {
     /// Makes a client a candidate for a held lease. If it is one already, it keeps its place. Returns nil, or the reason for a refusal.
-    mutating func addCandidate(_ holder: Holder, for key: LeaseKey, milliseconds: UInt64, priority: UInt8)
+    mutating func addCandidate(_ holder: Holder, for key: LeaseKey, milliseconds: UInt64, priority: UInt8, isStandby: Bool)
         -> StoredOutcome.Kind?
     {
         guard let end = self.tenureEnd(for: holder, of: key, milliseconds: milliseconds) else { return .noSession }
@@ -11,9 +12,13 @@ extension LeaseState {
             case .time(let time): .time(time)
             case .session(let slot): .session(slot: slot, token: self.table.leases[slot].token)
             }
-        let candidate = Candidate(holder: holder, end: limit, priority: priority)
+        var candidate = Candidate(holder: holder, end: limit, priority: priority, isStandby: isStandby)
         if let (index, old) = self.table.candidates.find(holder, for: key) {
             if self.tenureEnd(of: old) != nil {
+                // An earlier, short claim can arrive late. It must not cost a standby its place.
+                if old.isStandby, case .time(let oldEnd) = old.end, case .time(let newEnd) = limit, newEnd < oldEnd {
+                    (candidate.end, candidate.isStandby) = (old.end, true)
+                }
                 self.table.candidates.replace(at: index, for: key, with: candidate)
                 return nil
             }
@@ -41,6 +46,9 @@ extension LeaseState {
     mutating func grantToBestCandidate(_ key: LeaseKey) {
         guard self.table.candidates.count > 0 else { return }
         self.removeEndedCandidacies(for: key)
+        // Any number of standbys may have been killed. Together, they can block the lease only until this time.
+        let latestEnd = self.globalTime.advanced(byMilliseconds: LeaseLimits.standbyGrantMilliseconds)
+        self.table.candidates.shortenStandbys(of: key, to: latestEnd.milliseconds)
         let best = self.table.candidates.byLease[key]?.enumerated().max { $0.element.priority < $1.element.priority }
         guard let (index, candidate) = best, let end = self.tenureEnd(of: candidate) else { return }
         self.table.candidates.remove(at: [index], for: key)

@@ -7,17 +7,23 @@ struct Candidate: Sendable {
         case session(slot: Int, token: UInt64)
     }
 
+    /// Snapshots store `isStandby` in this bit of the priority's byte.
+    static let standbyBit: UInt8 = 0x80
+
     let holder: Holder
     /// A hash of `holder`, which makes searches fast.
     let holderHash: Int
-    let end: End
+    var end: End
     let priority: UInt8
+    /// Whether the candidacy is shortened when the current tenure ends.
+    var isStandby: Bool
 
-    init(holder: Holder, end: End, priority: UInt8) {
+    init(holder: Holder, end: End, priority: UInt8, isStandby: Bool) {
         self.holder = holder
         self.holderHash = holder.hashValue
         self.end = end
         self.priority = priority
+        self.isStandby = isStandby
     }
 }
 
@@ -56,6 +62,16 @@ struct CandidateTable: Sendable {
         self.changeCount(by: -1, for: old, key)
         self.changeCount(by: 1, for: candidate, key)
         self.byLease[key]?[index] = candidate
+    }
+
+    /// Makes the standbys of a lease ordinary candidates, whose candidacies end at `time` or earlier.
+    mutating func shortenStandbys(of key: LeaseKey, to time: UInt64) {
+        guard var all = self.byLease.removeValue(forKey: key) else { return }
+        for index in all.indices where all[index].isStandby {
+            all[index].isStandby = false
+            if case .time(let end) = all[index].end { all[index].end = .time(min(end, time)) }
+        }
+        self.byLease[key] = all
     }
 
     mutating func remove(at indexes: [Int], for key: LeaseKey) {

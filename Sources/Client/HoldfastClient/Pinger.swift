@@ -1,0 +1,86 @@
+import HoldfastRPC
+import HoldfastUtilities
+
+/// Pings a controller, and closes the connection if the controller is silent for too long. Thread-safe.
+///
+/// There is at least one ping a minute, because controllers disconnect clients without pings, unless the account belongs to a user.
+/// Standbys need more of them: they rarely send anything else, and would not notice a frozen controller.
+final class Pinger: Sendable {
+    private struct State {
+        /// The longest silence that each wait accepts, with the number of such waits.
+        var limits: [Duration: Int] = [:]
+        /// The limit for which the next ping is planned.
+        var plannedLimit = Pinger.defaultLimit
+        var roundTrip: Duration
+        var hasResponse = false
+        var task: Task<Void, Never>?
+    }
+
+    private static let defaultLimit = Duration.seconds(90)
+    private static let shortestTimeout = Duration.milliseconds(1_500)
+
+    private let rpc: RPCClient
+    private let loop: ClientLoop
+    private let onSilence: @Sendable () -> Void
+    private let state: Locked<State>
+
+    /// Begins to send pings, until `stop` is called. `roundTrip` is the time that a call has taken.
+    init(_ rpc: RPCClient, on loop: ClientLoop, roundTrip: Duration, onSilence: @escaping @Sendable () -> Void) {
+        self.rpc = rpc
+        self.loop = loop
+        self.onSilence = onSilence
+        self.state = Locked(State(roundTrip: roundTrip))
+        self.state.withLock { $0.task = loop.start { await self.run() } }
+    }
+
+    func stop() { self.state.withLock { $0.task.take() }?.cancel() }
+
+    /// Any response shows that the controller works, even if it is too busy to answer a ping in time.
+    func recordResponse() { self.state.withLock { $0.hasResponse = true } }
+
+    /// Ensures that a silence of this length is noticed, until `removeLimit` is called with the same value.
+    func addLimit(_ limit: Duration) {
+        let previous = self.state.withLock { state -> Task<Void, Never>? in
+            state.limits[limit, default: 0] += 1
+            guard limit < state.plannedLimit, state.task != nil else { return nil }
+            state.plannedLimit = limit
+            return exchange(&state.task, with: self.loop.start { await self.run() })
+        }
+        previous?.cancel()
+    }
+
+    func removeLimit(_ limit: Duration) {
+        self.state.withLock { state in state.limits[limit] = state.limits[limit].flatMap { $0 > 1 ? $0 - 1 : nil } }
+    }
+
+    private func run() async {
+        while self.rpc.isOpen {
+            guard let isAlive = try? await self.pingWhenDue() else { return }
+            guard !isAlive else { continue }
+            self.onSilence()
+            return await self.rpc.close()
+        }
+    }
+
+    /// Returns whether the controller has answered. Throws if the task is cancelled.
+    private func pingWhenDue() async throws -> Bool {
+        let (limit, roundTrip) = self.state.withLock { state in
+            state.plannedLimit = min(state.limits.keys.min() ?? Self.defaultLimit, Self.defaultLimit)
+            return (state.plannedLimit, state.roundTrip)
+        }
+        let timeout = max(limit / 3, Self.shortestTimeout)
+        try await self.loop.sleep(for: limit - timeout)
+        self.state.withLock { $0.hasResponse = false }
+        let start = ContinuousClock.now
+        do {
+            // A slow link must not look like a frozen controller.
+            _ = try await self.rpc.call(facade: "Pinger", version: 1, method: "Ping", timeout: max(timeout, roundTrip * 2))
+        } catch is RPCCallError {
+            return self.state.withLock { $0.hasResponse }
+        } catch is RPCFailure {
+            // A refusal is an answer too.
+        }
+        self.state.withLock { $0.roundTrip = .now - start }
+        return true
+    }
+}
