@@ -9,7 +9,7 @@ import Testing
 /// | --- | --- |
 /// | `limit NAME N` | Sets `window`, `bytes`, `claims` or `results`. Only at the beginning. |
 /// | `given ACCOUNT LEASES` | The account holds these leases for 30 s. `a1..a3` means three leases. |
-/// | `claim`, `extend`, `revoke` `ACCOUNT LEASES` | Makes a call with a time-out of 20 s. |
+/// | `claim`, `queue`, `extend`, `revoke` `ACCOUNT LEASES` | Makes a call with a time-out of 20 s. `queue` is a candidacy for 4 s. |
 /// | `wait MILLISECONDS` | Lets time pass. |
 /// | `commit [N]` | The leader commits an entry with at most N operations. |
 /// | `answer unknown`, `answer REASON` | The leader fails all its operations. |
@@ -41,7 +41,7 @@ final class Scenario {
         switch (words[0], words.dropFirst().first ?? "") {
         case ("limit", let name): try self.setLimit(name, #require(number))
         case ("given", _): try self.apply(self.operations(words, notAfter: self.milliseconds + 1))
-        case ("claim", let account), ("extend", let account), ("revoke", let account):
+        case ("claim", let account), ("queue", let account), ("extend", let account), ("revoke", let account):
             let call = LeaseCall(
                 operations: self.operations(words),
                 account: AccountID(accountName: account),
@@ -50,8 +50,12 @@ final class Scenario {
             ) { _, _ in }
             self.outbox.add(AssessedCall(call, by: self.replica.state, appliedIndex: self.replica.index), now: self.now)
         case ("wait", _):
-            self.milliseconds += UInt64(try #require(number))
-            try self.apply([])
+            // The leader's clock writes an entry each second.
+            let end = self.milliseconds + UInt64(try #require(number))
+            while self.milliseconds < end {
+                self.milliseconds = min(self.milliseconds + 1_000, end)
+                try self.apply([])
+            }
         case ("commit", _):
             let batch = self.queue.takeBatch(limit: number ?? 4_096, byteLimit: 1 << 20, now: self.now)
             for operation in batch.operations { self.report("committed", operation) }
@@ -95,6 +99,7 @@ final class Scenario {
             let command: LeaseCommand =
                 switch words[0] {
                 case "extend": .extend(key, holder: holder, milliseconds: 30_000)
+                case "queue": .candidate(key, holder: holder, milliseconds: 4_000, priority: 0, requestsHandover: false)
                 case "revoke": .revoke(key, holder: holder, force: false)
                 default: .claim(key, holder: holder, milliseconds: 30_000)
                 }

@@ -33,6 +33,7 @@ package struct Outbox: Sendable {
     package static let grace = Duration.milliseconds(100)
     /// The shortest and the longest time between two searches for calls that are overdue or cancelled.
     private static let checkInterval = Duration.milliseconds(50)...Duration.milliseconds(250)
+    private static let batchInterval = Duration.milliseconds(100)
     /// A `notAfter` that the outbox chooses is this much later than the deadline, so that the client can still repeat the operation.
     private static let retryWindow = Duration.seconds(5)
     private static let backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
@@ -121,18 +122,23 @@ package struct Outbox: Sendable {
         self.store(call)
     }
 
-    /// Lets a due renewal wait for others, so that they share a message and a log entry. Other operations never wait.
+    /// Lets due renewals and repeated candidacies wait for others, so that they share a message and a log entry.
     ///
-    /// The delay counts from the previous message, and grows with the number of calls in that message. So an idle controller adds no delay, and
-    /// a client that waits for each response is hardly slowed down.
+    /// The delay counts from the previous message, so an idle controller adds none. Routine operations are sent ten times a second.
+    /// Late renewals wait only as long as the number of calls in the previous message justifies. So a client that renews many leases one
+    /// after the other, and has fallen behind because of the delay, catches up again.
     private func sendBy(_ entry: OpenCall.Entry, timeout: Duration) -> Uptime {
-        guard entry.rank == .extend, let remaining = entry.assessment.remainingMilliseconds,
-            self.waitingCount(.extend) < 512
-        else { return .zero }
+        let (remaining, isRoutine): (UInt64, Bool)
+        switch entry.assessment.urgency {
+        case .immediate: return .zero
+        case .late(let milliseconds): (remaining, isRoutine) = (milliseconds, false)
+        case .routine(let milliseconds): (remaining, isRoutine) = (milliseconds, true)
+        }
+        guard self.waitingCount(entry.rank) < 512 else { return .zero }
         // The global time of the replica can be a second behind.
-        let spare = min(.milliseconds(Int64(remaining) - 1_000), timeout)
-        let longest = min(spare / 8, entry.assessment.isSession ? .seconds(1) : .milliseconds(100))
-        return self.lastSend.time + longest * min(self.lastSend.calls, 50) / 50
+        let longest = min(.milliseconds(Int64(remaining) - 1_000), timeout) / 8
+        let whenBusy = min(longest, entry.assessment.isSession ? .seconds(1) : Self.batchInterval) * min(self.lastSend.calls, 50) / 50
+        return self.lastSend.time + max(whenBusy, isRoutine ? min(longest, Self.batchInterval) : .zero)
     }
 
     private mutating func enqueue(_ position: Int, of call: inout OpenCall, sendBy: Uptime = .zero) {

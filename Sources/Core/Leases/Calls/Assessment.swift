@@ -3,10 +3,21 @@
 /// An operation is *due* if it renews a lease after a quarter of its duration, revokes a held lease, or belongs to the controllers. Any
 /// other operation ranks as a claim, because a client can send any number of those.
 package struct Assessment: Sendable, Hashable {
+    /// Whether an operation can wait for others, to share a message and a log entry with them.
+    package enum Urgency: Sendable, Hashable {
+        /// A program may be waiting for the result, as for a claim, a revoke or the first extension after a grant.
+        case immediate
+        /// A due renewal that its holder has sent late. Its lease has this many milliseconds left.
+        case late(UInt64)
+        /// A due renewal in time, or a repeated candidacy. The lease or the candidacy has this many milliseconds left.
+        case routine(UInt64)
+    }
+
     package var operationClass: OperationClass
     package var isDue = true
     /// For a renewal by the current holder, the remaining time of the lease in milliseconds.
     package var remainingMilliseconds: UInt64?
+    package var urgency = Urgency.immediate
     /// How much of a log entry's limit the operation uses, in bytes.
     package var bytes: Int
     /// The number of results that the replica stores.
@@ -66,6 +77,11 @@ extension LeaseState {
             // Replicas may have to search all candidates. The extra size limits the time that they need for one log entry.
             assessment.bytes += 8 * (self.table.candidates.byLease[key]?.count ?? 0)
         }
+        if !isHolder, case .candidate(_, let holder, _, _, requestsHandover: false) = operation.command,
+            case .time(let end)? = self.table.candidates.find(holder, for: key)?.candidate.end
+        {
+            assessment.urgency = .routine(self.remaining(end))
+        }
         guard isHolder, operation.token?.rawValue ?? lease.token == lease.token else { return assessment }
         // An operation that changes nothing would stay due, however often a client sends it.
         guard self.canTakeEffect(operation, on: key, slot) else { return assessment }
@@ -79,6 +95,9 @@ extension LeaseState {
         // With longer grants, holders renew while more time is left. Claims and sessions never get such grants.
         let percent = operation.kind == .extend && !key.isSession ? self.durationPercent : 100
         assessment.isDue = remaining * 400 / 3 / requested <= percent
+        if assessment.isDue, lease.token <= self.tokenBySecond.previous.rawValue {
+            assessment.urgency = remaining * 5 >= requested * 2 ? .routine(remaining) : .late(remaining)
+        }
         return assessment
     }
 

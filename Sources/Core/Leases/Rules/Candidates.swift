@@ -75,9 +75,8 @@ extension LeaseState {
         self.table.candidates.remove(at: ended ?? [], for: key)
     }
 
-    /// Removes ended candidacies once in each second of global time. `previous` is the time before the current log entry.
-    mutating func removeEndedCandidacies(since previous: GlobalTime) {
-        guard previous.milliseconds / 1_000 < self.globalTime.milliseconds / 1_000 else { return }
+    /// Removes the ended candidacies of all leases. This is called once in each second of global time.
+    mutating func removeEndedCandidacies() {
         let keys = self.table.candidates.byLease.compactMap { key, all in
             all.contains { self.tenureEnd(of: $0) == nil } ? key : nil
         }

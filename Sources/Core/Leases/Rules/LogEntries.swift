@@ -49,7 +49,10 @@ extension LeaseState {
     private mutating func advanceTime(to clock: GlobalTime) {
         let previous = exchange(&self.globalTime, with: max(self.globalTime, clock))
         let now = self.globalTime.milliseconds
-        self.removeEndedCandidacies(since: previous)
+        if previous.milliseconds / 1_000 < now / 1_000 {
+            self.tokenBySecond = (self.lastToken, self.tokenBySecond.current)
+            self.removeEndedCandidacies()
+        }
         self.results.removeExpired(now: now)
         self.table.advance(to: now)
         // Continue with the sessions that have ended with earlier entries. A replica that has restored a snapshot finds them in

@@ -2,7 +2,7 @@ import HeapModule
 package import HoldfastUtilities
 
 /// All held leases, all pins, the accounts, and the results of recent operations. Every controller has a copy of this state. Two
-/// controllers that have applied the same log entries have the same state, except for `extensionSlack` and `durationPercent`.
+/// controllers that have applied the same log entries have the same state, except for the properties that snapshots omit.
 ///
 /// The state changes only when a log entry is applied. It never reads a clock. Copying the state is cheap, and the copy
 /// can be read on another thread.
@@ -29,6 +29,9 @@ package struct LeaseState: Sendable {
     package internal(set) var newlyRevoking: [LeaseKey] = []
     /// The `LeaseBatch.durationPercent` of the latest entry with operations. Snapshots do not contain it.
     var durationPercent = 100
+    /// The values of `lastToken` at the beginning of the current and of the previous second of global time. A tenure with a larger token than
+    /// `previous` has only just begun. Snapshots do not contain them.
+    var tokenBySecond = (current: FencingToken(0), previous: FencingToken(0))
 
     /// Creates the state that a new cluster has before the first log entry. All fencing tokens of the cluster will be
     /// larger than `lastToken`.
