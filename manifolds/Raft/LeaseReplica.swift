@@ -117,6 +117,8 @@ struct LeaseMachine: ReplicatedStateMachine {
         }
     }
 
+    func isAwaited(_ output: Output) -> Bool { output.events.containsHandover }
+
     func restored(from data: [UInt8]) throws -> LeaseState {
         do {
             return try LeaseState(decoding: data)

@@ -184,6 +184,7 @@ extension Node {
                     let output = try self.machine.apply(entry.payload, needsResults: isProposed)
                     let tag = isProposed ? self.proposals.removeFirst().tag : nil
                     self.actions.append(.applied(index: index, tag: tag, output))
+                    if isProposed, self.machine.isAwaited(output) { self.announcementTime = now }
                 } catch {
                     self.halt("Entry \(index) cannot be read: \(error)", isRetryable: false)
                     return
@@ -200,6 +201,7 @@ extension Node {
             self.bytesSinceSnapshot += self.log.size(at: index)
             self.period.bytes += entry.payload.count
         }
+        self.announceCommit(now: now)
     }
 
     /// Applies a command whose payload was left on the disk at the start.

@@ -130,3 +130,10 @@ package enum LeaseEvent: Hashable, Sendable {
         }
     }
 }
+
+extension [LeaseEvent] {
+    /// Whether the end of a tenure is directly followed by a grant of the same lease, as it is if there was a candidate.
+    package var containsHandover: Bool {
+        zip(self, self.dropFirst()).contains { if case .claimed(let key, _, _) = $1 { key == $0.key } else { false } }
+    }
+}

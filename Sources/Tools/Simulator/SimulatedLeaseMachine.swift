@@ -31,6 +31,8 @@ package struct SimulatedLeaseMachine: ReplicatedStateMachine {
         }
     }
 
+    package func isAwaited(_ output: Output) -> Bool { output.events.containsHandover }
+
     package func encodedSnapshot() -> [UInt8] { self.state.encodedSnapshot() }
 
     package func restored(from data: [UInt8]) throws -> LeaseState { try LeaseState(decoding: data) }

@@ -43,6 +43,16 @@ import Testing
         #expect(cluster.sent.count { $0.from == leader } == 2)
     }
 
+    @Test("followers are told of a commit without delay only if their clients wait for it", arguments: [7, 253])
+    func announcedAtOnce(command: UInt8) throws {
+        let cluster = try NodeTestCluster(3)
+        let leader = cluster.elect()
+        cluster.advance(200)
+        cluster.handle(leader, .propose([command], tag: 1))
+        cluster.settle()
+        #expect(cluster.controllers.count { $0.node.machine.commands == [[command]] } == (command == 253 ? 3 : 1))
+    }
+
     @Test("a node saves a new term before it sends messages or writes entries of that term")
     func voteFirst() throws {
         let cluster = try NodeTestCluster(3) { $0.core.preVote = false }

@@ -17,6 +17,9 @@ struct RecordingMachine: ReplicatedStateMachine {
         return self.commands.count
     }
 
+    /// Clients wait for the command `[253]`.
+    func isAwaited(_ output: Int) -> Bool { self.commands.last == [253] }
+
     func encodedSnapshot() -> [UInt8] { [42] + self.commands.flatMap { [UInt8($0.count)] + $0 } }
 
     func restored(from data: [UInt8]) throws -> [[UInt8]] {
