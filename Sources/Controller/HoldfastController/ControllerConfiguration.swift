@@ -95,8 +95,11 @@ package struct ControllerConfiguration: AgentSettings {
         return tls
     }
 
-    package func checkTLS() throws {
-        try self.tls.check(for: IdentityFiles(directory: "\(self.dataDirectory)/identity"))
+    /// Throws if this release cannot read the data directory, or if the settings for TLS cannot be applied to it.
+    package func checkIdentity() throws {
+        let files = IdentityFiles(directory: "\(self.dataDirectory)/identity")
+        try files.checkVersion()
+        try self.tls.check(for: files)
     }
 
     package var apiLimits: APILimits {

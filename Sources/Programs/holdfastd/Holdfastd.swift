@@ -68,7 +68,7 @@ struct CheckCommand: AsyncParsableCommand {
     @concurrent func run() async throws {
         try await ControllerAgent.check(agent: ControllerConfiguration.agent, path: self.config, showsValues: self.show)
         { settings, logger in
-            try settings.value.checkTLS()
+            try settings.value.checkIdentity()
             if self.data { print(try settings.value.checkData()) }
             return try await ControllerAgent(settings: settings, logger: logger)
         }

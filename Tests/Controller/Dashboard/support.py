@@ -6,7 +6,7 @@ from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.support.wait import WebDriverWait
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[3] / "Scripts"))
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "Faults"))
 import local_cluster
 
 os.environ["PATH"] = os.path.abspath(os.environ.get("HOLDFAST_PROGRAMS", ".build/debug")) + os.pathsep + os.environ["PATH"]

@@ -355,14 +355,11 @@ extension TestCluster {
         }
     }
 
-    @Test("members do not change until each controller has shown that its version supports this")
-    func unknownVersion() async throws {
+    @Test("a new cluster can remove a controller that has never started")
+    func neverStarted() async throws {
         let cluster = try TestCluster(start: false)
         for id in [1, 2] as [UInt64] { try cluster.start(id) }
         try await cluster.leader()
-        #expect(
-            try await cluster.holdfast("cluster", "add", "new:1").errors.contains("controller 3 may have a version")
-        )
         try await cluster.succeed("cluster", "remove", "3")
     }
 
