@@ -66,17 +66,17 @@ public struct JournalQuery: Sendable, Hashable {
 
         func read(_ query: JournalQuery, follow: Bool, _ body: (JournalEntry) throws -> Void) throws {
             var journal: OpaquePointer?
-            try check(sd_journal_open(&journal, Int32(SD_JOURNAL_LOCAL_ONLY)))
-            defer { sd_journal_close(journal) }
+            try check(holdfast_sd_journal_open(&journal, Int32(SD_JOURNAL_LOCAL_ONLY)))
+            defer { holdfast_sd_journal_close(journal) }
             // Watch the files before reading them, so that no rotation is missed.
-            if follow { try check(sd_journal_get_fd(journal)) }
+            if follow { try check(holdfast_sd_journal_get_fd(journal)) }
             try query.seek(journal)
             while !self.isCancelled.load(ordering: .relaxed) {
-                if try check(sd_journal_next(journal)) > 0 {
-                    if case .after(let cursor) = query.start, sd_journal_test_cursor(journal, cursor) > 0 { continue }
+                if try check(holdfast_sd_journal_next(journal)) > 0 {
+                    if case .after(let cursor) = query.start, holdfast_sd_journal_test_cursor(journal, cursor) > 0 { continue }
                     try body(JournalEntry(currentIn: journal))
                 } else if follow {
-                    try check(sd_journal_wait(journal, 250_000))
+                    try check(holdfast_sd_journal_wait(journal, 250_000))
                 } else {
                     return
                 }
@@ -91,25 +91,25 @@ public struct JournalQuery: Sendable, Hashable {
         case .end:
             // From systemd 254 on, a reader finds new entries only if it has first moved back to the last one. Do this before
             // adding the fields, because no entry may match them yet.
-            try check(sd_journal_seek_tail(journal))
-            if try check(sd_journal_previous(journal)) == 0 { try check(sd_journal_seek_head(journal)) }
+            try check(holdfast_sd_journal_seek_tail(journal))
+            if try check(holdfast_sd_journal_previous(journal)) == 0 { try check(holdfast_sd_journal_seek_head(journal)) }
         case .time(let time):
             let seconds = time.timeIntervalSince1970
             try check(
-                sd_journal_seek_realtime_usec(journal, seconds > 0 ? UInt64((min(seconds, 1e12) * 1e6).rounded()) : 0)
+                holdfast_sd_journal_seek_realtime_usec(journal, seconds > 0 ? UInt64((min(seconds, 1e12) * 1e6).rounded()) : 0)
             )
         case .after(let cursor):
-            try check(sd_journal_seek_cursor(journal, cursor), remedy: "use the cursor of a JournalEntry")
+            try check(holdfast_sd_journal_seek_cursor(journal, cursor), remedy: "use the cursor of a JournalEntry")
         }
         for fields in self.alternatives {
             for (name, value) in fields {
                 let match = Array("\(name)=\(value)".utf8)
                 try check(
-                    sd_journal_add_match(journal, match, match.count),
+                    holdfast_sd_journal_add_match(journal, match, match.count),
                     remedy: "use only A-Z, 0-9 and _ in the name of a field"
                 )
             }
-            try check(sd_journal_add_disjunction(journal))
+            try check(holdfast_sd_journal_add_disjunction(journal))
         }
     }
 }
@@ -119,15 +119,15 @@ extension JournalEntry {
         var cursor: UnsafeMutablePointer<CChar>?
         defer { free(cursor) }
         var microseconds: UInt64 = 0
-        try check(sd_journal_get_cursor(journal, &cursor))
-        try check(sd_journal_get_realtime_usec(journal, &microseconds))
+        try check(holdfast_sd_journal_get_cursor(journal, &cursor))
+        try check(holdfast_sd_journal_get_realtime_usec(journal, &microseconds))
         self.init(
             cursor: cursor.map { String(cString: $0) } ?? "",
             time: Date(timeIntervalSince1970: Double(microseconds) / 1e6),
             fields: [:]
         )
         var (data, count): (UnsafeRawPointer?, Int) = (nil, 0)
-        while sd_journal_enumerate_available_data(journal, &data, &count) > 0 {
+        while holdfast_sd_journal_enumerate_available_data(journal, &data, &count) > 0 {
             let bytes = UnsafeRawBufferPointer(start: data, count: min(count, 64 << 10))
             let name = bytes.prefix { $0 != UInt8(ascii: "=") }
             self.fields[String(decoding: name, as: UTF8.self), default: []].insert(
@@ -143,5 +143,6 @@ private func check(_ result: Int32, remedy: String = "check it with 'journalctl 
     -> Int32
 {
     guard result < 0 else { return result }
+    let remedy = result == -ELIBACC ? "install libsystemd, which is in Debian's package libsystemd0" : remedy
     throw SystemdError("cannot read the journal (\(String(cString: strerror(-result)))): \(remedy)", code: -result)
 }

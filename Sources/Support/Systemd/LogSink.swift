@@ -143,7 +143,7 @@ private func sendToJournal(_ fields: [String]) -> Bool {
         return iovec(iov_base: bytes.baseAddress, iov_len: bytes.count)
     }
     defer { for buffer in buffers { buffer.iov_base?.deallocate() } }
-    return sd_journal_sendv(buffers, Int32(buffers.count)) >= 0
+    return holdfast_sd_journal_sendv(buffers, Int32(buffers.count)) >= 0
 }
 
 private func writeToStandardError(_ text: String) -> Bool {

@@ -10,7 +10,7 @@ public struct PassedDescriptor: Sendable, Hashable {
 
     /// Whether this is a TCP socket that listens for connections.
     public var isTCPListener: Bool {
-        sd_is_socket_inet(self.descriptor, AF_UNSPEC, Int32(SOCK_STREAM.rawValue), 1, 0) > 0
+        holdfast_sd_is_socket_inet(self.descriptor, AF_UNSPEC, Int32(SOCK_STREAM.rawValue), 1, 0) > 0
     }
 
     /// Returns the descriptors with this name. systemd 252 to 257 pass stored descriptors newest first.
@@ -19,7 +19,7 @@ public struct PassedDescriptor: Sendable, Hashable {
     /// All passed descriptors. Empty if the process was started without any. Can be used from any thread.
     public static let all: [PassedDescriptor] = {
         var names: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>?
-        let count = sd_listen_fds_with_names(0, &names)
+        let count = holdfast_sd_listen_fds_with_names(0, &names)
         defer { free(names) }
         return (0..<max(count, 0)).map { index in
             let name = names?[Int(index)]

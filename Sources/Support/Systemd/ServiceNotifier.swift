@@ -39,6 +39,9 @@ public struct ServiceNotifier: Sendable {
     /// Whether this process has reported `ready`, but not `stopping`.
     private static let isRunning = Atomic(false)
 
+    /// Whether libsystemd can be loaded.
+    package static var isAvailable: Bool { holdfast_sd_watchdog_enabled(0, nil) != -ELIBACC }
+
     /// Creates a notifier for the socket in the environment variable `NOTIFY_SOCKET`.
     public init() {}
 
@@ -47,17 +50,17 @@ public struct ServiceNotifier: Sendable {
     public func notify(_ states: State...) -> Bool {
         if states.contains(.ready) { Self.isRunning.store(true, ordering: .sequentiallyConsistent) }
         if states.contains(.stopping) { Self.isRunning.store(false, ordering: .sequentiallyConsistent) }
-        return sd_notify(0, states.map(\.assignment).joined(separator: "\n")) > 0
+        return holdfast_sd_notify(0, states.map(\.assignment).joined(separator: "\n")) > 0
     }
 
     /// Sends the message of another process unchanged.
-    package func forward(_ message: String) { sd_notify(0, message) }
+    package func forward(_ message: String) { holdfast_sd_notify(0, message) }
 
     /// Blocks until systemd has processed all earlier messages, but at most for five seconds. Returns whether it has.
     ///
     /// Call this if a child process exits right after a message. systemd can otherwise no longer find the unit of the sender.
     @discardableResult
-    public func flush() -> Bool { sd_notify_barrier(0, 5_000_000) > 0 }
+    public func flush() -> Bool { holdfast_sd_notify_barrier(0, 5_000_000) > 0 }
 
     /// Gives systemd a copy of a descriptor, which the next process of this service finds in `PassedDescriptor.all`.
     ///
@@ -81,7 +84,7 @@ public struct ServiceNotifier: Sendable {
         else {
             throw SystemdError("invalid name of a descriptor: use 1 to 255 printable ASCII characters without a colon")
         }
-        return sd_pid_notify_with_fds(0, 0, "\(request)\nFDNAME=\(name)", descriptors, UInt32(descriptors.count)) > 0
+        return holdfast_sd_pid_notify_with_fds(0, 0, "\(request)\nFDNAME=\(name)", descriptors, UInt32(descriptors.count)) > 0
     }
 
     /// Runs `reload`, and reports its beginning and its end, as a unit with `Type=notify-reload` requires.
@@ -92,14 +95,14 @@ public struct ServiceNotifier: Sendable {
         guard Self.isRunning.load(ordering: .sequentiallyConsistent) else { return try await reload() }
         var now = timespec()
         clock_gettime(CLOCK_MONOTONIC, &now)
-        sd_notify(0, "RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1_000)")
-        defer { if Self.isRunning.load(ordering: .sequentiallyConsistent) { sd_notify(0, State.ready.assignment) } }
+        holdfast_sd_notify(0, "RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1_000)")
+        defer { if Self.isRunning.load(ordering: .sequentiallyConsistent) { holdfast_sd_notify(0, State.ready.assignment) } }
         try await reload()
     }
 
     /// How long systemd waits for `State.watchdog` before it ends the service, or `nil` if the unit has no `WatchdogSec=`.
     public var watchdogTimeout: Duration? {
         var microseconds: UInt64 = 0
-        return sd_watchdog_enabled(0, &microseconds) > 0 ? .microseconds(microseconds) : nil
+        return holdfast_sd_watchdog_enabled(0, &microseconds) > 0 ? .microseconds(microseconds) : nil
     }
 }

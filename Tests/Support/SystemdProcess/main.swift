@@ -31,7 +31,7 @@ while let line = readLine() {
     let argument = String(line.dropFirst(command.count + 1))
     do {
         switch command {
-        case "raw": sd_notify(0, argument.replacing(" ", with: "\n"))
+        case "raw": holdfast_sd_notify(0, argument.replacing(" ", with: "\n"))
         case "ready": notifier.notify(.ready, .status(argument))
         case "stopping": notifier.notify(.stopping)
         case "extend": notifier.notify(.extendTimeout(.seconds(600)))

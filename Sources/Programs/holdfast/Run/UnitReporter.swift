@@ -29,14 +29,19 @@ struct UnitReporter: Sendable {
     private let notifier = ServiceNotifier()
     private let startTime: Duration?
     private let phase = Locked(Phase.waiting)
-    private let watchdogTime = Locked(ServiceNotifier().watchdogTimeout)
+    private let watchdogTime: Locked<Duration?>
 
     /// Returns nil if no service manager expects messages from this process.
     ///
     /// - Parameter startTime: the unit fails if the command sends nothing for this long. By default, only its watchdog notices that.
     init?(startTime: Duration?) {
         guard getenv("NOTIFY_SOCKET") != nil, Self.isMainProcess != false else { return nil }
+        guard ServiceNotifier.isAvailable else {
+            Notices.print("cannot send messages to NOTIFY_SOCKET: install libsystemd, which is in Debian's package libsystemd0")
+            return nil
+        }
         self.startTime = startTime
+        self.watchdogTime = Locked(self.notifier.watchdogTimeout)
     }
 
     /// Answers the watchdog until the task is cancelled.
