@@ -99,7 +99,7 @@ class Holding:
         self.phase: Literal["claiming", "granted", "holding", "releasing", "ended"] = "claiming"
         self.next_attempt = now
         self.token = self.attempts = self.failures = self.expired_grants = 0
-        self.held_since = self.safe_until = self.release_limit = self.next_equal_wait = 0.0
+        self.held_since = self.safe_until = self.release_limit = self.wait_start = 0.0
         self.last_wait: Wait | None = None
         self.is_held_by_other = self.is_candidate = self.is_waiting = False
         # The token of the other holder's tenure, and how many answers in a row have reported it.
@@ -144,12 +144,15 @@ class Holding:
                     self.may_be_available = True
                     self._forget_other_tenure()
                     self._continue(now)
+                elif self.is_standby and not self.lacks_answer and now < self.wait_start + ANSWER_TIMEOUT * 2:
+                    # The wait has failed long before its time limit. A claim shows why.
+                    self.next_attempt = min(self.next_attempt, now + INTERVAL)
         if self._time_limit() <= now:
             actions += self._end(is_free=False) if self.phase == "releasing" else ["give-up", *self._release(now)]
         if self.next_attempt <= now:
             actions.append(self._make_attempt(now))
         if (needed := self._needed_wait()) and self._next_wait_time() <= now:
-            self.last_wait, self.is_waiting, self.next_equal_wait = needed, True, now + INTERVAL
+            self.last_wait, self.is_waiting, self.wait_start = needed, True, now
             actions.append(needed)
         return actions
 
@@ -199,7 +202,7 @@ class Holding:
         if not (wait := self._needed_wait()):
             return inf
         if wait == self.last_wait:
-            return inf if self.is_waiting else self.next_equal_wait
+            return inf if self.is_waiting else self.wait_start + INTERVAL
         return self.held_since + WATCH_DELAY if self.phase == "holding" else self.start
 
     def _receive(self, answer: Answer, now: float) -> list[Action]:
