@@ -87,7 +87,7 @@ simulate: setup
 	@Tests/Tools/simulate $(SEEDS)
 
 # Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests busy hosts, outages,
-# faulty disks and slow links, and checks the history of a loaded cluster's clients.
+# thousands of standbys, faulty disks and slow links, and checks the history of a loaded cluster's clients.
 faults: build
 	Tests/Faults/lease-run-faults --rounds $(ROUNDS)
 	@Clients/python/tests/install
@@ -97,6 +97,7 @@ faults: build
 	$(SWIFT_RELEASE) --product HoldfastBusyHolder
 	$(WITH_PYTHON) Tests/Faults/busy-faults
 	$(WITH_PYTHON) Tests/Faults/outages
+	Tests/Faults/standbys
 	Tests/Faults/disk-faults
 	Tests/Faults/history-faults
 	Tests/Faults/rolling-restarts
@@ -178,10 +179,11 @@ bench: setup
 	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks measure $(if $(ONLY),--only $(ONLY))
 
 # Runs Juju's published experiments and writes docs/cluster/juju-experiments.html. MINUTES= limits the time. QUICK=1 runs a
-# short test.
+# short test, and ONLY=library one experiment. Both write run/juju/experiments.html instead.
 bench-juju: setup
 	$(SWIFT_RELEASE) --product holdfast-benchmarks
-	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick --output run/juju/quick.html)
+	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
+	Benchmarks/Scripts/load-report run/juju/experiments.json --output $(if $(QUICK)$(ONLY),run/juju/experiments.html,docs/cluster/juju-experiments.html)
 
 # Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over selects rows.
 bench-peers: setup

@@ -390,7 +390,7 @@ let package = Package(
             [
                 "HoldfastCommandLineSupport", "HoldfastClient", "HoldfastLoadReport", "HoldfastJSON", "HoldfastRPC",
                 argumentParser, deque, heap,
-                histogram, nioCore, nioPosix, nioSSL,
+                histogram, metrics, nioCore, nioPosix, nioSSL,
             ]
         ),
         executable("Sources/Tools/simulate", ["HoldfastSimulator", argumentParser]),

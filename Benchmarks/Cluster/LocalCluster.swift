@@ -107,7 +107,7 @@ actor LocalCluster {
         do {
             for id in 1...settings.controllers { try await cluster.startController(id) }
             _ = try await cluster.leader()
-            try await cluster.addUser()
+            _ = try await cluster.addUser("bench")
             let value = try await body(cluster)
             await cluster.stop()
             return value
@@ -117,18 +117,17 @@ actor LocalCluster {
         }
     }
 
-    /// Adds the account `bench` with the role `user`.
-    private func addUser() async throws {
-        let command = [
-            try Self.program("holdfast"), "account", "add", "bench", "--role", "user", "--save",
-            self.file("bench.json"),
-        ]
+    /// Adds an account with the role `user`, and returns the path of its configuration file.
+    func addUser(_ name: String) async throws -> String {
+        let file = self.file("\(name).json")
+        let command = [try Self.program("holdfast"), "account", "add", name, "--role", "user", "--save", file]
         let child = try await self.children.spawn(
             command,
             log: self.file("account.log"),
             environment: ["HOLDFAST_CONFIG": self.administratorFile]
         )
         guard await self.children.status(of: child) == 0 else { throw BenchmarkError("cannot add an account") }
+        return file
     }
 
     func startController(_ id: Int) async throws {

@@ -3,37 +3,41 @@ import FoundationEssentials
 import HoldfastLoadReport
 import Logging
 
-/// `benchmarks juju` repeats Juju's published experiments and writes an HTML page about them.
+/// `benchmarks juju` repeats Juju's published experiments and writes their results as JSON.
 struct JujuCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "juju",
-        abstract: "Repeat Juju's published experiments on this machine, and write a page about them.",
+        abstract: "Repeat Juju's published experiments on this machine.",
         discussion: """
-            Each experiment runs on a new cluster of three controllers, once with each lease transport. The results are also \
-            written to run/juju/ as JSON.
+            Each experiment runs on a new cluster of three controllers, once with each lease transport. \
+            Benchmarks/Scripts/load-report draws a page from the results.
             """
     )
 
-    @Option(help: "The approximate duration of all experiments.")
+    @Option(help: "The approximate duration of the experiments, without those named library and models.")
     var minutes = 25.0
 
     @Flag(help: "Run for three minutes with a tenth of the load, to test the experiments themselves.")
     var quick = false
-    @Flag(help: "Run only the experiments with many models, which take about eight more minutes.")
-    var onlyModels = false
 
-    @Option(name: .shortAndLong, help: "The HTML file to write.")
-    var output = "docs/cluster/juju-experiments.html"
+    @Option(help: "Run only this experiment. Can be repeated. The names are \(Self.names.joined(separator: ", ")).")
+    var only: [String] = []
+
+    @Option(name: .shortAndLong, help: "The JSON file to write.")
+    var output = "run/juju/experiments.json"
+
+    private static let names = ["library"] + JujuExperiment.allCases.map(\.rawValue) + JujuOverload.allCases.map(\.rawValue) + ["models"]
 
     func validate() throws {
         guard (2...1_000).contains(self.minutes) else { throw ValidationError("--minutes must be 2 to 1000") }
+        guard self.only.allSatisfy(Self.names.contains) else { throw ValidationError("--only must be one of \(Self.names)") }
     }
 
     @concurrent
     func run() async throws {
         LoggingSystem.bootstrap { _ in SwiftLogNoOpLogHandler() }
         var page = Page(
-            "Juju's lease experiments on Holdfast",
+            title: "Juju's lease experiments on Holdfast",
             lead: """
                 Three controllers and the load ran on one machine, with TLS and durable writes. Each run used a new cluster. \
                 There are two ways to forward the operations of followers to the leader: api sends batches to the leader's API \
@@ -41,17 +45,18 @@ struct JujuCommand: AsyncParsableCommand {
                 Written by make bench-juju.
                 """
         )
+        let names = self.only.isEmpty ? Self.names : self.only
         try await ChildProcesses.with { children in
-            for experiment in JujuExperiment.allCases where !self.onlyModels {
+            if names.contains("library") { page.sections.append(await self.runLibrary(children)) }
+            for experiment in JujuExperiment.allCases where names.contains(experiment.rawValue) {
                 page.sections.append(await self.run(experiment, children))
             }
-            for overload in JujuOverload.allCases where !self.onlyModels {
+            for overload in JujuOverload.allCases where names.contains(overload.rawValue) {
                 page.sections.append(await self.run(overload, children))
             }
-            page.sections.append(await self.runInstallations(children))
-            try Data(page.html.utf8).write(creatingDirectoryOf: self.output)
+            if names.contains("models") { page.sections.append(await self.runInstallations(children)) }
         }
-        print("the page is \(self.output)")
+        try JSONEncoder().encode(page).write(creatingDirectoryOf: self.output)
     }
 
     /// How long one run of a `JujuExperiment` takes, in seconds. The total time is divided by the number of runs: two
@@ -63,84 +68,107 @@ struct JujuCommand: AsyncParsableCommand {
 
     // MARK: Experiments
 
+    private func runLibrary(_ children: ChildProcesses) async -> Page.Section {
+        var section = Page.Section(
+            "180,000 contenders with the client library",
+            """
+            Three tasks call withLease for each of 60,000 leases of 30 s. They begin during three minutes, and then run for five more. \
+            Twelve accounts have the role user, and all settings are the defaults. This is what programs get. The other experiments use \
+            the load generator's own protocol code, and describe the capacity of the controllers.
+            """
+        )
+        let size = self.quick ? "--leases 6000 --ramp-up 18s --for 70s" : "--leases 60000 --ramp-up 3m --for 8m"
+        await self.attempt("library", in: &section, children) { section in
+            let result = try await LocalCluster.with(children, ClusterSettings(hasDefaultQuotas: true)) { cluster in
+                var arguments = "--library --contenders 3 --claim-time 30s \(size)".split(separator: " ").map(String.init)
+                for number in 1...12 { arguments += ["--config", try await cluster.addUser("team-\(number)")] }
+                return try await LoadProcess(arguments, label: "withLease", on: cluster, children).result()
+            }
+            section.results.append(result)
+        }
+        return section
+    }
+
     private func run(_ experiment: JujuExperiment, _ children: ChildProcesses) async -> Page.Section {
-        var blocks: [Page.Block] = [.text(experiment.text)]
-        var results: [LoadResult] = []
+        var section = Page.Section(experiment.title, experiment.text)
         let arguments = experiment.arguments(seconds: self.runSeconds, isQuick: self.quick)
         for transport in ClusterSettings.Transport.allCases {
-            let name = transport.rawValue
-            let result = await self.attempt("\(experiment.title), \(name)", children) {
-                try await LocalCluster.with(children, ClusterSettings(transport: transport)) { cluster in
-                    try await LoadProcess(arguments, label: name, on: cluster, children).result()
+            await self.attempt(transport.rawValue, in: &section, children) { section in
+                let result = try await LocalCluster.with(children, ClusterSettings(transport: transport)) { cluster in
+                    try await LoadProcess(arguments, label: transport.rawValue, on: cluster, children).result()
                 }
-            }
-            switch result {
-            case .success(let result):
-                let problems = result.verdict.problems.joined(separator: " ")
-                let verdict = result.verdict.isClean ? "no problems were found." : problems
-                blocks.append(.verdict("\(name): \(verdict)", isGood: result.verdict.isClean))
-                results.append(result)
-                self.store(result, "\(experiment.rawValue)-\(name)")
-            case .failure(let error): blocks.append(.verdict("\(name) failed: \(error)", isGood: false))
+                section.results.append(result)
             }
         }
-        if !results.isEmpty { blocks += [.table(results.countsTable), .charts(results)] }
-        for result in results where !result.latencies.isEmpty {
-            blocks += [.text("Latencies, \(result.label)"), .table(result.latenciesTable)]
-        }
-        return Page.Section(experiment.title, blocks)
+        return section
     }
 
     private func run(_ overload: JujuOverload, _ children: ChildProcesses) async -> Page.Section {
-        var blocks: [Page.Block] = [.text(overload.text)]
-        var results: [LoadResult] = []
+        var section = Page.Section(overload.title, overload.text)
         for (name, run) in overload.runs(children, isQuick: self.quick) {
-            let result = await self.attempt("\(overload.title), \(name)", children) {
-                try await run.measure(label: name)
-            }
-            switch result {
-            case .success(let result):
-                blocks += [.text("\(name): \(result.summary)"), .table(result.table)]
-                results.append(result.result)
-                self.store(result.result, "storm-\(overload.rawValue)-\(name.filter(\.isLetter))")
-            case .failure(let error): blocks.append(.verdict("\(name) failed: \(error)", isGood: false))
+            await self.attempt(name, in: &section, children) { section in
+                let result = try await run.measure(label: name)
+                section.paragraphs.append(Page.Paragraph("\(name): \(result.summary)", table: result.table))
+                section.results.append(result.result)
             }
         }
-        if !results.isEmpty { blocks += [.table(results.countsTable), .charts(results)] }
-        return Page.Section(overload.title, blocks)
+        return section
     }
 
     private func runInstallations(_ children: ChildProcesses) async -> Page.Section {
+        var section = Page.Section("Many models", "The large installations that Juju's authors describe.")
         let installation = JujuInstallation(children: children, divisor: self.quick ? 10 : 1)
-        let results = [
-            await self.attempt("Juju's production installation", children) { try await installation.rollingRestart() },
-            await self.attempt("Many models", children) { try await installation.manyModels() },
-        ]
-        let blocks = results.map { result -> Page.Block in
-            do { return try result.get() } catch { return .verdict("failed: \(error)", isGood: false) }
-        }
-        for case .verdict(let text, _) in blocks { print("  \(text)") }
-        return Page.Section("Many models", blocks)
+        await self.attempt("rolling restart", in: &section, children) { $0.paragraphs.append(try await installation.rollingRestart()) }
+        await self.attempt("memory", in: &section, children) { $0.paragraphs.append(try await installation.manyModels()) }
+        return section
     }
 
-    /// Runs `body`, and returns its result or its error. It does not throw the error, so that the other experiments can
-    /// continue.
-    private func attempt<Value: Sendable>(
-        _ title: String,
+    /// Runs `body`. If it throws an error, adds that to the section, so that the other experiments can continue.
+    private func attempt(
+        _ name: String,
+        in section: inout Page.Section,
         _ children: ChildProcesses,
-        _ body: () async throws -> Value
-    ) async -> Result<Value, any Error> {
-        print("\(title) …")
-        do { return .success(try await body()) } catch {
+        _ body: (inout Page.Section) async throws -> Void
+    ) async {
+        print("\(section.title), \(name) …")
+        do { try await body(&section) } catch {
             print("  \(error)")
+            section.paragraphs.append(Page.Paragraph("\(name) failed: \(error)", isGood: false))
             await children.killAll()
-            return .failure(error)
+        }
+    }
+}
+
+/// The content of a report, which `Benchmarks/Scripts/load-report` draws.
+struct Page: Encodable, Sendable {
+    struct Section: Encodable, Sendable {
+        var title: String
+        var paragraphs: [Paragraph]
+        /// The runs that the section compares.
+        var results: [LoadResult] = []
+
+        init(_ title: String, _ text: String) {
+            self.title = title
+            self.paragraphs = [Paragraph(text)]
         }
     }
 
-    private func store(_ result: LoadResult, _ name: String) {
-        do { try result.json().write(creatingDirectoryOf: "run/juju/\(name).json") } catch { print("  \(error)") }
+    struct Paragraph: Encodable, Sendable {
+        var text: String
+        /// Nil unless the text is a verdict.
+        var isGood: Bool?
+        var table: Table?
+
+        init(_ text: String, isGood: Bool? = nil, table: Table? = nil) {
+            self.text = text
+            self.isGood = isGood
+            self.table = table
+        }
     }
+
+    var title: String
+    var lead: String
+    var sections: [Section] = []
 }
 
 extension OverloadResult {

@@ -13,7 +13,7 @@ struct JujuInstallation {
     var divisor = 1
 
     /// Runs 362 models, 2,184 applications and 6,875 units with default settings, and restarts each controller in turn.
-    func rollingRestart() async throws -> Page.Block {
+    func rollingRestart() async throws -> Page.Paragraph {
         try await LocalCluster.with(self.children, ClusterSettings(hasDefaultQuotas: true)) { cluster in
             let (models, applications) = (362 / self.divisor, 2_184 / self.divisor)
             let admin = try LeaseClient(cluster.configuration)
@@ -61,13 +61,13 @@ struct JujuInstallation {
                     \(models) models, \(applications) applications and \(units.count) units, each with its own account and connection: a rolling restart changed \
                     \(changed) of \(before.count) leaders. Seconds until all units were back: \(seconds). Megabytes: \(try await Self.memory(cluster)).
                     """
-                return .verdict(text, isGood: changed == 0 && before.count == applications)
+                return Page.Paragraph(text, isGood: changed == 0 && before.count == applications)
             }
         }
     }
 
     /// Compares the memory for 200 models of 3,000 leases with that for the same leases in one model.
-    func manyModels() async throws -> Page.Block {
+    func manyModels() async throws -> Page.Paragraph {
         let count = 200 / self.divisor
         var memory: [[Int]] = []
         for models in [count, 1] {
@@ -81,7 +81,7 @@ struct JujuInstallation {
             }
             memory.append(megabytes)
         }
-        return .verdict(
+        return Page.Paragraph(
             "Megabytes of each controller for \(count) models of 3000 leases: \(memory[0]). For the same leases in one model: \(memory[1]).",
             isGood: true
         )

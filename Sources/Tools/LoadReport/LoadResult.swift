@@ -30,6 +30,8 @@ package struct LoadResult: Codable, Sendable, Hashable {
     /// The number of open connections at the end of the run.
     package var connections = 0
     package var elapsedMilliseconds: Int64 = 0
+    /// When the opening burst of the contenders was over, counted from the start of the run. Only set in the mode `closed`.
+    package var steadyFromSeconds: Double?
     package var verdict = Verdict()
 
     /// The number of leases that `leaseclaimer` still held when it ended. With `--revoke`, it first revokes its leases,
@@ -73,6 +75,7 @@ package struct LoadResult: Codable, Sendable, Hashable {
         case version, label, mode, settings, leases, contenders, controllers, connections, verdict, held, lost
         case failures, latencies, classes, seconds, processes, cost
         case elapsedMilliseconds = "elapsed-ms"
+        case steadyFromSeconds = "steady-from-s"
         case failedExtends = "failed-extends"
         case heldByTwo = "held-by-two"
         case tokensOutOfOrder = "tokens-out-of-order"

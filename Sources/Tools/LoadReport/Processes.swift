@@ -1,21 +1,24 @@
 import Glibc
 
 extension LoadResult {
-    /// The memory and processor time of a process during one second.
+    /// The memory, processor time and disk writes of a process during one second.
     package struct ProcessSample: Codable, Sendable, Hashable {
         package var pid: Int
         package var residentBytes: Int
         /// The processor time in percent of one core.
         package var cpuPercent: Double
+        /// How much the process has written to disks since the previous sample.
+        package var writtenBytes: Int
 
         package enum CodingKeys: String, CodingKey {
             case pid
             case residentBytes = "rss-bytes"
             case cpuPercent = "cpu-percent"
+            case writtenBytes = "written-bytes"
         }
     }
 
-    /// The memory and processor time of a process during the whole run.
+    /// The memory, processor time and disk writes of a process during the whole run.
     package struct ProcessTotals: Codable, Sendable, Hashable {
         package var pid: Int
         package var name: String
@@ -23,12 +26,14 @@ extension LoadResult {
         package var isSelf: Bool
         package var residentMaximumBytes = 0
         package var cpuSeconds = 0.0
+        package var writtenBytes = 0
 
         package enum CodingKeys: String, CodingKey {
             case pid, name
             case isSelf = "self"
             case residentMaximumBytes = "rss-max-bytes"
             case cpuSeconds = "cpu-s"
+            case writtenBytes = "written-bytes"
         }
     }
 }
@@ -64,18 +69,21 @@ extension ProcessSampler.Watched {
     fileprivate mutating func sample() -> LoadResult.ProcessSample? {
         guard let usage = ProcessUsage(of: self.totals.pid) else { return nil }
         let now = ContinuousClock.now
-        var percent = 0.0
+        var (percent, written) = (0.0, 0)
         if let last = self.last, now > last.at {
             let used = usage.cpuSeconds - last.usage.cpuSeconds
             percent = used / ((now - last.at) / .seconds(1)) * 100
+            written = usage.writtenBytes - last.usage.writtenBytes
             self.totals.cpuSeconds += used
+            self.totals.writtenBytes += written
         }
         self.last = (usage, now)
         self.totals.residentMaximumBytes = max(self.totals.residentMaximumBytes, usage.residentBytes)
         return LoadResult.ProcessSample(
             pid: self.totals.pid,
             residentBytes: usage.residentBytes,
-            cpuPercent: (percent * 10).rounded() / 10
+            cpuPercent: (percent * 10).rounded() / 10,
+            writtenBytes: written
         )
     }
 }
@@ -89,6 +97,8 @@ package struct ProcessUsage: Sendable, Hashable {
     package var privateBytes: Int
     /// The processor time in user and system mode together.
     package var cpuSeconds: Double
+    /// How much the process has written to disks. 0 for a process of another user, because Linux does not reveal it.
+    package var writtenBytes: Int
 
     /// Reads the values of the process `pid`. Returns `nil` if that fails, for example because there is no such
     /// process.
@@ -104,6 +114,8 @@ package struct ProcessUsage: Sendable, Hashable {
         self.residentBytes = pages * Int(getpagesize())
         self.privateBytes = (pages - shared) * Int(getpagesize())
         self.cpuSeconds = (user + system) / Double(sysconf(Int32(_SC_CLK_TCK)))
+        let line = Self.read("/proc/\(pid)/io")?.split(separator: "\n").first { $0.hasPrefix("write_bytes:") }
+        self.writtenBytes = line?.split(separator: " ").last.flatMap { Int($0) } ?? 0
     }
 
     /// Returns the name of the process, which usually consists of the first 15 characters of its program's name.

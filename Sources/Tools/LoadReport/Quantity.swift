@@ -1,6 +1,6 @@
 /// The kind of a number, which determines how it is formatted.
 package enum Quantity: Sendable, Hashable {
-    case count, bytes, seconds, milliseconds, percent
+    case count, bytes, seconds, milliseconds
 
     /// Returns the value as short text, such as `1.25k`, `340 MB`, `1m 30s` or `2.4 ms`. Most texts have at most three
     /// significant digits. The text for `nan` is a dash.
@@ -10,7 +10,6 @@ package enum Quantity: Sendable, Hashable {
         switch self {
         case .count: return Self.scaled(value, ["", "k", "M", "G", "T"])
         case .bytes: return Self.scaled(value, [" B", " kB", " MB", " GB", " TB"])
-        case .percent: return Self.digits(value) + " %"
         case .milliseconds:
             if size == 0 { return "0" }
             if size < 0.9995 { return Self.digits(value * 1_000) + " µs" }

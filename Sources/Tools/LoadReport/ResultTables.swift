@@ -1,62 +1,34 @@
-extension [LoadResult] {
-    /// The name of each result in tables and charts: its label or, if the label is empty, `Run 1`, `Run 2` and so on.
-    package var names: [String] { self.enumerated().map { $1.label.isEmpty ? "Run \($0 + 1)" : $1.label } }
+/// A table of text.
+package struct Table: Encodable, Sendable, Hashable {
+    /// The titles of the columns. Empty for a table without a header.
+    package var columns: [String]
+    package var rows: [[String]]
 
-    /// Returns a page with a section for each result. If there are several results, the page begins with a section that
-    /// compares them.
-    package func page(title: String) -> Page {
-        let comparison = Page.Section("Comparison", [.table(self.countsTable), .charts(self)])
-        let sections = zip(self.names, self).map { name, result in
-            let verdict =
-                result.verdict.isClean
-                ? "No problems were found." : result.verdict.problems.joined(separator: " ")
-            let tables = [result.classesTable, result.latenciesTable, result.processesTable, result.failuresTable]
-            return Page.Section(
-                name,
-                [
-                    .text(result.summary), .verdict(verdict, isGood: result.verdict.isClean),
-                    .table([result].countsTable), .charts([result]),
-                ] + tables.filter { !$0.rows.isEmpty }.map { .table($0) }
-            )
-        }
-        return Page(title, sections: (self.count > 1 ? [comparison] : []) + sections)
-    }
-
-    /// A table of the problems and totals, with a column for each result.
-    package var countsTable: Table {
-        func row(_ name: String, _ value: (LoadResult) -> String) -> [String] { [name] + self.map(value) }
-        return Table(
-            [""] + self.names,
-            [
-                row("held") { "\($0.held)" }, row("lost") { "\($0.lost)" },
-                row("failed extends") { "\($0.failedExtends)" }, row("held by two") { "\($0.heldByTwo)" },
-                row("tokens out of order") { "\($0.tokensOutOfOrder)" },
-                row("longest gap") { result in
-                    let (length, end) = (result.longestGapMilliseconds, result.longestGapEndedMilliseconds)
-                    return "\(Double(length) / 1_000) s, ended \(Double(end) / 1_000) s after the start"
-                },
-                row("claims granted") { "\($0.claimsGranted)" }, row("claims denied") { "\($0.claimsDenied)" },
-                row("extends granted") { "\($0.extendsGranted)" }, row("extends retried") { "\($0.extendsRetried)" },
-                row("granted per second") { result in
-                    let granted = result.classes.values.reduce(0) { $0 + $1.granted }
-                    return Quantity.count.text(Double(granted) * 1_000 / Double(result.elapsedMilliseconds))
-                },
-                row("most memory of the watched processes") { result in
-                    let loads = Set(result.processes.filter(\.isSelf).map(\.pid))
-                    let peak = result.seconds.map { second in
-                        second.processes.reduce(0) { loads.contains($1.pid) ? $0 : $0 + $1.residentBytes }
-                    }.max()
-                    return peak.map { $0 > 0 ? Quantity.bytes.text(Double($0)) : "–" } ?? "–"
-                },
-                row("processor time of the load per operation") {
-                    Quantity.milliseconds.text(($0.cost.microsecondsPerOperation ?? .nan) / 1_000)
-                },
-            ]
-        )
+    package init(_ columns: [String], _ rows: [[String]]) {
+        self.columns = columns
+        self.rows = rows
     }
 }
 
 extension LoadResult {
+    /// A table of the problems and totals.
+    package var countsTable: Table {
+        let (gap, gapEnd) = (Double(self.longestGapMilliseconds) / 1_000, Double(self.longestGapEndedMilliseconds) / 1_000)
+        let granted = self.classes.values.reduce(0) { $0 + $1.granted }
+        return Table(
+            [],
+            [
+                ["held", "\(self.held)"], ["lost", "\(self.lost)"], ["failed extends", "\(self.failedExtends)"],
+                ["held by two", "\(self.heldByTwo)"], ["tokens out of order", "\(self.tokensOutOfOrder)"],
+                ["longest gap", "\(gap) s, ended \(gapEnd) s after the start"],
+                ["claims granted", "\(self.claimsGranted)"], ["claims denied", "\(self.claimsDenied)"],
+                ["extends granted", "\(self.extendsGranted)"], ["extends retried", "\(self.extendsRetried)"],
+                ["granted per second", Quantity.count.text(Double(granted) * 1_000 / Double(self.elapsedMilliseconds))],
+                ["processor time of the load per operation", Quantity.milliseconds.text((self.cost.microsecondsPerOperation ?? .nan) / 1_000)],
+            ]
+        )
+    }
+
     /// One sentence that describes the load of the run.
     package var summary: String {
         let loop = self.settings["in-flight"] == nil ? "Open" : "Closed"
@@ -93,11 +65,11 @@ extension LoadResult {
 
     package var processesTable: Table {
         Table(
-            ["process", "most memory", "processor time"],
+            ["process", "most memory", "processor time", "written to disk"],
             self.processes.map { process in
                 [
                     process.title, Quantity.bytes.text(Double(process.residentMaximumBytes)),
-                    Quantity.seconds.text(process.cpuSeconds),
+                    Quantity.seconds.text(process.cpuSeconds), Quantity.bytes.text(Double(process.writtenBytes)),
                 ]
             }
         )

@@ -31,15 +31,13 @@ struct ConnectionTests {
         _ call: Call,
         prefix: String = "p",
         namespace: String = "",
-        areCandidates: Bool = false,
         group: String = ""
     ) throws -> JSONValue {
         var writer = LeaseRequestWriter(
             account: "u",
             prefix: prefix,
             runID: "r",
-            namespace: namespace,
-            areCandidates: areCandidates
+            namespace: namespace
         )
         var buffer = ByteBuffer()
         buffer.writeJSON { text in
@@ -87,17 +85,9 @@ struct ConnectionTests {
         #expect(try #require(wait["params"]?["timeout-ms"]?.int) <= 29_000)
     }
 
-    @Test("a candidate claims with a priority, and waits with its name")
-    func candidate() throws {
-        let claim = try self.request(self.call(.claim), areCandidates: true)
-        #expect(claim["params"]?["leases"]?.array?.first?["priority"]?.int == 0)
-        let wait = try self.request(self.call(.wait), areCandidates: true)
-        #expect(wait["params"]?["leases"]?.array?.first?["holder"]?.string == "u/p-0/2@r")
-    }
-
     @Test("each request has its own group and duration")
     func changedTerms() throws {
-        var writer = LeaseRequestWriter(account: "u", prefix: "p", runID: "r", namespace: "", areCandidates: false)
+        var writer = LeaseRequestWriter(account: "u", prefix: "p", runID: "r", namespace: "")
         for (group, milliseconds) in [("x", 5_000), ("c", 5_000), ("c", 7_000)] as [(String, Int64)] {
             let terms = LeaseRequestWriter.Terms(group: group, duration: .milliseconds(milliseconds))
             var buffer = ByteBuffer()

@@ -86,19 +86,6 @@ struct ContenderTests {
         )
     }
 
-    @Test("a candidate claims again before its candidacy ends")
-    func candidate() {
-        var plan = self.plan
-        plan.areCandidates = true
-        var contender = self.contender(plan)
-        self.begin(&contender)
-        let denied = contender.handle(.answered(Answer(outcome: .held), sent: self.at(0)), now: self.at(5))
-        #expect(denied.step == .call(.wait, timeout: .milliseconds(2_500)))
-        #expect(
-            contender.handle(.waited(isFree: false), now: self.at(2_505)).step == .call(.claim, timeout: .seconds(1))
-        )
-    }
-
     @Test("a contender pauses if its waits repeatedly end at once although its claims are denied")
     func noRace() {
         var contender = self.contender()

@@ -11,40 +11,9 @@ struct LeaseClaimer: AsyncParsableCommand {
         commandName: "leaseclaimer",
         abstract: "Claim and extend leases with many contenders, and report problems.",
         version: programVersion,
-        subcommands: [RunCommand.self, ReportCommand.self],
+        subcommands: [RunCommand.self],
         defaultSubcommand: RunCommand.self
     )
-}
-
-/// `leaseclaimer report` writes an HTML page about results that were stored with `--output`.
-struct ReportCommand: ParsableCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "report",
-        abstract: "Write an HTML page about the results of one or more runs."
-    )
-
-    @Argument(help: "Files written with --output.", completion: .file(extensions: ["json"]))
-    var results: [String]
-
-    @Option(name: .shortAndLong, help: "The HTML file to write.")
-    var output: String
-
-    @Option(help: "The page's title.")
-    var title = "Lease load"
-
-    func run() throws {
-        do {
-            let results = try self.results.map { path in
-                var result = try LoadResult(json: Data(contentsOf: URL(filePath: path)))
-                if result.label.isEmpty { result.label = URL(filePath: path).deletingPathExtension().lastPathComponent }
-                return result
-            }
-            try Data(results.page(title: self.title).html.utf8).write(to: URL(filePath: self.output))
-        } catch {
-            Terminal.printError("\(error)")
-            throw ExitCode(1)
-        }
-    }
 }
 
 /// The options that choose how the results of a run are printed and stored.
@@ -59,26 +28,19 @@ struct OutputFlags: ParsableArguments {
     @Option(name: .shortAndLong, help: "Also write the result to this JSON file.")
     var output: String?
 
-    @Option(help: "Also write an HTML page with charts to this file.")
-    var report: String?
-
     @Option(help: "The run's name in tables and charts.")
     var label = ""
 
     @Option(help: "Print a line for each event of a holder: quiet (short) or verbose.")
     var lines: LineWriter.Form?
 
-    @Option(help: "Also measure the memory and processor time of these processes, such as 123,124,125.")
+    @Option(help: "Also measure the memory, processor time and disk writes of these processes, such as 123,124,125.")
     var watchPids: ProcessList?
 
-    /// Prints the result, and writes the files that `--output` and `--report` name.
+    /// Prints the result, and writes the file that `--output` names.
     func write(_ result: LoadResult) throws {
         let json = try result.json()
         if let output = self.output { try json.write(to: URL(filePath: output)) }
-        if let report = self.report {
-            let title = result.label.isEmpty ? "Lease load" : result.label
-            try Data([result].page(title: title).html.utf8).write(to: URL(filePath: report))
-        }
         switch self.format {
         case .text: print(result.text)
         case .json: print(String(decoding: json, as: UTF8.self))
@@ -103,7 +65,7 @@ extension LoadResult {
     /// The result as tables for the terminal.
     var text: String {
         let tables = [
-            Table([], [self].countsTable.rows), self.classesTable, self.failuresTable, self.latenciesTable,
+            self.countsTable, self.classesTable, self.failuresTable, self.latenciesTable,
             self.processesTable,
         ]
         let texts = tables.filter { !$0.rows.isEmpty }.map { Terminal.table($0.columns, $0.rows) }

@@ -19,13 +19,27 @@ struct LoadFlags: ParsableArguments {
     @Option(name: .customLong("for"), help: "The duration of the run. (default: 60s, or until the last step has ended)")
     var runTime: DurationArgument?
 
-    @Flag(help: "Let waiting contenders be candidates. The cluster grants a free lease to one of them.")
-    var candidates = false
+    @Option(help: "The time during which the contenders begin, one lease after the other. (default: the renew time)")
+    var rampUp: DurationArgument?
+
+    @Flag(
+        help: """
+            Let each contender call withLease of the client library, as programs do. Without this flag, leaseclaimer uses \
+            its own protocol code, which measures the capacity of the controllers.
+            """
+    )
+    var library = false
+
+    @Option(
+        name: .customLong("config"),
+        help: "With --library, a client's configuration file. Repeat this to use several accounts. (default: HOLDFAST_CONFIG)"
+    )
+    var configurationFiles: [String] = []
 
     @Option(
         help: """
             How many connections to open: per-contender, shared (one for each controller, or more if there are very many \
-            contenders), or a number. (default: per-contender, or shared with --rate and --schedule)
+            contenders), or a number. (default: per-contender, or shared with --library, --rate and --schedule)
             """
     )
     var connections: ConnectionSharing?
@@ -79,7 +93,7 @@ struct LoadFlags: ParsableArguments {
 
     var leaseCount: Int { self.steps?.totals.last ?? self.leases ?? 40 }
 
-    var renewDuration: TimeAmount { self.renewTime?.timeAmount ?? self.claimTime.timeAmount * 0.5 }
+    var renewDuration: TimeAmount { self.renewTime?.timeAmount ?? self.claimTime.timeAmount * (self.library ? 1 / 3 : 0.5) }
 
     var leaseSteps: LeaseSteps {
         LeaseSteps(totals: self.steps?.totals ?? [self.leaseCount], time: self.stepTime.timeAmount)
@@ -118,9 +132,12 @@ struct LoadFlags: ParsableArguments {
             self.bulk == 1 || isOpen || self.connections != nil && self.connections != .perContender,
             "--bulk needs shared connections: add --connections shared, or a number"
         )
+        try require(self.rampUp == nil || !isOpen && !isJuju, "--ramp-up does not work with --rate, --schedule and Juju's units")
+        try require(self.library || self.configurationFiles.isEmpty, "--config needs --library")
+        try require(!self.library || !isOpen && !isJuju, "--library does not work with --rate, --schedule and Juju's units")
         try require(
-            !self.candidates || !isOpen && !isJuju,
-            "--candidates does not work with --rate, --schedule and Juju's units"
+            !self.library || self.renewTime == nil && self.bulk == 1 && self.storms.isEmpty && self.obeyHints && self.threads == 1 && self.dials == nil,
+            "with --library, the library decides when and how to call: omit --renew-time, --bulk, --storm, --no-obey-hints, --threads and --dials"
         )
         try require((1...16).contains(self.threads), "--threads must be 1 to 16")
         try require((1...10_000).contains(self.dials ?? 1), "--dials must be 1 to 10000")

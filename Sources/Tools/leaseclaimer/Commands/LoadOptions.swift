@@ -17,6 +17,8 @@ struct LoadOptions: Sendable {
     var kind: Kind
     var leases: Int
     var duration: TimeAmount
+    /// The contenders of each step begin one lease after the other during this time.
+    var rampUp: TimeAmount
     var sharing: ConnectionSharing
     /// The maximum number of operations in a call during the measurement.
     var bulk: Int
@@ -53,8 +55,11 @@ struct LoadOptions: Sendable {
         }
     }
 
-    /// Whether contenders are candidates; see `Contender.Plan.areCandidates`.
-    var areCandidates: Bool { if case .contend(let plan, _, _) = self.kind { plan.areCandidates } else { false } }
+    /// When the opening burst is over: one claim time after the last contender has begun. `nil` for an open loop and for Juju's units.
+    var steadyFrom: TimeAmount? {
+        guard case .contend(let plan, _, let steps) = self.kind else { return nil }
+        return steps.delay(ofLease: self.leases - 1) + self.rampUp + plan.claimTime
+    }
 
     /// After this number of failed attempts in a row, a connection is abandoned. `nil` for no limit.
     var connectAttempts: Int? { if case .juju = self.kind { 5 } else { nil } }

@@ -39,7 +39,6 @@ struct LoadRun: Sendable {
     /// - Throws: `LoadError` if the run cannot start, for example because no controller can be reached.
     @concurrent
     func run() async throws -> LoadResult {
-        Self.raiseFileLimit()
         var result = LoadResult()
         result.cost.residentBeforeBytes = ProcessUsage(of: Int(getpid()))?.residentBytes ?? 0
         try await Task.sleep(for: Duration(self.options.sleep), clock: .continuous)
@@ -61,15 +60,6 @@ struct LoadRun: Sendable {
         try? await group.shutdownGracefully()
         try outcome.get()
         return result
-    }
-
-    /// Raises the limit of open files, because each connection needs a file descriptor.
-    private static func raiseFileLimit() {
-        var limit = rlimit()
-        let kind = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
-        guard getrlimit(kind, &limit) == 0 else { return }
-        limit.rlim_cur = limit.rlim_max
-        setrlimit(kind, &limit)
     }
 
     // MARK: Before the measurement
@@ -221,6 +211,7 @@ extension LoadResult {
         self.leases = options.leases
         self.contenders = options.contenders
         self.controllers = controllers
+        self.steadyFromSeconds = options.steadyFrom?.inSeconds
     }
 
     mutating func add(_ statistics: Statistics, start: Instant) {

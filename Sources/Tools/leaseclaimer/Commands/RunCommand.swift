@@ -1,4 +1,5 @@
 import ArgumentParser
+import Glibc
 import HoldfastClient
 import HoldfastCommandLineSupport
 import HoldfastLoadReport
@@ -14,6 +15,8 @@ struct RunCommand: AsyncParsableCommand {
             the lease extends it until the end of the run. The others wait until the lease is free and claim again. The \
             extensions are distributed over time, so the longest gap between two grants shows how long the cluster was \
             unavailable.
+
+            With --library, the contenders use the client library, so the run shows what programs get.
 
             With --rate or --schedule, operations start at fixed times, even if earlier ones have no answer yet. Their \
             latency is measured from these times. In this mode, --leases is the number of leases that are held and extended.
@@ -41,6 +44,7 @@ struct RunCommand: AsyncParsableCommand {
         try self.load.validate(isOpen: self.open.isUsed, isJuju: self.juju.isUsed)
         try self.open.validate(self.load)
         try require(!self.open.isUsed || !self.juju.isUsed, "--rate and --schedule do not work with Juju's units")
+        try require(!self.load.library || self.output.lines == nil, "--lines does not work with --library")
     }
 
     @concurrent
@@ -52,17 +56,32 @@ struct RunCommand: AsyncParsableCommand {
             // Do not show the progress if there is a line for each event of a holder, because these lines would
             // interrupt the progress line.
             let showsProgress = Terminal.isStandardErrorTerminal && options.lines == nil
-            let run = LoadRun(options: options, target: try LoadTarget(self.juju.target())) { second in
+            let progress = { @Sendable (second: LoadResult.Second) in
                 if showsProgress { Terminal.write(Self.clearLine + second.progressLine, toStandardError: true) }
             }
             defer { if showsProgress { Terminal.write(Self.clearLine, toStandardError: true) } }
-            result = try await run.run()
+            self.raiseFileLimit()
+            if self.load.library {
+                let accounts = try self.load.configurationFiles.map { try ClientConfiguration.load(path: $0) }
+                result = try await LibraryRun(options, accounts: accounts.isEmpty ? [self.juju.target()] : accounts).run(progress: progress)
+            } else {
+                result = try await LoadRun(options: options, target: LoadTarget(self.juju.target()), progress: progress).run()
+            }
             try self.output.write(result)
         } catch {
             Terminal.printError("\(error)")
             throw ExitCode(1)
         }
         guard result.verdict.isClean else { throw ExitCode(1) }
+    }
+
+    /// Each connection needs a file descriptor.
+    private func raiseFileLimit() {
+        var limit = rlimit()
+        let kind = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
+        guard getrlimit(kind, &limit) == 0 else { return }
+        limit.rlim_cur = limit.rlim_max
+        setrlimit(kind, &limit)
     }
 
     /// The control characters that move the cursor to the start of the line and clear the line.
@@ -75,14 +94,14 @@ struct RunCommand: AsyncParsableCommand {
             claimTime: load.claimTime.timeAmount,
             renewTime: load.renewDuration,
             revokesAtEnd: load.revoke,
-            areCandidates: load.candidates,
             obeysHints: load.obeyHints
         )
         var options = LoadOptions(
             kind: .contend(contenders, contendersPerLease: load.contenders, load.leaseSteps),
             leases: load.leaseCount,
             duration: load.runDuration,
-            sharing: load.connections ?? (self.open.isUsed ? .shared : .perContender),
+            rampUp: load.rampUp?.timeAmount ?? load.renewDuration,
+            sharing: load.connections ?? (self.open.isUsed || load.library ? .shared : .perContender),
             bulk: load.bulk,
             threads: load.threads,
             dials: load.dials ?? 32,
@@ -137,7 +156,8 @@ struct RunCommand: AsyncParsableCommand {
         } else {
             settings["renew-time"] = LineWriter.text(load.renewDuration)
             settings["contenders-a-lease"] = "\(load.contenders)"
-            settings["candidates"] = "\(load.candidates)"
+            settings["client"] = load.library ? "library" : "leaseclaimer"
+            settings["ramp-up"] = load.rampUp?.text
             settings["steps"] = load.steps?.totals.map(String.init).joined(separator: ",")
         }
         return settings

@@ -45,7 +45,6 @@ struct LeaseRequestWriter: Sendable {
     private let prefix: String
     private let runID: String
     private let namespace: String
-    private let areCandidates: Bool
 
     /// Creates a writer for the calls of one run.
     ///
@@ -55,14 +54,11 @@ struct LeaseRequestWriter: Sendable {
     ///   - runID: a part of every holder's name, so that the holders of different runs have different names.
     ///   - namespace: the namespace of the leases, or an empty string for the controllers' default. Not used for
     ///     `critical` claims.
-    ///   - areCandidates: whether claims make the contender a candidate if the lease is held. A wait then also ends when the
-    ///     contender has got the lease.
-    init(account: String, prefix: String, runID: String, namespace: String, areCandidates: Bool) {
+    init(account: String, prefix: String, runID: String, namespace: String) {
         self.account = Self.escaped(account)
         self.prefix = Self.escaped(prefix)
         self.runID = Self.escaped(runID)
         self.namespace = Self.escaped(namespace)
-        self.areCandidates = areCandidates
     }
 
     /// Appends the request for a call to `buffer`.
@@ -111,13 +107,12 @@ struct LeaseRequestWriter: Sendable {
         let name = "\(self.prefix)-\(terms.group)"
         let namespace = operation == .critical ? "singular-controller" : self.namespace
         var (middle, end) = ("", namespace.isEmpty ? "\"" : #"","namespace":"\#(namespace)""#)
-        if operation != .wait || self.areCandidates {
+        if operation != .wait {
             (middle, end) = (#"\#(end),"holder":"\#(self.account)/\#(name)"#, "@\(self.runID)\"")
         }
         if operation == .claim || operation == .extend || operation == .critical {
             end += #","duration-ms":\#(max(terms.duration.wholeMilliseconds, 1))"#
         }
-        if operation == .claim, self.areCandidates { end += #","priority":0"# }
         let start = #"{"lease":"\#(name)"#
         let template = Template(terms: terms, start: start, middle: middle, end: end)
         self.templates[operation.rawValue] = template

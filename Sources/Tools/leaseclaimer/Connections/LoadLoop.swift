@@ -72,8 +72,7 @@ final class LoadLoop {
             account: target.account,
             prefix: options.prefix,
             runID: options.runID,
-            namespace: options.namespace,
-            areCandidates: options.areCandidates
+            namespace: options.namespace
         )
         var units: [JujuUnit] = []
         if case .juju(let plan) = options.kind { units = plan.units }

@@ -5,9 +5,10 @@ import NIOCore
 /// the next step and the events to count.
 ///
 /// A contender claims its lease. After a grant, it extends the lease at regular times. After a denial, it waits until
-/// the lease is free and claims it again. With `Plan.areCandidates`, the cluster can grant it the lease while it waits. If
-/// it loses the lease, for example because no extension is granted before the safe time ends (see `SafeTime`), it claims
-/// the lease again.
+/// the lease is free and claims it again. If it loses the lease, for example because no extension is granted before the
+/// safe time ends (see `SafeTime`), it claims the lease again.
+///
+/// This needs fewer calls than the client library does, so it measures the capacity of the controllers. `LibraryRun` uses the library.
 struct Contender: Sendable {
     /// The settings that all contenders of a run share.
     struct Plan: Sendable, Hashable {
@@ -17,9 +18,6 @@ struct Contender: Sendable {
         var renewTime: TimeAmount
         /// Whether holders revoke their leases at the end of the run.
         var revokesAtEnd = false
-        /// Whether contenders are candidates while they wait. A candidacy ends after `claimTime`, so contenders claim again
-        /// before that.
-        var areCandidates = false
         /// Whether contenders follow the controllers' recommendations to retry or extend later.
         var obeysHints = true
     }
@@ -229,12 +227,11 @@ struct Contender: Sendable {
 
     private mutating func wait(_ now: Instant, _ events: [Event] = []) -> Output {
         self.state = .waiting(since: now)
-        let timeout = self.plan.areCandidates ? min(self.plan.claimTime * 0.5, .seconds(30)) : .seconds(30)
-        return Output(events: events, step: .call(.wait, timeout: timeout))
+        return Output(events: events, step: .call(.wait, timeout: .seconds(30)))
     }
 
     private mutating func waited(_ isFree: Bool, _ since: Instant, _ now: Instant) -> Output {
-        guard isFree else { return self.plan.areCandidates ? self.claim() : self.wait(now) }
+        guard isFree else { return self.wait(now) }
         // The controller can be slow to apply log entries, and report a lease as free that already has a new holder.
         // The claim is then denied, and the next wait ends immediately again. If this happens twice, pause before the
         // next claim.

@@ -121,14 +121,14 @@ final class ContenderWorkload: Workload {
     /// Returns the time from the start of the run until a contender begins.
     ///
     /// All contenders of a lease begin at the same time, so that they compete for it. Different leases begin one after
-    /// another during one renew time, so that the extensions are distributed evenly. With `--bulk`, a group of leases
+    /// another during the ramp-up, so that the extensions are distributed evenly. With `--bulk`, a group of leases
     /// begins at the same time, so that their operations can be sent in one call. With `--steps`, some leases begin
     /// only in a later step.
     private func startDelay(of index: Int32) -> TimeAmount {
         let bulk = self.loop.options.bulk
         let firstLease = Int(index) / self.contendersPerLease / bulk * bulk
         let share = Double(firstLease) / Double(max(self.leases, 1))
-        return self.steps.delay(ofLease: self.lease(index)) + self.plan.renewTime * share
+        return self.steps.delay(ofLease: self.lease(index)) + self.loop.options.rampUp * share
     }
 
     func claimAll(now: Instant) {

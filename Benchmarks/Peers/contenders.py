@@ -1,0 +1,49 @@
+"""Compares what waiting costs the servers: three commands contend for each of 100 leases of 30 s, with `lease run` and with `etcdctl lock`.
+
+Both clusters run at the same time. The argument is the number of measurements. Each takes 45 s, in which every standby repeats its claim once.
+"""
+import contextlib, os, pathlib, signal, subprocess, sys, tempfile, time
+
+from clusters import print_figure, start_etcd, start_holdfast
+from local_cluster import wait_for
+
+LEASES, SECONDS = 100, 45
+
+
+def used(servers):
+    """Returns the processor seconds of the servers, and the megabytes that they have written."""
+    fields = [pathlib.Path(f"/proc/{each.pid}/stat").read_text().rsplit(")", 1)[1].split() for each in servers]
+    written = [pathlib.Path(f"/proc/{each.pid}/io").read_text().split("\nwrite_bytes:")[1].split()[0] for each in servers]
+    return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK"), sum(map(int, written)) / 1e6
+
+
+with tempfile.TemporaryDirectory() as name, contextlib.ExitStack() as cleanup:
+    folder, contenders = pathlib.Path(name), []
+    (controllers, configuration), (servers, urls) = start_holdfast(folder, cleanup), start_etcd(folder, cleanup)
+
+    def contend(*command):
+        job = ["sh", "-c", f"touch {folder}/started-{len(contenders)}; exec sleep 86400"]
+        contenders.append(subprocess.Popen([*command, "--", *job], env=os.environ | {"HOLDFAST_CONFIG": str(configuration)},
+                                           stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True))
+        cleanup.callback(os.killpg, cleanup.enter_context(contenders[-1]).pid, signal.SIGKILL)
+
+    def started():
+        return len(list(folder.glob("started-*")))
+
+    for lease in range(1, LEASES + 1):
+        for url in urls:
+            contend("holdfast", "lease", "run", f"job-{lease}", "--for", "30s")
+            contend("etcdctl", f"--endpoints={url}", "lock", "--ttl=30", f"job-{lease}")
+        wait_for("both leases have a holder", lambda: started() >= 2 * lease)
+        time.sleep(0.3)
+    time.sleep(10)
+    runs = []
+    for _ in range(int(sys.argv[1])):
+        before = used(servers) + used(controllers)
+        time.sleep(SECONDS)
+        runs.append([(new - old) / SECONDS for old, new in zip(before, used(servers) + used(controllers))])
+    if started() != 2 * LEASES or any(each.poll() is not None for each in contenders):
+        sys.exit("a lease has changed its holder, or a contender has ended: use a quiet machine")
+    for title, values in zip(["etcd, cores", "etcd, MB/s written", "Holdfast, cores", "Holdfast, MB/s written"], zip(*runs)):
+        print_figure(f"contenders: {title}", values)
+    print_figure("contenders: ratio of the processor time", [run[2] / run[0] for run in runs])

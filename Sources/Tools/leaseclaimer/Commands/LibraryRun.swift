@@ -1,0 +1,206 @@
+import CoreMetrics
+import HoldfastClient
+import HoldfastLoadReport
+import HoldfastUtilities
+import NIOCore
+
+/// Generates load with the client library. Each contender is a task that calls `withLease`, and keeps the lease until the end of the run.
+struct LibraryRun: Sendable {
+    /// Each contender needs one of a connection's 16,384 waits. The others remain for waits that the library has cancelled.
+    private static let contendersPerClient = 8_000
+
+    private let options: LoadOptions
+    private let plan: Contender.Plan
+    private let contendersPerLease: Int
+    private let steps: LeaseSteps
+    private let clients: [LeaseClient]
+    private let recorder = Recorder()
+
+    /// Creates the clients, which use the accounts in turn.
+    init(_ options: LoadOptions, accounts: [ClientConfiguration]) throws {
+        guard case .contend(let plan, let contendersPerLease, let steps) = options.kind else {
+            throw LoadError("only contenders can use the client library")
+        }
+        (self.options, self.plan, self.contendersPerLease, self.steps) = (options, plan, contendersPerLease, steps)
+        let count =
+            switch options.sharing {
+            case .perContender: options.contenders
+            case .shared: (options.contenders / accounts.count / Self.contendersPerClient + 1) * accounts.count
+            case .count(let count): count
+            }
+        self.clients = try (0..<count).map { [recorder] in try LeaseClient(accounts[$0 % accounts.count], metrics: recorder) }
+    }
+
+    /// Generates the load for the duration in the options, or until Ctrl-C. Calls `progress` about once a second.
+    ///
+    /// - Throws: `LeaseClientError` if a client cannot connect, or if the cluster rejects a contender's claim as invalid.
+    @concurrent
+    func run(progress: (LoadResult.Second) -> Void) async throws -> LoadResult {
+        for client in self.clients { _ = try await client.connection(timeout: .seconds(15)) }
+        let start = Instant.now
+        self.recorder.state.withLock { $0.statistics = Statistics(startingAt: start) }
+        async let contenders: Void = self.runContenders(from: start)
+        var result = await self.measure(from: start, progress: progress)
+        // Without a connection, the contenders cannot revoke their leases.
+        if !self.plan.revokesAtEnd { for client in self.clients { await client.close() } }
+        self.recorder.end.complete(.success(()))
+        try await contenders
+        for client in self.clients { await client.close() }
+        if self.plan.revokesAtEnd { result.held = 0 }
+        return result
+    }
+
+    // MARK: Contenders
+
+    private func runContenders(from start: Instant) async throws {
+        defer { self.recorder.end.complete(.success(())) }
+        try await withThrowingDiscardingTaskGroup { group in
+            defer { group.cancelAll() }
+            for lease in 0..<self.options.leases {
+                let begin = start + self.steps.delay(ofLease: lease) + self.options.rampUp * (Double(lease) / Double(self.options.leases))
+                while .now < begin, !self.recorder.hasEnded {
+                    try await Task.sleep(for: Duration(min(begin - .now, .milliseconds(200))), tolerance: .milliseconds(1), clock: .continuous)
+                }
+                guard !self.recorder.hasEnded else { break }
+                for number in 0..<self.contendersPerLease { group.addTask { try await self.contend(for: lease, as: number) } }
+            }
+            try await self.recorder.end.valueUnlessCancelled()
+        }
+    }
+
+    /// Takes the lease, and takes it again after each loss.
+    private func contend(for index: Int, as number: Int) async throws {
+        // The contenders of a lease use different clients, as programs on different hosts would.
+        let client = self.clients[(index + number) % self.clients.count]
+        let name = "\(self.options.prefix)-\(index)"
+        let lease = self.options.namespace.isEmpty ? Lease(name) : Lease(name, namespace: self.options.namespace)
+        let holder = "\(client.configuration.account)/\(name)/\(number)@\(self.options.runID)"
+        self.recorder.state.withLock { $0.contenders += 1 }
+        while true {
+            do {
+                try await client.withLease(lease, holder: holder, for: Duration(self.plan.claimTime)) { held in
+                    var safeUntil: ContinuousClock.Instant?
+                    for await _ in held.changes() where held.isSafe && held.safeUntil != safeUntil {
+                        let end = Instant.now + TimeAmount(held.safeUntil - .now)
+                        let isNew = exchange(&safeUntil, with: held.safeUntil) == nil
+                        self.recorder.record(isNew ? .granted(token: held.token, safeUntil: end) : .extended(token: held.token, safeUntil: end), lease: index, contender: number)
+                    }
+                }
+            } catch let error as LeaseClientError where error.code == .leaseLost && !self.recorder.hasEnded {
+                // The message begins with the name of the lease.
+                let reason = error.message.split(separator: ": ").last.map(String.init) ?? ""
+                self.recorder.record(.lost(reason: reason), lease: index, contender: number)
+            } catch {
+                guard !self.recorder.hasEnded else { return }
+                self.recorder.state.withLock { $0.hasEnded = true }
+                throw error
+            }
+        }
+    }
+
+    // MARK: Measuring
+
+    private func measure(from start: Instant, progress: (LoadResult.Second) -> Void) async -> LoadResult {
+        var (result, total) = (LoadResult(), LoopReport())
+        var sampler = ProcessSampler(pids: self.options.watchedPIDs)
+        result.cost.residentBeforeBytes = sampler.sample().first?.residentBytes ?? 0
+        let end = start + self.options.duration
+        while .now < end, !Interruption.isRequested, !self.recorder.hasEnded {
+            let next = min(start + .seconds(Int64(result.seconds.count + 1)), end)
+            try? await Task.sleep(for: Duration(next - .now), clock: .continuous)
+            let report = self.recorder.takeReport()
+            total.add(report)
+            var second = report.second
+            (second.at, second.classes) = (Double((.now - start).wholeMilliseconds) / 1_000, report.classes)
+            (second.connections, second.processes) = (self.clients.count, sampler.sample())
+            result.seconds.append(second)
+            progress(second)
+        }
+        var statistics = self.recorder.state.withLock { state in
+            state.hasEnded = true
+            return state.statistics
+        }
+        statistics.endGap(at: .now)
+        result.describe(self.options, controllers: self.clients[0].configuration.controllers.count)
+        (result.connections, result.elapsedMilliseconds) = (self.clients.count, (.now - start).wholeMilliseconds)
+        result.add(statistics, start: start)
+        result.add(total)
+        result.processes = sampler.totals
+        result.cost.cpuSeconds = sampler.totals[0].cpuSeconds
+        result.cost.residentMaximumBytes = sampler.totals[0].residentMaximumBytes
+        return result
+    }
+}
+
+/// Collects the events of the contenders, and the metrics of the clients. Thread-safe.
+private final class Recorder: MetricsFactory, TimerHandler {
+    struct State {
+        var statistics = Statistics(startingAt: .now)
+        var report = LoopReport()
+        /// The number of contenders that have begun.
+        var contenders = 0
+        var hasEnded = false
+    }
+
+    /// Adds one of the client's counters to the failures of the run.
+    private final class FailureCounter: CounterHandler {
+        let reason: String
+        let state: Locked<State>
+
+        init(_ reason: String, _ state: Locked<State>) { (self.reason, self.state) = (reason, state) }
+
+        func increment(by count: Int64) { self.state.withLock { $0.statistics.failures.add(self.reason, count: Int(count)) } }
+        func reset() {}
+    }
+
+    let state = Locked(State())
+    /// Completes when the contenders must stop.
+    let end = FirstResult<Void>()
+
+    var hasEnded: Bool { self.state.withLock { $0.hasEnded } }
+
+    func record(_ event: Contender.Event, lease: Int, contender: Int) {
+        self.state.withLock { state in
+            state.statistics.record(event, lease: lease, contender: contender, now: .now)
+            switch event {
+            case .granted: state.report[.claim].totals.granted += 1
+            case .extended: state.report[.extend].totals.granted += 1
+            default: state.report.second.lost += 1
+            }
+        }
+    }
+
+    /// Returns the counters since the previous call.
+    func takeReport() -> LoopReport {
+        self.state.withLock { state in
+            state.report.second.held = state.statistics.held
+            state.report.second.waiting = state.contenders - state.statistics.held
+            return exchange(&state.report, with: LoopReport())
+        }
+    }
+
+    // MARK: Metrics
+
+    /// The only timer of a client measures its successful extensions.
+    func makeTimer(label: String, dimensions: [(String, String)]) -> any TimerHandler { self }
+
+    func recordNanoseconds(_ duration: Int64) {
+        self.state.withLock { $0.report[.extend].record([Answer(outcome: .applied)], latency: .nanoseconds(duration)) }
+    }
+
+    func makeCounter(label: String, dimensions: [(String, String)]) -> any CounterHandler {
+        switch label {
+        case "holdfast_client_failed_attempts_total": FailureCounter("any operation", self.state)
+        case "holdfast_client_controller_changes_total": FailureCounter("changes of the controller", self.state)
+        default: NOOPMetricsHandler.instance
+        }
+    }
+
+    func makeRecorder(label: String, dimensions: [(String, String)], aggregate: Bool) -> any RecorderHandler {
+        NOOPMetricsHandler.instance
+    }
+
+    func destroyCounter(_ handler: any CounterHandler) {}
+    func destroyRecorder(_ handler: any RecorderHandler) {}
+    func destroyTimer(_ handler: any TimerHandler) {}
+}
