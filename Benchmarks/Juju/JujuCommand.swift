@@ -26,11 +26,14 @@ struct JujuCommand: AsyncParsableCommand {
     @Option(name: .shortAndLong, help: "The JSON file to write.")
     var output = "run/juju/experiments.json"
 
-    private static let names = ["library"] + JujuExperiment.allCases.map(\.rawValue) + JujuOverload.allCases.map(\.rawValue) + ["models"]
+    private static let names =
+        ["library"] + JujuExperiment.allCases.map(\.rawValue) + JujuOverload.allCases.map(\.rawValue) + ["models"]
 
     func validate() throws {
         guard (2...1_000).contains(self.minutes) else { throw ValidationError("--minutes must be 2 to 1000") }
-        guard self.only.allSatisfy(Self.names.contains) else { throw ValidationError("--only must be one of \(Self.names)") }
+        guard self.only.allSatisfy(Self.names.contains) else {
+            throw ValidationError("--only must be one of \(Self.names)")
+        }
     }
 
     @concurrent
@@ -80,7 +83,9 @@ struct JujuCommand: AsyncParsableCommand {
         let size = self.quick ? "--leases 6000 --ramp-up 18s --for 70s" : "--leases 60000 --ramp-up 3m --for 8m"
         await self.attempt("library", in: &section, children) { section in
             let result = try await LocalCluster.with(children, ClusterSettings(hasDefaultQuotas: true)) { cluster in
-                var arguments = "--library --contenders 3 --claim-time 30s \(size)".split(separator: " ").map(String.init)
+                var arguments = "--library --contenders 3 --claim-time 30s \(size)".split(separator: " ").map(
+                    String.init
+                )
                 for number in 1...12 { arguments += ["--config", try await cluster.addUser("team-\(number)")] }
                 return try await LoadProcess(arguments, label: "withLease", on: cluster, children).result()
             }
@@ -118,8 +123,12 @@ struct JujuCommand: AsyncParsableCommand {
     private func runInstallations(_ children: ChildProcesses) async -> Page.Section {
         var section = Page.Section("Many models", "The large installations that Juju's authors describe.")
         let installation = JujuInstallation(children: children, divisor: self.quick ? 10 : 1)
-        await self.attempt("rolling restart", in: &section, children) { $0.paragraphs.append(try await installation.rollingRestart()) }
-        await self.attempt("memory", in: &section, children) { $0.paragraphs.append(try await installation.manyModels()) }
+        await self.attempt("rolling restart", in: &section, children) {
+            $0.paragraphs.append(try await installation.rollingRestart())
+        }
+        await self.attempt("memory", in: &section, children) {
+            $0.paragraphs.append(try await installation.manyModels())
+        }
         return section
     }
 

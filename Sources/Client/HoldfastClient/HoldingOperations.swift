@@ -120,7 +120,12 @@ struct ControllerOperations: HoldingOperations {
             case .granted: CheckRequest(claim.lease, holder: claim.holder, instance: claim.instance)
             case .changed(let number): CheckRequest(claim.lease, token: number)
             }
-        return try await self.client.wait(for: expected, orRevoking: request.orRevoking, timeout: request.timeout, longestSilence: request.longestSilence)
+        return try await self.client.wait(
+            for: expected,
+            orRevoking: request.orRevoking,
+            timeout: request.timeout,
+            longestSilence: request.longestSilence
+        )
     }
 
     func useAnotherController() async {

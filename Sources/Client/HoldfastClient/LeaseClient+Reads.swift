@@ -178,7 +178,9 @@ extension LeaseClient {
 
     /// Waits until a lease is free, has the holder of `request`, or has a larger token than `request`. Returns false if
     /// `timeout` has passed before that. If the controller cannot serve, throws, and later calls use another one.
-    func wait(for request: CheckRequest, orRevoking: Bool = false, timeout: Duration, longestSilence: Duration? = nil) async throws -> Bool {
+    func wait(for request: CheckRequest, orRevoking: Bool = false, timeout: Duration, longestSilence: Duration? = nil)
+        async throws -> Bool
+    {
         var item = request.json.object ?? [:]
         if orRevoking { item["revoking"] = true }
         let connection = try await self.connector.connection()

@@ -112,11 +112,8 @@ public final class LeaseSession: Sendable {
                 guard remaining > .zero else { throw reason.error(for: lease) }
                 if exchange(&previous, with: reason) != reason { onWait(reason) }
                 if case .held = reason {
-                    let operations = ControllerOperations(client: self.client)
-                    let timeout = min(remaining, self.duration)
-                    if (try? await operations.wait(for: .granted, orRevoking: false, of: request, timeout: timeout))
-                        != nil
-                    {
+                    let expected = CheckRequest(lease, holder: request.holder, instance: request.instance)
+                    if (try? await self.client.wait(for: expected, timeout: min(remaining, self.duration))) != nil {
                         continue
                     }
                 }

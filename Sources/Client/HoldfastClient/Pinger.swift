@@ -74,7 +74,12 @@ final class Pinger: Sendable {
         let start = ContinuousClock.now
         do {
             // A slow link must not look like a frozen controller.
-            _ = try await self.rpc.call(facade: "Pinger", version: 1, method: "Ping", timeout: max(timeout, roundTrip * 2))
+            _ = try await self.rpc.call(
+                facade: "Pinger",
+                version: 1,
+                method: "Ping",
+                timeout: max(timeout, roundTrip * 2)
+            )
         } catch is RPCCallError {
             return self.state.withLock { $0.hasResponse }
         } catch is RPCFailure {

@@ -170,7 +170,9 @@ package struct LeaseHolding: Sendable {
             if hasHappened, wait == self.neededWait {
                 (self.nextAttempt, self.lacksAnswer, self.mayBeAvailable) = (now, false, true)
                 self.forgetOtherTenure()
-            } else if self.isStandby, !self.lacksAnswer, let sent = self.lastWait?.sent, now < sent + Self.answerTimeout * 2 {
+            } else if self.isStandby, !self.lacksAnswer, let sent = self.lastWait?.sent,
+                now < sent + Self.answerTimeout * 2
+            {
                 // The wait has failed long before its time limit. A claim shows why, and whether the tenure has ended.
                 self.nextAttempt = min(self.nextAttempt, now + Self.interval)
             }

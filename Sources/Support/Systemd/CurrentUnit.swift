@@ -8,7 +8,9 @@ public enum CurrentUnit {
     public static var name: String? {
         var name: UnsafeMutablePointer<CChar>?
         defer { free(name) }
-        guard holdfast_sd_pid_get_user_unit(0, &name) >= 0 || holdfast_sd_pid_get_unit(0, &name) >= 0 else { return nil }
+        guard holdfast_sd_pid_get_user_unit(0, &name) >= 0 || holdfast_sd_pid_get_unit(0, &name) >= 0 else {
+            return nil
+        }
         return name.map { String(cString: $0) }
     }
 

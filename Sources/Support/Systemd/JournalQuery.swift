@@ -73,7 +73,9 @@ public struct JournalQuery: Sendable, Hashable {
             try query.seek(journal)
             while !self.isCancelled.load(ordering: .relaxed) {
                 if try check(holdfast_sd_journal_next(journal)) > 0 {
-                    if case .after(let cursor) = query.start, holdfast_sd_journal_test_cursor(journal, cursor) > 0 { continue }
+                    if case .after(let cursor) = query.start, holdfast_sd_journal_test_cursor(journal, cursor) > 0 {
+                        continue
+                    }
                     try body(JournalEntry(currentIn: journal))
                 } else if follow {
                     try check(holdfast_sd_journal_wait(journal, 250_000))
@@ -92,11 +94,16 @@ public struct JournalQuery: Sendable, Hashable {
             // From systemd 254 on, a reader finds new entries only if it has first moved back to the last one. Do this before
             // adding the fields, because no entry may match them yet.
             try check(holdfast_sd_journal_seek_tail(journal))
-            if try check(holdfast_sd_journal_previous(journal)) == 0 { try check(holdfast_sd_journal_seek_head(journal)) }
+            if try check(holdfast_sd_journal_previous(journal)) == 0 {
+                try check(holdfast_sd_journal_seek_head(journal))
+            }
         case .time(let time):
             let seconds = time.timeIntervalSince1970
             try check(
-                holdfast_sd_journal_seek_realtime_usec(journal, seconds > 0 ? UInt64((min(seconds, 1e12) * 1e6).rounded()) : 0)
+                holdfast_sd_journal_seek_realtime_usec(
+                    journal,
+                    seconds > 0 ? UInt64((min(seconds, 1e12) * 1e6).rounded()) : 0
+                )
             )
         case .after(let cursor):
             try check(holdfast_sd_journal_seek_cursor(journal, cursor), remedy: "use the cursor of a JournalEntry")

@@ -84,7 +84,13 @@ public struct ServiceNotifier: Sendable {
         else {
             throw SystemdError("invalid name of a descriptor: use 1 to 255 printable ASCII characters without a colon")
         }
-        return holdfast_sd_pid_notify_with_fds(0, 0, "\(request)\nFDNAME=\(name)", descriptors, UInt32(descriptors.count)) > 0
+        return holdfast_sd_pid_notify_with_fds(
+            0,
+            0,
+            "\(request)\nFDNAME=\(name)",
+            descriptors,
+            UInt32(descriptors.count)
+        ) > 0
     }
 
     /// Runs `reload`, and reports its beginning and its end, as a unit with `Type=notify-reload` requires.
@@ -96,7 +102,9 @@ public struct ServiceNotifier: Sendable {
         var now = timespec()
         clock_gettime(CLOCK_MONOTONIC, &now)
         holdfast_sd_notify(0, "RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1_000)")
-        defer { if Self.isRunning.load(ordering: .sequentiallyConsistent) { holdfast_sd_notify(0, State.ready.assignment) } }
+        defer {
+            if Self.isRunning.load(ordering: .sequentiallyConsistent) { holdfast_sd_notify(0, State.ready.assignment) }
+        }
         try await reload()
     }
 

@@ -13,7 +13,9 @@ package struct Table: Encodable, Sendable, Hashable {
 extension LoadResult {
     /// A table of the problems and totals.
     package var countsTable: Table {
-        let (gap, gapEnd) = (Double(self.longestGapMilliseconds) / 1_000, Double(self.longestGapEndedMilliseconds) / 1_000)
+        let (gap, gapEnd) = (
+            Double(self.longestGapMilliseconds) / 1_000, Double(self.longestGapEndedMilliseconds) / 1_000
+        )
         let granted = self.classes.values.reduce(0) { $0 + $1.granted }
         return Table(
             [],
@@ -23,8 +25,14 @@ extension LoadResult {
                 ["longest gap", "\(gap) s, ended \(gapEnd) s after the start"],
                 ["claims granted", "\(self.claimsGranted)"], ["claims denied", "\(self.claimsDenied)"],
                 ["extends granted", "\(self.extendsGranted)"], ["extends retried", "\(self.extendsRetried)"],
-                ["granted per second", Quantity.count.text(Double(granted) * 1_000 / Double(self.elapsedMilliseconds))],
-                ["processor time of the load per operation", Quantity.milliseconds.text((self.cost.microsecondsPerOperation ?? .nan) / 1_000)],
+                [
+                    "granted per second",
+                    Quantity.count.text(Double(granted) * 1_000 / Double(self.elapsedMilliseconds)),
+                ],
+                [
+                    "processor time of the load per operation",
+                    Quantity.milliseconds.text((self.cost.microsecondsPerOperation ?? .nan) / 1_000),
+                ],
             ]
         )
     }

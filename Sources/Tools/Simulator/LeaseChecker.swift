@@ -299,7 +299,13 @@ struct LeaseChecker {
             guard case .held = result, let lease = self.held[key] else { break }
             let end = milliseconds == 0 ? nil : self.globalTime.advanced(byMilliseconds: milliseconds)
             let token = self.session(of: holder, key).flatMap { self.held[$0]?.token }
-            var candidate = Candidate(holder: holder, end: end, priority: priority, sessionToken: token, isStandby: operation.token != nil)
+            var candidate = Candidate(
+                holder: holder,
+                end: end,
+                priority: priority,
+                sessionToken: token,
+                isStandby: operation.token != nil
+            )
             if candidate.isStandby { self.totals[.standbyClaims] += 1 }
             self.candidates[key] = self.candidates[key]?.filter { $0.holder != holder || self.isValid($0, key) }
             if let index = self.candidates[key]?.firstIndex(where: { $0.holder == holder }) {

@@ -260,7 +260,13 @@ extension Simulation {
         let command: LeaseCommand
         var token: FencingToken?
         func candidacy(for duration: Duration) -> LeaseCommand {
-            .candidate(key, holder: holder, milliseconds: UInt64(duration.wholeMilliseconds), priority: 0, requestsHandover: false)
+            .candidate(
+                key,
+                holder: holder,
+                milliseconds: UInt64(duration.wholeMilliseconds),
+                priority: 0,
+                requestsHandover: false
+            )
         }
         switch attempt.request {
         case .claim(let duration, asCandidate: true): command = candidacy(for: duration)

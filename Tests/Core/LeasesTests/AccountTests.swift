@@ -59,7 +59,7 @@ import Testing
         scene.apply(.revoke(key("db0"), holder: "alice", force: false))
         #expect(scene.state.usage(of: "alice", in: ["model"]).leases == 3)
         scene.state.globalTime = scene.state.globalTime.advanced(byMilliseconds: 6_000)
-        scene.state.removeEndedCandidacies(since: .zero)
+        scene.state.removeEndedCandidacies()
         #expect(scene.state.usage(of: "alice", in: ["model"]).leases == 2)
     }
 }

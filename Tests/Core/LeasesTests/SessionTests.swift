@@ -224,7 +224,8 @@ import Testing
 
     /// Makes a holder a standby for the tenure with this token, for 60 s.
     @discardableResult
-    private func standBy(_ scene: inout Scene, _ holder: Holder, token: UInt64, priority: UInt8 = 0) -> OperationResult {
+    private func standBy(_ scene: inout Scene, _ holder: Holder, token: UInt64, priority: UInt8 = 0) -> OperationResult
+    {
         var operation = scene.operation(self.candidate(holder, priority: priority))
         operation.token = FencingToken(token)
         return scene.apply(operation).0
@@ -243,7 +244,9 @@ import Testing
     func killedStandbys(usesSnapshot: Bool) throws {
         var scene = Scene()
         scene.claim(by: "a", for: 30_000)
-        for holder: Holder in ["b", "c", "d"] { self.standBy(&scene, holder, token: 1, priority: holder == "c" ? 100 : 0) }
+        for holder: Holder in ["b", "c", "d"] {
+            self.standBy(&scene, holder, token: 1, priority: holder == "c" ? 100 : 0)
+        }
         scene.apply(self.candidate("alive"))
         if usesSnapshot { scene.state = try LeaseState(decoding: scene.state.encodedSnapshot()) }
         scene.revoke(by: "a", clock: 20_000)

@@ -137,7 +137,9 @@ package struct Outbox: Sendable {
         guard self.waitingCount(entry.rank) < 512 else { return .zero }
         // The global time of the replica can be a second behind.
         let longest = min(.milliseconds(Int64(remaining) - 1_000), timeout) / 8
-        let whenBusy = min(longest, entry.assessment.isSession ? .seconds(1) : Self.batchInterval) * min(self.lastSend.calls, 50) / 50
+        let whenBusy =
+            min(longest, entry.assessment.isSession ? .seconds(1) : Self.batchInterval) * min(self.lastSend.calls, 50)
+            / 50
         return self.lastSend.time + max(whenBusy, isRoutine ? min(longest, Self.batchInterval) : .zero)
     }
 

@@ -144,7 +144,9 @@ private struct SnapshotReader {
         let byte = try self.bytes.byte("priority")
         let (priority, isStandby) = (byte & ~Candidate.standbyBit, byte & Candidate.standbyBit != 0)
         try self.bytes.require(priority <= LeaseLimits.highestPriority && (time > 0 || !isStandby), "priority")
-        guard time == 0 else { return Candidate(holder: holder, end: .time(time), priority: priority, isStandby: isStandby) }
+        guard time == 0 else {
+            return Candidate(holder: holder, end: .time(time), priority: priority, isStandby: isStandby)
+        }
         let token = try self.bytes.varint("session", atMost: state.lastToken.rawValue)
         // The session may have ended. No lease has the slot `.max`, so the candidacy then counts as ended too.
         let slot = state.table.session(of: holder, model: key.model) ?? .max

@@ -3,7 +3,13 @@
 
 extension LeaseState {
     /// Makes a client a candidate for a held lease. If it is one already, it keeps its place. Returns nil, or the reason for a refusal.
-    mutating func addCandidate(_ holder: Holder, for key: LeaseKey, milliseconds: UInt64, priority: UInt8, isStandby: Bool)
+    mutating func addCandidate(
+        _ holder: Holder,
+        for key: LeaseKey,
+        milliseconds: UInt64,
+        priority: UInt8,
+        isStandby: Bool
+    )
         -> StoredOutcome.Kind?
     {
         guard let end = self.tenureEnd(for: holder, of: key, milliseconds: milliseconds) else { return .noSession }

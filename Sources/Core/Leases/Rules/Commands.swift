@@ -19,7 +19,13 @@ extension LeaseState {
         case .candidate(let key, let holder, let milliseconds, let priority, let requestsHandover):
             let claim = self.claim(key, slot, for: holder, milliseconds: milliseconds, priority: priority)
             guard claim.kind == .held, let slot else { return .stored(claim) }
-            let refusal = self.addCandidate(holder, for: key, milliseconds: milliseconds, priority: priority, isStandby: operation.token != nil)
+            let refusal = self.addCandidate(
+                holder,
+                for: key,
+                milliseconds: milliseconds,
+                priority: priority,
+                isStandby: operation.token != nil
+            )
             if let refusal { return .stored(StoredOutcome(refusal)) }
             if requestsHandover { self.requestHandover(of: slot, priority: priority) }
             outcome = claim

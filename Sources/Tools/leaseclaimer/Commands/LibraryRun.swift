@@ -28,7 +28,9 @@ struct LibraryRun: Sendable {
             case .shared: (options.contenders / accounts.count / Self.contendersPerClient + 1) * accounts.count
             case .count(let count): count
             }
-        self.clients = try (0..<count).map { [recorder] in try LeaseClient(accounts[$0 % accounts.count], metrics: recorder) }
+        self.clients = try (0..<count).map { [recorder] in
+            try LeaseClient(accounts[$0 % accounts.count], metrics: recorder)
+        }
     }
 
     /// Generates the load for the duration in the options, or until Ctrl-C. Calls `progress` about once a second.
@@ -57,12 +59,20 @@ struct LibraryRun: Sendable {
         try await withThrowingDiscardingTaskGroup { group in
             defer { group.cancelAll() }
             for lease in 0..<self.options.leases {
-                let begin = start + self.steps.delay(ofLease: lease) + self.options.rampUp * (Double(lease) / Double(self.options.leases))
+                let begin =
+                    start + self.steps.delay(ofLease: lease) + self.options.rampUp
+                    * (Double(lease) / Double(self.options.leases))
                 while .now < begin, !self.recorder.hasEnded {
-                    try await Task.sleep(for: Duration(min(begin - .now, .milliseconds(200))), tolerance: .milliseconds(1), clock: .continuous)
+                    try await Task.sleep(
+                        for: Duration(min(begin - .now, .milliseconds(200))),
+                        tolerance: .milliseconds(1),
+                        clock: .continuous
+                    )
                 }
                 guard !self.recorder.hasEnded else { break }
-                for number in 0..<self.contendersPerLease { group.addTask { try await self.contend(for: lease, as: number) } }
+                for number in 0..<self.contendersPerLease {
+                    group.addTask { try await self.contend(for: lease, as: number) }
+                }
             }
             try await self.recorder.end.valueUnlessCancelled()
         }
@@ -83,7 +93,13 @@ struct LibraryRun: Sendable {
                     for await _ in held.changes() where held.isSafe && held.safeUntil != safeUntil {
                         let end = Instant.now + TimeAmount(held.safeUntil - .now)
                         let isNew = exchange(&safeUntil, with: held.safeUntil) == nil
-                        self.recorder.record(isNew ? .granted(token: held.token, safeUntil: end) : .extended(token: held.token, safeUntil: end), lease: index, contender: number)
+                        self.recorder.record(
+                            isNew
+                                ? .granted(token: held.token, safeUntil: end)
+                                : .extended(token: held.token, safeUntil: end),
+                            lease: index,
+                            contender: number
+                        )
                     }
                 }
             } catch let error as LeaseClientError where error.code == .leaseLost && !self.recorder.hasEnded {
@@ -149,7 +165,9 @@ private final class Recorder: MetricsFactory, TimerHandler {
 
         init(_ reason: String, _ state: Locked<State>) { (self.reason, self.state) = (reason, state) }
 
-        func increment(by count: Int64) { self.state.withLock { $0.statistics.failures.add(self.reason, count: Int(count)) } }
+        func increment(by count: Int64) {
+            self.state.withLock { $0.statistics.failures.add(self.reason, count: Int(count)) }
+        }
         func reset() {}
     }
 

@@ -32,7 +32,8 @@ struct LoadFlags: ParsableArguments {
 
     @Option(
         name: .customLong("config"),
-        help: "With --library, a client's configuration file. Repeat this to use several accounts. (default: HOLDFAST_CONFIG)"
+        help:
+            "With --library, a client's configuration file. Repeat this to use several accounts. (default: HOLDFAST_CONFIG)"
     )
     var configurationFiles: [String] = []
 
@@ -93,7 +94,9 @@ struct LoadFlags: ParsableArguments {
 
     var leaseCount: Int { self.steps?.totals.last ?? self.leases ?? 40 }
 
-    var renewDuration: TimeAmount { self.renewTime?.timeAmount ?? self.claimTime.timeAmount * (self.library ? 1 / 3 : 0.5) }
+    var renewDuration: TimeAmount {
+        self.renewTime?.timeAmount ?? self.claimTime.timeAmount * (self.library ? 1 / 3 : 0.5)
+    }
 
     var leaseSteps: LeaseSteps {
         LeaseSteps(totals: self.steps?.totals ?? [self.leaseCount], time: self.stepTime.timeAmount)
@@ -132,11 +135,19 @@ struct LoadFlags: ParsableArguments {
             self.bulk == 1 || isOpen || self.connections != nil && self.connections != .perContender,
             "--bulk needs shared connections: add --connections shared, or a number"
         )
-        try require(self.rampUp == nil || !isOpen && !isJuju, "--ramp-up does not work with --rate, --schedule and Juju's units")
-        try require(self.library || self.configurationFiles.isEmpty, "--config needs --library")
-        try require(!self.library || !isOpen && !isJuju, "--library does not work with --rate, --schedule and Juju's units")
         try require(
-            !self.library || self.renewTime == nil && self.bulk == 1 && self.storms.isEmpty && self.obeyHints && self.threads == 1 && self.dials == nil,
+            self.rampUp == nil || !isOpen && !isJuju,
+            "--ramp-up does not work with --rate, --schedule and Juju's units"
+        )
+        try require(self.library || self.configurationFiles.isEmpty, "--config needs --library")
+        try require(
+            !self.library || !isOpen && !isJuju,
+            "--library does not work with --rate, --schedule and Juju's units"
+        )
+        try require(
+            !self.library
+                || self.renewTime == nil && self.bulk == 1 && self.storms.isEmpty && self.obeyHints && self.threads == 1
+                    && self.dials == nil,
             "with --library, the library decides when and how to call: omit --renew-time, --bulk, --storm, --no-obey-hints, --threads and --dials"
         )
         try require((1...16).contains(self.threads), "--threads must be 1 to 16")

@@ -63,9 +63,11 @@ struct RunCommand: AsyncParsableCommand {
             self.raiseFileLimit()
             if self.load.library {
                 let accounts = try self.load.configurationFiles.map { try ClientConfiguration.load(path: $0) }
-                result = try await LibraryRun(options, accounts: accounts.isEmpty ? [self.juju.target()] : accounts).run(progress: progress)
+                result = try await LibraryRun(options, accounts: accounts.isEmpty ? [self.juju.target()] : accounts)
+                    .run(progress: progress)
             } else {
-                result = try await LoadRun(options: options, target: LoadTarget(self.juju.target()), progress: progress).run()
+                result = try await LoadRun(options: options, target: LoadTarget(self.juju.target()), progress: progress)
+                    .run()
             }
             try self.output.write(result)
         } catch {
