@@ -16,6 +16,8 @@ WATCH_DELAY = 0.1
 ANSWER_TIMEOUT = 5.0
 # The duration of a standby's candidacy. The cluster shortens it when the current tenure ends.
 STANDBY_DURATION = 60.0
+# The time between a standby's claims while the lease is pinned. No wait reports that an unpin allows a hand-over.
+PINNED_INTERVAL = 5.0
 
 Request = Literal["claim", "candidate", "standby", "extend", "resolve", "revoke"]
 
@@ -80,6 +82,7 @@ class Answer:
     token: int = 0
     remaining: float = 0
     retry_after: float = 0
+    is_pinned: bool = False
 
 
 @dataclass(slots=True)
@@ -261,7 +264,7 @@ class Holding:
         self.is_candidate, self.is_standby = request in ("candidate", "standby"), request == "standby"
         # Repeat a candidacy before it ends. Otherwise, become a candidate now.
         if self.is_standby:
-            self.next_attempt = sent + STANDBY_DURATION * 0.75
+            self.next_attempt = sent + (PINNED_INTERVAL if answer.is_pinned else STANDBY_DURATION * 0.75)
         else:
             self.next_attempt = sent + self.terms.claim_duration * 0.4 if self.is_candidate else now
 

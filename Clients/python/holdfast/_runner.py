@@ -245,7 +245,7 @@ class Runner:
                 return Answer(attempt, "revoking")
             case "held", _:
                 self._report(LeaseHeldError(f"the lease {self.name} is held by {result['holder']}"))
-                return Answer(attempt, "held", result["token"])
+                return Answer(attempt, "held", result["token"], is_pinned=result.get("pinned", False))
         self._report(
             UnavailableError(f"the cluster cannot serve the lease {self.name}: {result.get('message', reason)}")
         )

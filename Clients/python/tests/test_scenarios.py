@@ -38,8 +38,8 @@ def test_each_event_has_the_expected_actions(lines):
         match words:
             case ["answer", number, "granted", token, remaining]:
                 event = Answer(attempts[number], "granted", int(token), int(remaining) / 1000)
-            case ["answer", number, "held", token]:
-                event = Answer(attempts[number], "held", int(token))
+            case ["answer", number, "held", token, *pinned]:
+                event = Answer(attempts[number], "held", int(token), is_pinned=bool(pinned))
             case ["answer", number, outcome, *pause]:
                 event = Answer(attempts[number], outcome, retry_after=int(*pause) / 1000)
             case ["wait-ended", result]:

@@ -20,8 +20,8 @@ actor HoldingRunner {
     private var waitReason: WaitReason?
     /// The error of the latest attempt, if only a new configuration can fix it.
     private var logInError: LeaseClientError?
-    /// How many claims in a row have found a holder whose time has passed. Only a pin keeps a lease in that state.
-    private var overdueAnswers = 0
+    /// Whether the latest claim has found that only a pin keeps the lease for its holder.
+    private var isKeptByPin = false
     /// Receives the lease or an error. Nil as soon as `hold` has its result.
     private var acquisition: FirstResult<HeldLease>?
     private var timer: (id: Timers.ID, deadline: Uptime)?
@@ -222,8 +222,7 @@ actor HoldingRunner {
         let completion = { @Sendable (result: Result<LeaseResult, any Error>) in
             self.enqueue { runner in
                 if case .claim = request, case .success(let result) = result {
-                    let isOverdue = result.outcome == .held && result.expiresIn == .zero && result.holder != ""
-                    runner.overdueAnswers = isOverdue ? runner.overdueAnswers + 1 : 0
+                    runner.isKeptByPin = result.isPinned && result.expiresIn == .zero && result.holder != ""
                 }
                 runner.receive(result.map(\.answer), for: attempt)
             }
@@ -271,8 +270,8 @@ actor HoldingRunner {
         let time = ContinuousClock.now - self.start - attempt.sent
         self.context.latency.withLock { $0.record(answer, sent: attempt.sent, now: attempt.sent + time) }
         switch (answer, attempt.request) {
-        case (.held(let holder, let token), _):
-            self.report(self.overdueAnswers > 1 ? .pinned(to: holder) : .held(by: holder, token: token))
+        case (.held(let holder, let token, _), _):
+            self.report(self.isKeptByPin ? .pinned(to: holder) : .held(by: holder, token: token))
         case (.failed(let reason, _, _), _):
             self.context.monitor.attemptFailed(for: self.claim.lease, reason)
             self.report(.unavailable(reason))
@@ -299,7 +298,8 @@ extension LeaseResult {
         case (.applied, _):
             guard let token = self.token, let remaining = self.expiresIn else { return .notHeld }
             return .granted(token: token, remaining: remaining, sessionVersion: UInt64(clamping: self.sessionVersion))
-        case (.held, _): return .held(by: self.holder ?? "another holder", token: self.token ?? 0)
+        case (.held, _):
+            return .held(by: self.holder ?? "another holder", token: self.token ?? 0, isPinned: self.isPinned)
         case (.never, "not-held"): return .notHeld
         case (.never, "revoking"): return .revoking
         default: return .failed(self.explanation, retryAfter: self.retryAfter, mayBeApplied: self.outcome == .unknown)

@@ -75,6 +75,8 @@ public struct LeaseResult: Sendable, Hashable {
     public var renewAfter: Duration?
     /// The version of the holder's session, if the lease is a session or belongs to one. See `LeaseSession`.
     var sessionVersion: Int64 = 0
+    /// Whether a pin keeps the lease for another holder.
+    var isPinned = false
     /// The holder can rely on the lease until this time, even if it loses its connection to the cluster. Only set if a
     /// claim or an extension was granted.
     public var safeUntil: ContinuousClock.Instant?
@@ -115,6 +117,7 @@ public struct LeaseResult: Sendable, Hashable {
         self.renewAfter = json["next-renewal-in-ms"]?.int.map { .milliseconds($0) }
         self.retryAfter = json["retry-after-ms"]?.int.map { .milliseconds($0) }
         self.sessionVersion = json["session-version"]?.int ?? 0
+        self.isPinned = json["pinned"] == true
         self.error = json["message"]?.string
     }
 

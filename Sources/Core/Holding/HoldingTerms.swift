@@ -35,6 +35,9 @@ package struct HoldingTerms: Sendable, Hashable {
         self.renewAfter = renewAfter ?? duration / 3
     }
 
+    /// How long a client tries to revoke its lease. A lease can outlast its duration, because it does not expire while the cluster has no leader.
+    package var longestRelease: Duration { self.duration + .seconds(60) }
+
     /// A standby leaves a controller that has been silent for this long. So it is back before the holder's lease can expire.
     package var longestSilence: Duration { max(self.duration / 3, .seconds(3)) }
 

@@ -37,7 +37,7 @@ package struct LeaseHolding: Sendable {
 
     package enum Answer: Sendable {
         case granted(token: UInt64, remaining: Duration, sessionVersion: UInt64)
-        case held(by: String, token: UInt64)
+        case held(by: String, token: UInt64, isPinned: Bool)
         /// This client does not hold the lease. A successful revoke has this answer too.
         case notHeld
         /// This client holds the lease, but cannot extend it any more.
@@ -93,6 +93,9 @@ package struct LeaseHolding: Sendable {
 
     /// The time between two attempts to claim or revoke the lease, and between two equal waits.
     private static let interval = Duration.seconds(1)
+    /// The time between the claims of a standby while the lease is pinned. No wait reports that the holder's time has passed, or that
+    /// an unpin has made a hand-over possible.
+    private static let pinnedInterval = Duration.seconds(5)
     /// How long a program holds a lease before the client begins to wait for a forced revoke. Short tenures then need no wait.
     private static let watchDelay = Duration.milliseconds(100)
     /// How long a client that does not wait for other holders tries to reach the cluster.
@@ -313,7 +316,7 @@ package struct LeaseHolding: Sendable {
         case (_, .holding):
             let reason = now < self.safeUntil ? "it was revoked" : "it has expired"
             return [.lose(reason: reason)] + self.end(isFree: true)
-        case (.held(_, let token), _): self.foundOtherHolder(token, attempt, now: now)
+        case (.held(_, let token, let isPinned), _): self.foundOtherHolder(token, isPinned: isPinned, attempt, now: now)
         case (_, .claiming) where attempt.request.isStandby:
             // The tenure has ended, so the candidacy ends soon.
             self.forgetOtherTenure()
@@ -325,13 +328,14 @@ package struct LeaseHolding: Sendable {
         return []
     }
 
-    private mutating func foundOtherHolder(_ token: UInt64, _ attempt: Attempt, now: Uptime) {
+    private mutating func foundOtherHolder(_ token: UInt64, isPinned: Bool, _ attempt: Attempt, now: Uptime) {
         (self.phase, self.isHeldByOther, self.mayBeAvailable) = (.claiming, true, false)
         let answers = self.otherTenure.map { $0.token == token ? $0.answers : 0 } ?? 0
         self.otherTenure = (token, answers + 1)
         // Repeat a candidacy before it ends. Otherwise, become a candidate now.
         (self.isCandidate, self.isStandby, self.nextAttempt) =
             switch attempt.request {
+            case .standby where isPinned: (true, true, attempt.sent + Self.pinnedInterval)
             case .standby: (true, true, attempt.sent + HoldingTerms.standbyDuration * 0.75)
             case .claim(_, asCandidate: true): (true, false, attempt.sent + self.terms.claimDuration * 0.4)
             default: (false, false, now)
@@ -404,10 +408,9 @@ package struct LeaseHolding: Sendable {
         } else {
             (self.nextAttempt, self.lacksAnswer) = (now, false)
         }
-        // A short claim ends soon without a revoke. A lease can outlast its duration, because it does not expire while
-        // the cluster has no leader.
+        // Without a revoke, a candidacy blocks the lease only for a few seconds.
         self.phase = .releasing(
-            until: now + (self.hasRequestedLongGrant ? self.terms.duration + .seconds(60) : .seconds(2))
+            until: now + (self.hasRequestedLongGrant ? self.terms.longestRelease : .seconds(2))
         )
         return []
     }

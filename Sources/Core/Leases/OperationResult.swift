@@ -11,6 +11,8 @@ package struct Grant: Hashable, Sendable {
     /// If an extension of the session returns the same version as the claim of a lease in it, the holder still has this
     /// lease.
     package var sessionVersion: UInt64
+    /// Whether a pin keeps the lease for its holder. Only the result `held` of a log entry sets this.
+    package var isPinned = false
 
     package init(holder: Holder, token: FencingToken, remainingMilliseconds: UInt64, sessionVersion: UInt64 = 0) {
         self.holder = holder

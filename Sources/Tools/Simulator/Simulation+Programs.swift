@@ -396,7 +396,8 @@ extension Simulation.Reply {
                 remaining: .milliseconds(grant.remainingMilliseconds),
                 sessionVersion: 0
             )
-        case .applied(.held(let grant)): .held(by: grant.holder.name, token: grant.token.rawValue)
+        case .applied(.held(let grant)):
+            .held(by: grant.holder.name, token: grant.token.rawValue, isPinned: grant.isPinned)
         case .applied(.notHeld), .applied(.revoked), .applied(.resolved): .notHeld
         case .applied(.revoking): .revoking
         case .never: .failed("rejected", mayBeApplied: false)

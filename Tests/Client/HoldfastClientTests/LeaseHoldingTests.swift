@@ -103,7 +103,7 @@ private func answer(_ words: [Substring]) throws -> LeaseHolding.Answer {
     switch words[0] {
     case "granted":
         .granted(token: try #require(UInt64(words[1])), remaining: try duration(words[2]), sessionVersion: 0)
-    case "held": .held(by: "other", token: try #require(UInt64(words[1])))
+    case "held": .held(by: "other", token: try #require(UInt64(words[1])), isPinned: words.last == "pinned")
     case "not-held": .notHeld
     case "revoking": .revoking
     default: .failed("", retryAfter: try duration(words[1]), mayBeApplied: words[0] == "unknown")

@@ -12,7 +12,7 @@ import Testing
         let lease = scene.state.lease(key("db"))
         #expect(lease?.isPinned == true)
         #expect(lease?.remainingMilliseconds == 0)
-        #expect(scene.claim(by: "y", clock: 1_000_000) == held("x", 1, 0))
+        #expect(scene.claim(by: "y", clock: 1_000_000) == held("x", 1, 0, isPinned: true))
         #expect(scene.state.nextExpiry == nil)
     }
 

@@ -100,7 +100,7 @@ struct ReferenceModel {
             grant.remainingMilliseconds = isSame ? self.left(holding) : 0
             if case .granted = result { return .granted(grant) }
             if !isSame { grant.holder = "" }
-            return .held(by: grant)
+            return self.held(by: grant, key)
         case .revoking:
             return holding?.isRevoking == true ? .revoking(remainingMilliseconds: self.left(holding)) : .revoked
         default:
@@ -117,7 +117,7 @@ struct ReferenceModel {
             guard (2_000...86_400_000).contains(milliseconds), !holder.text.isEmpty else { return .invalid("") }
             var next: Holding
             if let holding {
-                if holding.holder != holder { return .held(by: self.grant(holding)) }
+                if holding.holder != holder { return self.held(by: self.grant(holding), key) }
                 if holding.isRevoking { return .revoking(remainingMilliseconds: self.left(holding)) }
                 next = holding
                 next.end = max(next.end, self.now + milliseconds)
@@ -153,6 +153,12 @@ struct ReferenceModel {
     private func left(_ holding: Holding?) -> UInt64 {
         guard let holding, holding.end > self.now else { return 0 }
         return holding.end - self.now
+    }
+
+    private func held(by grant: Grant, _ key: LeaseKey) -> OperationResult {
+        var grant = grant
+        grant.isPinned = self.holdings[key] != nil && !self.pins[key, default: []].isEmpty
+        return .held(by: grant)
     }
 
     private func grant(_ holding: Holding) -> Grant {

@@ -101,8 +101,10 @@ func granted(_ holder: Holder, _ token: UInt64, _ remaining: UInt64, version: UI
     )
 }
 
-func held(_ holder: Holder, _ token: UInt64, _ remaining: UInt64) -> OperationResult {
-    .held(by: Grant(holder: holder, token: FencingToken(token), remainingMilliseconds: remaining))
+func held(_ holder: Holder, _ token: UInt64, _ remaining: UInt64, isPinned: Bool = false) -> OperationResult {
+    var grant = Grant(holder: holder, token: FencingToken(token), remainingMilliseconds: remaining)
+    grant.isPinned = isPinned
+    return .held(by: grant)
 }
 
 /// Throws an error if the condition is false. This is faster than `#require`, because it creates the text `place` only

@@ -185,6 +185,7 @@ extension JSONWriter {
         case .held(let grant):
             self.writeStaticString(",\"outcome\":\"held\"")
             self.writeGrant(grant)
+            if grant.isPinned { self.writeStaticString(",\"pinned\":true") }
         case .noSession:
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"no-session\"")
         case .notHeld:

@@ -89,6 +89,7 @@ extension Grant {
         bytes.append(varint: self.token.rawValue)
         bytes.append(varint: self.remainingMilliseconds)
         bytes.append(varint: self.sessionVersion)
+        bytes.append(self.isPinned ? 1 : 0)
     }
 
     fileprivate init(from reader: inout ByteReader) throws(LeaseCodecError) {
@@ -98,5 +99,6 @@ extension Grant {
             remainingMilliseconds: try reader.varint("remaining time"),
             sessionVersion: try reader.varint("session version")
         )
+        self.isPinned = try reader.flag("pinned")
     }
 }

@@ -143,7 +143,10 @@ extension LeaseState {
         }
         switch outcome.kind {
         case .granted: return .granted(grant())
-        case .held: return .held(by: grant())
+        case .held:
+            var other = grant()
+            other.isPinned = slot.map { self.table.leases[$0].isPinned } ?? false
+            return .held(by: other)
         case .notHeld: return .notHeld
         case .noSession: return .noSession
         case .revoked: return .revoked
