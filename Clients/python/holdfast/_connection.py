@@ -148,6 +148,9 @@ class Connection:
         loop, start = asyncio.get_running_loop(), now()
         loop.call_soon(lambda: loop.call_later(min((now() - start) * 10, 3), self._wait_turn.release))
         timeout = 60 * random.uniform(1, min(1 + len(self._calls) / 50, 10))
+        if "token" not in item:
+            # Most candidates soon become standbys and cancel this wait, but the controller stores it until it ends.
+            timeout /= 6
         return bool((await self.call_for_item("Wait", item, timeout))["outcome"] != "held")
 
     async def responds(self, timeout: float) -> bool:

@@ -157,7 +157,10 @@ public final class ControllerConnection: Sendable {
     }
 
     private func failed(with error: any Error) -> any Error {
-        if (error as? RPCCallError)?.code == .timedOut { self.hasTimedOut.withLock { $0 = true } }
+        if (error as? RPCCallError)?.code == .timedOut {
+            let isFirst = self.hasTimedOut.withLock { !exchange(&$0, with: true) }
+            if isFirst { for poll in self.polls.withLock({ $0 }) { poll.cancel() } }
+        }
         return Self.clientError(error, at: "\(self.address): ")
     }
 

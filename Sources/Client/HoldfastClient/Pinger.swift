@@ -17,6 +17,7 @@ final class Pinger: Sendable {
     }
 
     private static let defaultLimit = Duration.seconds(90)
+    private static let closingDelay = Duration.seconds(10)
     private static let shortestTimeout = Duration.milliseconds(1_500)
 
     private let rpc: RPCClient
@@ -58,6 +59,8 @@ final class Pinger: Sendable {
             guard let isAlive = try? await self.pingWhenDue() else { return }
             guard !isAlive else { continue }
             self.onSilence()
+            // Holders share the connection, and late answers to their extensions still count.
+            guard (try? await self.loop.sleep(for: Self.closingDelay)) != nil else { return }
             return await self.rpc.close()
         }
     }

@@ -77,6 +77,8 @@ package struct ControllerSearch: Sendable {
     /// During a search, the addresses that have failed and when they may be tried again. Nil if no search is in progress.
     private var retryTimes: [String: Uptime?]?
     private var preferred: Dial?
+    /// Whether the search has returned to a connection that had failed, because no handshake had finished yet.
+    private var hasCurrentFailed = false
     private var lastNumber = 0
     private var random: SeededGenerator
     /// Limits how often a working connection to a shared address is replaced.
@@ -126,7 +128,9 @@ package struct ControllerSearch: Sendable {
             guard self.endHandshake(dial) else { return [.drop(dial)] }
             var actions = self.keep(dial, hasFailed: false)
             if exchange(&self.isShared, with: isShared) != isShared { actions += self.updateAddresses() }
-            return dial == self.preferred ? actions + self.move(to: dial) : actions
+            if dial == self.preferred { return actions + self.move(to: dial) }
+            guard self.hasCurrentFailed, let current = self.current else { return actions }
+            return actions + self.leave(current) + self.keep(current, hasFailed: true) + self.use(dial)
         case .failed(let dial, let isPermanent):
             guard self.endHandshake(dial) else { return [] }
             self.retryTimes?.updateValue(isPermanent ? nil : now + Self.delay, forKey: dial.address)
@@ -262,6 +266,7 @@ package struct ControllerSearch: Sendable {
     private mutating func wake(at time: Uptime?) { self.nextDial = [self.nextDial, time].compactMap { $0 }.min() }
 
     private mutating func use(_ dial: Dial) -> [Action] {
+        self.hasCurrentFailed = self.spares.contains { $0.dial == dial && $0.hasFailed }
         self.spares.removeAll { $0.dial == dial }
         (self.current, self.retryTimes, self.nextDial) = (dial, nil, nil)
         for index in self.handshakes.indices { self.handshakes[index].isOptional = false }

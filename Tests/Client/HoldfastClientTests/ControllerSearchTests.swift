@@ -94,7 +94,7 @@ struct ControllerSearchTests {
     }
 
     @Test(
-        "slow handshakes finish after a return to the frozen controller, and the next search uses them",
+        "slow handshakes finish after a return to the frozen controller, and replace its connection",
         arguments: Self.seeds
     )
     func slowHandshakes(seed: UInt64) {
@@ -103,10 +103,8 @@ struct ControllerSearchTests {
         run.leave()
         #expect(run.connect() == frozen)
         run.advance(1_000)
-        run.leave()
-        let start = run.now
-        #expect(run.connect() != frozen)
-        #expect(run.now == start && run.dials.count == 3)
+        #expect(run.search.current != nil && run.search.current?.address != frozen)
+        #expect(run.dials.count == 3)
     }
 
     @Test("repeated searches do not multiply slow handshakes", arguments: Self.seeds)
