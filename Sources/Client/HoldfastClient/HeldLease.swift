@@ -115,6 +115,9 @@ public final class HeldLease: Sendable {
     {
         self.endWhenUnsafe()
         let task = Task {
+            // In a busy program, this task can wait for a thread until the lease is lost.
+            self.endIfUnsafe()
+            guard self.status.endReason == nil else { throw CancellationError() }
             // The timer can be late, for example if the process was stopped.
             defer { self.endIfUnsafe() }
             return try await body(self)

@@ -11,7 +11,8 @@ extension Manifold {
     /// ```
     ///
     /// If the lease is lost or the engine shuts down, the engine first stops the workers that need the resource. Then the
-    /// lease is released. These workers should end within `Contender.grace`. After that, only the fencing token protects
+    /// lease is released. After a loss, it cancels those that still run when half of `Contender.grace` has passed. At the end of that time,
+    /// only the fencing token protects
     /// what they change. While another program leads, the manifold is a healthy standby, and `Engine.why` names the leader.
     public static func leadership<each I: Input>(
         _ resource: Resource<HeldLease>,
@@ -57,6 +58,9 @@ private struct LeadershipWorker: StandbyWorker {
             context.endStandby()
             context.ready()
             context.bounce("the lease \(held.lease) was lost: \(try await held.untilLost())")
+            // The dependents have the first half of the grace period to stop, and the second half to react to their cancellation.
+            try await context.clock.sleep(for: min(held.grace, held.safeUntil - .now) - held.grace / 2)
+            context.cancelDependents()
         }
         // The engine stops this worker after the workers that use the lease.
         await context.stop.wait()

@@ -392,4 +392,16 @@ struct HoldingTests {
             #expect(leases.holder(of: "db") == nil)
         }
     }
+
+    @Test("the body does not begin if the lease was lost while it waited for a thread")
+    func lostBeforeBody() async throws {
+        try await self.with(FakeLeases()) { client, _ in
+            let held = try await client.hold("db")
+            held.end(because: "it has expired")
+            let error = await #expect(throws: LeaseClientError.self) {
+                try await held.run { _ in _ = Issue.record("the body has begun") }
+            }
+            #expect(error?.code == .leaseLost)
+        }
+    }
 }

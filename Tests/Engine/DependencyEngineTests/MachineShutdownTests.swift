@@ -256,4 +256,13 @@ import Testing
         rig.advance(.seconds(100))
         #expect(rig.outcome == .fatal(rig.id("c"), "broken"))
     }
+
+    @Test("a worker can cancel all its dependents at once, also while they drain", arguments: [false, true])
+    func cancelledDependents(isDraining: Bool) throws {
+        var rig = try self.chain(draining: .seconds(60))
+        if isDraining { rig.send(.shutdown(.graceful)) }
+        rig.send(.requestsBounce("the lease was lost"), from: "a")
+        rig.send(.cancelsDependents, from: "a")
+        #expect(rig.take().filter { $0.hasPrefix("cancel") } == ["cancel b", "cancel c"])
+    }
 }

@@ -29,7 +29,7 @@ import NIOPosix
             try await Engine {
                 Manifold.leadership(leadership) { election }
                 Manifold("work", needs: leadership) { _ in
-                    ClosureWorker { context in try await context.untilStopped { await lead() } }
+                    ClosureWorker { _ in await lead() }
                 }
             }.run()
         }

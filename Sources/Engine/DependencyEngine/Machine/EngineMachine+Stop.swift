@@ -23,6 +23,21 @@ extension EngineMachine {
         for user in users { self.requestStop(user, .inputStopped(id)) }
     }
 
+    /// Stops and cancels all workers that use the output of `id`, directly or indirectly. None of them waits for another one.
+    mutating func cancelUsers(of id: ManifoldID) {
+        self.stopUsers(of: id)
+        var work = [id]
+        var seen: Set<ManifoldID> = []
+        while let next = work.popLast() {
+            self.forEachUser(of: next) { if seen.insert($0).inserted { work.append($0) } }
+            guard next != id else { continue }
+            self.askToStop(next)
+            if case .stopping(_, let stop) = self.nodes[next].state, stop.progress == .requested {
+                self.cancelSlowStop(next)
+            }
+        }
+    }
+
     /// Calls `body` for each manifold whose worker uses the output of `id`.
     ///
     /// Also sets `hasLostMember` for the manifolds that need a group of which `id` is a member. They wait for the

@@ -25,6 +25,8 @@ package enum WorkerMessage: Sendable {
     /// The start function returned a worker that begins as a standby; see `StandbyWorker`.
     case standby
     case finishedDraining
+    /// See `WorkerContext.cancelDependents()`.
+    case cancelsDependents
     /// The worker returned without an error.
     case ended
     // The following cases are rare. `indirect` stores their values separately, so that all other messages use less

@@ -182,6 +182,9 @@ extension WorkerContext {
         self.send(.requestsBounce(reason))
     }
 
+    /// Cancels all workers that use this worker's output, directly or indirectly, without waiting for their time to stop.
+    package func cancelDependents() { self.send(.cancelsDependents) }
+
     /// Reports what a `StandbyWorker` waits for. It is healthy only while another instance is known to do the work.
     package func waits(for what: String, isActiveElsewhere: Bool) {
         self.send(.waits(for: what, isActiveElsewhere: isActiveElsewhere))
