@@ -157,8 +157,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-collections", from: "1.1.0"),  // `Heap`
         .package(url: "https://github.com/apple/swift-log", from: "1.14.0"),  // `withLogger`
         .package(url: "https://github.com/apple/swift-metrics", from: "2.7.0"),  // `Counter(label:dimensions:factory:)`
-        // Older versions can crash during a shutdown.
-        // Earlier versions can skip a service whose shutdown is requested before it runs.
+        // Earlier versions can crash during a shutdown, or skip a service whose shutdown is requested before it runs.
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
 
         // Only the traits need these packages.

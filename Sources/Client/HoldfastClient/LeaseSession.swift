@@ -193,7 +193,7 @@ public final class LeaseSession: Sendable {
                 if let lease = self.add(request, result) {
                     held.append(lease)
                 } else if result.outcome == .refused, result.error == nil {
-                    // An overloaded cluster accepts only some claims at a time.
+                    // An overloaded cluster accepts only some claims at a time, so try this one again.
                     open.append(request.lease)
                     pause = max(pause, result.retryAfter ?? .zero)
                 } else {

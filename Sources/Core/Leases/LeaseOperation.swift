@@ -95,7 +95,7 @@ package indirect enum LeaseCommand: Hashable, Sendable {
         switch self {
         case .claim(_, _, let milliseconds), .candidate(_, _, let milliseconds, _, _), .extend(_, _, let milliseconds):
             milliseconds
-        default: nil
+        case .revoke, .pin, .unpin, .resolve, .changeAccount, .changeModel: nil
         }
     }
 }
@@ -138,7 +138,7 @@ package struct LeaseOperation: Hashable, Sendable {
         switch self.command {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _): holder
         case .revoke(_, let holder, _): holder
-        default: nil
+        case .pin, .unpin, .resolve, .changeAccount, .changeModel: nil
         }
     }
 
@@ -149,7 +149,7 @@ package struct LeaseOperation: Hashable, Sendable {
             case .pin(_, let entity), .unpin(_, let entity?): entity.utf8.count
             case .resolve: 32
             case .changeAccount, .changeModel: 2 * LeaseLimits.nameBytes
-            default: self.holder?.text.utf8.count ?? 0
+            case .claim, .candidate, .extend, .revoke, .unpin: self.holder?.text.utf8.count ?? 0
             }
         return 64 + otherBytes
             + (self.command.key.map { $0.namespace.utf8.count + $0.model.utf8.count + $0.name.utf8.count } ?? 0)

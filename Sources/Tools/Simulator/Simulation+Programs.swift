@@ -212,7 +212,10 @@ extension Simulation {
             case .lose:
                 try self.checkLoss(program)
                 self.end(program)
-            case .giveUp, .end: self.end(program)
+            case .giveUp: self.end(program)
+            case .end(let isFree):
+                if isFree { program.standbyFor = nil }
+                self.end(program)
             case .reportRevoking: break
             }
         }
@@ -376,7 +379,7 @@ extension Simulation {
             guard let endedAt = program.endedAt else { continue }
             let granted = UInt64(program.terms.duration.wholeMilliseconds) * 4
             let allowed = 5_000 + (program.isKilled && program.holding.hasRequestedLongGrant ? granted : 0)
-            // A killed standby gets the lease when the tenure ends for which it has waited.
+            // A standby that could not withdraw gets the lease when the tenure ends for which it has waited.
             guard self.now > max(endedAt, self.healthyAt, program.standbyFor?.lastSeen ?? 0) + allowed,
                 controller.node?.machine.state.lease(program.key)?.holder == program.holder
             else { continue }

@@ -42,6 +42,7 @@ import Testing
         #expect(first.totals == second.totals)
         let other = Simulation.run(SimulationOptions(seed: 12, controllers: 3, virtualSeconds: 16))
         #expect(first.fingerprint != other.fingerprint)
+        #expect(first.violation == nil && other.violation == nil)
     }
 
     @Test(

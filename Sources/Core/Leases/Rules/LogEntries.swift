@@ -59,7 +59,10 @@ extension LeaseState {
         // the expiry queue again, so they must come first on all replicas.
         self.continueEndingSessions()
         while self.events.count < LeaseLimits.expiriesPerBatch, let slot = self.table.firstExpired(before: now) {
-            assert(self.table.leases[slot].canEnd && self.table.endTime(of: slot) < now, "a lease must not end early")
+            precondition(
+                self.table.leases[slot].canEnd && self.table.endTime(of: slot) < now,
+                "a lease must not end early"
+            )
             self.endTenure(slot, isRevoked: self.table.leases[slot].isRevoking)
         }
     }

@@ -226,7 +226,7 @@ struct LeaseTable: Sendable {
     /// Removes a lease. Its slot can then be used for another lease.
     mutating func remove(_ slot: Int, _ key: LeaseKey) {
         let lease = self.leases[slot]
-        assert(self.sessions[slot] == nil, "a session outlasts its leases")
+        precondition(self.sessions[slot] == nil, "a session outlasts its leases")
         if let session = lease.session { self.sessions[session]?.leaseRemoved() }
         self.changeCounts(by: -1, key, self.holder(slot))
         self.sorted.remove(
