@@ -185,7 +185,7 @@ bench-juju: setup
 	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks juju $(if $(MINUTES),--minutes $(MINUTES)) $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 	Benchmarks/Scripts/load-report run/juju/experiments.json --output $(if $(QUICK)$(ONLY),run/juju/experiments.html,docs/cluster/juju-experiments.html)
 
-# Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over selects rows.
+# Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over,contenders,python selects rows.
 bench-peers: setup
 	$(SWIFT_RELEASE) --product holdfast-benchmarks
 	Benchmarks/Scripts/bench-peers $(RUNS)

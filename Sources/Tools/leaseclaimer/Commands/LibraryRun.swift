@@ -86,7 +86,7 @@ struct LibraryRun: Sendable {
         let lease = self.options.namespace.isEmpty ? Lease(name) : Lease(name, namespace: self.options.namespace)
         let holder = "\(client.configuration.account)/\(name)/\(number)@\(self.options.runID)"
         self.recorder.state.withLock { $0.contenders += 1 }
-        while true {
+        while !Task.isCancelled {
             do {
                 try await client.withLease(lease, holder: holder, for: Duration(self.plan.claimTime)) { held in
                     var safeUntil: ContinuousClock.Instant?
@@ -160,13 +160,19 @@ private final class Recorder: MetricsFactory, TimerHandler {
 
     /// Adds one of the client's counters to the failures of the run.
     private final class FailureCounter: CounterHandler {
+        static let operations = "any operation"
+
         let reason: String
         let state: Locked<State>
 
         init(_ reason: String, _ state: Locked<State>) { (self.reason, self.state) = (reason, state) }
 
         func increment(by count: Int64) {
-            self.state.withLock { $0.statistics.failures.add(self.reason, count: Int(count)) }
+            self.state.withLock { state in
+                state.statistics.failures.add(self.reason, count: Int(count))
+                // The client's metric does not say which kind of operation has failed.
+                if self.reason == Self.operations { state.report[.extend].totals.unknown += Int(count) }
+            }
         }
         func reset() {}
     }
@@ -208,7 +214,7 @@ private final class Recorder: MetricsFactory, TimerHandler {
 
     func makeCounter(label: String, dimensions: [(String, String)]) -> any CounterHandler {
         switch label {
-        case "holdfast_client_failed_attempts_total": FailureCounter("any operation", self.state)
+        case "holdfast_client_failed_attempts_total": FailureCounter(FailureCounter.operations, self.state)
         case "holdfast_client_controller_changes_total": FailureCounter("changes of the controller", self.state)
         default: NOOPMetricsHandler.instance
         }
