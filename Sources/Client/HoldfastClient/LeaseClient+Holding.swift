@@ -51,6 +51,9 @@ public struct Contender: Sendable, Hashable {
         self.value = value
     }
 
+    /// See `HoldingTerms.longestRelease`.
+    package var longestRelease: Duration { self.terms.longestRelease }
+
     var terms: HoldingTerms {
         var terms = HoldingTerms(duration: self.duration, grace: self.grace)
         terms.claimsDirectly = self.priority == 0 && !self.requestsHandover

@@ -307,7 +307,7 @@ struct LeaseRun: ClusterCommand {
         terminal?.restore(includingModes: status.state != .released)
         self.report(status)
         if status.state == .lost, case .running(isStopping: false) = lastStage {
-            await held.releaseAfterLoss(within: contender.duration + .seconds(60))
+            await held.releaseAfterLoss(within: contender.longestRelease)
         } else {
             await held.release()
         }
