@@ -21,7 +21,14 @@ from ._holding import Action, Answer, Attempt, Event, Hold, Holding, Terms, Wait
 from ._lease import Lease, LeaseOptions
 from ._sender import Operation, Sender
 
-METHODS = {"claim": "Claim", "candidate": "Claim", "standby": "Claim", "extend": "Extend", "resolve": "Resolve", "revoke": "Revoke"}
+METHODS = {
+    "claim": "Claim",
+    "candidate": "Claim",
+    "standby": "Claim",
+    "extend": "Extend",
+    "resolve": "Resolve",
+    "revoke": "Revoke",
+}
 
 
 class Claim:
