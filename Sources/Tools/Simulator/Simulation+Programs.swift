@@ -48,6 +48,8 @@ final class SimulatedProgram {
     var lostController: Int?
     var frozenUntil: UInt64 = 0
     var isKilled = false
+    /// The attempts with a long candidacy that have no final answer. The cluster may apply them after a withdrawal.
+    var openStandbyClaims: Set<Int> = []
     var hasSeenGrant = false
     /// When the program was cancelled or killed, or when it lost the lease.
     var endedAt: UInt64?
@@ -136,6 +138,7 @@ extension Simulation {
         case .reply(let id, let reply):
             if case .granted = reply.answer { program.hasSeenGrant = true }
             let attempt = program.attempts[Int(id.low)]
+            if !reply.answer.mayBeAppliedLater { program.openStandbyClaims.remove(attempt.number) }
             let now = Duration.milliseconds(program.clock.reading(at: self.now))
             program.latency.record(reply.answer, sent: attempt.sent, now: now)
             program.holding.latency = program.latency.usual(now: now)
@@ -214,7 +217,7 @@ extension Simulation {
                 self.end(program)
             case .giveUp: self.end(program)
             case .end(let isFree):
-                if isFree { program.standbyFor = nil }
+                if isFree, program.openStandbyClaims.isEmpty { program.standbyFor = nil }
                 self.end(program)
             case .reportRevoking: break
             }
@@ -277,6 +280,7 @@ extension Simulation {
             command = candidacy(for: HoldingTerms.standbyDuration)
             token = FencingToken(expected)
             program.standbyFor = (expected, self.now)
+            program.openStandbyClaims.insert(attempt.number)
         case .claim(let duration, _):
             command = .claim(key, holder: holder, milliseconds: UInt64(duration.wholeMilliseconds))
         case .extend(let expected):
