@@ -31,4 +31,7 @@ def valid_requests_are_accepted(context, response, case):
 @schemathesis.check
 def server_errors_need_a_short_time_limit(context, response, case):
     if response.status_code >= 500:
+        # Schemathesis repeats ids. If an earlier request has resolved this one, the operation counts as expired.
+        if case.body.get("operation-id") and response.json().get("reason") == "expired":
+            return
         assert case.body.get("not-after-ms") or (case.body.get("timeout-ms") or 5000) < 5000, response.text

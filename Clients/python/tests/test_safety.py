@@ -164,7 +164,7 @@ def test_a_standby_leaves_a_silent_controller_long_before_its_next_claim(cluster
     limits, limiting_silence = [], Controllers.limiting_silence
     monkeypatch.setattr(Controllers, "limiting_silence", lambda *all: limits.append(all) or limiting_silence(*all))
     cluster.admin("lease", "claim", name, "--holder", "other", "--for", "10m")
-    lock = cleanup.enter_context(holdfast.Client(network.file)).lock(name, duration=5)
+    lock = cleanup.enter_context(holdfast.Client(network.file)).lease(name, duration=5)
     waiter = threading.Thread(target=lambda: lock.acquire(timeout=30) and (limits.append("granted"), lock.release()))
     waiter.start()
     wait_for("the waiter is a standby", lambda: limits and limits[-1][1] == 3)
