@@ -1,3 +1,4 @@
+import HoldfastHolding
 import HoldfastTiming
 import HoldfastUtilities
 import NIOCore
@@ -15,6 +16,7 @@ final class ClientLoop: TaskExecutor {
     let eventLoop: any EventLoop
     /// Most timers are cancelled long before their time. SwiftNIO would search all of its timers for each of them.
     private let timers: Timers
+    private let pacing = Locked(WaiterPacing())
 
     /// Returns the loop for a new client. Clients share loops if there are more clients than cores. The threads never end.
     static func next() -> ClientLoop {
@@ -52,6 +54,9 @@ final class ClientLoop: TaskExecutor {
     func schedule(after delay: Duration, _ action: @escaping @Sendable () -> Void) -> Timers.ID {
         self.timers.schedule(at: .sinceBoot() + delay, action)
     }
+
+    /// See `WaiterPacing`.
+    func delayForWaiter() -> Duration { self.pacing.withLock { $0.delay(now: .sinceBoot()) } }
 
     func cancel(_ timer: Timers.ID) { self.timers.cancel(timer) }
 
