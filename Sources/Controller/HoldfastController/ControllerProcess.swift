@@ -19,7 +19,7 @@ package func runController(configurationPath path: String) async -> Never {
         let settings: LoadedSettings<ControllerConfiguration> = try process.start(version: programVersion, path: path)
         // The worker `data-directory` waits for a directory that is not mounted yet, and then locks it.
         let directory = settings.value.dataDirectory
-        try DataDirectory(path: directory).checkVersion()
+        do { try DataDirectory(path: directory).checkVersion() } catch { throw ConfigurationError("\(error)") }
         if access("\(directory)/identity", F_OK) == 0 { try await ProcessLock.acquire(directory: directory) }
         let agent = try await ControllerAgent(
             settings: settings,

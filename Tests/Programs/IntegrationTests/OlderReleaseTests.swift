@@ -45,6 +45,7 @@ import Testing
             [command, "--config", "\(cluster.directory)/1/holdfastd.json"]
         )
         #expect(result.status != 0 && result.errors.contains("backup with 0.6"), "\(result.errors)")
+        #expect(command != "run" || result.status == 78, "systemd must not restart the controller")
         #expect(try await run(find, listFiles).output == before)
     }
 }
