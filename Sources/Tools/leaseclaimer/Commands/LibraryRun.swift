@@ -41,45 +41,45 @@ struct LibraryRun: Sendable {
         for client in self.clients { _ = try await client.connection(timeout: .seconds(15)) }
         let start = Instant.now
         self.recorder.state.withLock { $0.statistics = Statistics(startingAt: start) }
-        async let contenders: Void = self.runContenders(from: start)
+        async let started = self.startContenders(from: start)
         var result = await self.measure(from: start, progress: progress)
-        // Without a connection, the contenders cannot revoke their leases.
-        if !self.plan.revokesAtEnd { for client in self.clients { await client.close() } }
-        self.recorder.end.complete(.success(()))
-        try await contenders
+        let contenders = try await started
+        if let error = self.recorder.state.withLock({ $0.error }) { throw error }
+        // Unless they must revoke their leases, the contenders end with the process.
+        guard self.plan.revokesAtEnd else { return result }
+        for contender in contenders { contender.cancel() }
+        for contender in contenders { await contender.value }
         for client in self.clients { await client.close() }
-        if self.plan.revokesAtEnd { result.held = 0 }
+        result.held = 0
         return result
     }
 
     // MARK: Contenders
 
-    private func runContenders(from start: Instant) async throws {
-        defer { self.recorder.end.complete(.success(())) }
-        try await withThrowingDiscardingTaskGroup { group in
-            defer { group.cancelAll() }
-            for lease in 0..<self.options.leases {
-                let begin =
-                    start + self.steps.delay(ofLease: lease) + self.options.rampUp
-                    * (Double(lease) / Double(self.options.leases))
-                while .now < begin, !self.recorder.hasEnded {
-                    try await Task.sleep(
-                        for: Duration(min(begin - .now, .milliseconds(200))),
-                        tolerance: .milliseconds(1),
-                        clock: .continuous
-                    )
-                }
-                guard !self.recorder.hasEnded else { break }
-                for number in 0..<self.contendersPerLease {
-                    group.addTask { try await self.contend(for: lease, as: number) }
-                }
+    /// A task group would need minutes to end, because Swift searches the list of all children for each one that ends.
+    private func startContenders(from start: Instant) async throws -> [Task<Void, Never>] {
+        var contenders: [Task<Void, Never>] = []
+        for lease in 0..<self.options.leases {
+            let begin =
+                start + self.steps.delay(ofLease: lease) + self.options.rampUp
+                * (Double(lease) / Double(self.options.leases))
+            while .now < begin, !self.recorder.hasEnded {
+                try await Task.sleep(
+                    for: Duration(min(begin - .now, .milliseconds(200))),
+                    tolerance: .milliseconds(1),
+                    clock: .continuous
+                )
             }
-            try await self.recorder.end.valueUnlessCancelled()
+            guard !self.recorder.hasEnded else { break }
+            for number in 0..<self.contendersPerLease {
+                contenders.append(Task { await self.contend(for: lease, as: number) })
+            }
         }
+        return contenders
     }
 
     /// Takes the lease, and takes it again after each loss.
-    private func contend(for index: Int, as number: Int) async throws {
+    private func contend(for index: Int, as number: Int) async {
         // The contenders of a lease use different clients, as programs on different hosts would.
         let client = self.clients[(index + number) % self.clients.count]
         let name = "\(self.options.prefix)-\(index)"
@@ -108,8 +108,10 @@ struct LibraryRun: Sendable {
                 self.recorder.record(.lost(reason: reason), lease: index, contender: number)
             } catch {
                 guard !self.recorder.hasEnded else { return }
-                self.recorder.state.withLock { $0.hasEnded = true }
-                throw error
+                return self.recorder.state.withLock { state in
+                    state.hasEnded = true
+                    state.error = error
+                }
             }
         }
     }
@@ -156,6 +158,8 @@ private final class Recorder: MetricsFactory, TimerHandler {
         /// The number of contenders that have begun.
         var contenders = 0
         var hasEnded = false
+        /// The error of a contender that has ended the run.
+        var error: (any Error)?
     }
 
     /// Adds one of the client's counters to the failures of the run.
@@ -178,8 +182,6 @@ private final class Recorder: MetricsFactory, TimerHandler {
     }
 
     let state = Locked(State())
-    /// Completes when the contenders must stop.
-    let end = FirstResult<Void>()
 
     var hasEnded: Bool { self.state.withLock { $0.hasEnded } }
 
