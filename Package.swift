@@ -266,7 +266,8 @@ let package = Package(
         library(
             "Sources/Client/HoldfastClient",
             [
-                "HoldfastAPIMessages", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastTiming", logging,
+                "HoldfastAPIMessages", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastTiming", deque,
+                logging,
                 metrics, nioCore, nioPosix, nioSSL,
             ]
         ),

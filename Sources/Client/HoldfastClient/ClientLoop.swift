@@ -1,4 +1,3 @@
-import HoldfastHolding
 import HoldfastTiming
 import HoldfastUtilities
 import NIOCore
@@ -16,7 +15,7 @@ final class ClientLoop: TaskExecutor {
     let eventLoop: any EventLoop
     /// Most timers are cancelled long before their time. SwiftNIO would search all of its timers for each of them.
     private let timers: Timers
-    private let pacing = Locked(WaiterPacing())
+    private let steps = StepQueue()
 
     /// Returns the loop for a new client. Clients share loops if there are more clients than cores. The threads never end.
     static func next() -> ClientLoop {
@@ -28,7 +27,7 @@ final class ClientLoop: TaskExecutor {
     }
 
     init() {
-        self.eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
+        self.eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: self.steps).next()
         self.timers = Timers(clock: EventLoopClock(eventLoop: self.eventLoop))
         self.start { await self.timers.run() }
     }
@@ -55,8 +54,10 @@ final class ClientLoop: TaskExecutor {
         self.timers.schedule(at: .sinceBoot() + delay, action)
     }
 
-    /// See `WaiterPacing`.
-    func delayForWaiter() -> Duration { self.pacing.withLock { $0.delay(now: .sinceBoot()) } }
+    /// Runs a step of a lease that can cause a retry; see `StepQueue`.
+    func run(isHolder: Bool, _ step: @escaping @Sendable () -> Void) {
+        self.steps.add(step, isHolder: isHolder, on: self.eventLoop)
+    }
 
     func cancel(_ timer: Timers.ID) { self.timers.cancel(timer) }
 

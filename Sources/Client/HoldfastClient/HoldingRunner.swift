@@ -115,20 +115,20 @@ actor HoldingRunner {
     }
 
     /// Keeps a timer that fires earlier. That is harmless, because `handle` then sets the timer again.
-    private func setTimer(to deadline: Uptime, now: Uptime, hasTurn: Bool = false) {
+    private func setTimer(to deadline: Uptime, now: Uptime) {
         if let timer = self.timer, timer.deadline <= deadline { return }
         self.cancelTimer()
-        let id = self.context.loop.schedule(after: deadline - now) { self.enqueue { $0.timerFired(hasTurn: hasTurn) } }
+        let id = self.context.loop.schedule(after: deadline - now) {
+            self.enqueue { runner in
+                runner.cancelTimer()
+                runner.inTurn { $0.handle(.timer) }
+            }
+        }
         self.timer = (id, deadline)
     }
 
-    /// A contender that still waits for its lease must first get its turn; see `WaiterPacing`.
-    private func timerFired(hasTurn: Bool) {
-        self.cancelTimer()
-        let delay = hasTurn || self.acquisition == nil ? .zero : self.context.loop.delayForWaiter()
-        guard delay > .zero else { return self.handle(.timer) }
-        let now = ContinuousClock.now - self.start
-        self.setTimer(to: now + delay, now: now, hasTurn: true)
+    private func inTurn(_ step: @escaping @Sendable (isolated HoldingRunner) -> Void) {
+        self.context.loop.run(isHolder: self.held != nil) { self.assumeIsolated(step) }
     }
 
     private func cancelTimer() { if let timer = self.timer.take() { self.context.loop.cancel(timer.id) } }
@@ -175,11 +175,12 @@ actor HoldingRunner {
 
     private func wait(for request: WaitRequest) async {
         let hasHappened = try? await self.operations.wait(for: request)
-        if hasHappened != true, !Task.isCancelled, self.acquisition != nil {
-            let delay = self.context.loop.delayForWaiter()
-            if delay > .zero { try? await self.context.loop.sleep(for: delay) }
+        guard !Task.isCancelled else { return }
+        guard hasHappened != true else { return self.handle(.waitEnded(request.event, hasHappened: true)) }
+        // All waits of a connection fail at the same time.
+        self.inTurn { [wait = self.wait] runner in
+            if runner.wait == wait { runner.handle(.waitEnded(request.event, hasHappened: false)) }
         }
-        if !Task.isCancelled { self.handle(.waitEnded(request.event, hasHappened: hasHappened ?? false)) }
     }
 
     // MARK: Attempts

@@ -404,4 +404,18 @@ struct HoldingTests {
             #expect(error?.code == .leaseLost)
         }
     }
+
+    @Test("a holder extends its lease while the retries of waiters never end")
+    func endlessRetries() async throws {
+        try await self.with(FakeLeases()) { client, _ in
+            let (loop, isOver) = (client.loop, Locked(false))
+            defer { isOver.withLock { $0 = true } }
+            @Sendable func retry() { if !isOver.withLock({ $0 }) { loop.run(isHolder: false, retry) } }
+            for _ in 0..<1_000 { retry() }
+            let held = try await client.hold("db", as: Contender(for: .seconds(5)))
+            let first = held.safeUntil
+            for await _ in held.changes() where held.safeUntil > first { break }
+            await held.release()
+        }
+    }
 }

@@ -93,14 +93,6 @@ struct LeaseHoldingTests {
         var holding = LeaseHolding(terms: terms, waiting: nil, seed: 1, now: .zero)
         #expect(holding.handle(.timer, now: .zero).map(\.text) == ["send 1 candidate 4000"])
     }
-
-    @Test("a few waiters are not delayed, and a hundred thousand are spread over half a minute")
-    func pacing() {
-        var pacing = WaiterPacing()
-        let delays = (0..<100_000).map { _ in pacing.delay(now: .zero) }
-        #expect(delays[255] == .zero && delays[256] > .zero && delays[99_999] < .seconds(30))
-        #expect(pacing.delay(now: .seconds(31)) == .zero)
-    }
 }
 
 private func duration(_ text: Substring) throws -> Duration { .milliseconds(try #require(Int(text))) }
