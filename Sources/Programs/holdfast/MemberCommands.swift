@@ -221,7 +221,7 @@ struct CanStop: ClusterCommand {
     @Argument(help: "The id of the controller.")
     var id: UInt64
 
-    @Option(help: "The longest time to wait.")
+    @Option(help: "The longest time to wait until the others are healthy. Checking that they stay so takes extra time.")
     var timeout = DurationArgument(milliseconds: 90_000)
 
     @OptionGroup var output: OutputOptions

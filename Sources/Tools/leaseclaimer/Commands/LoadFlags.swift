@@ -13,7 +13,9 @@ struct LoadFlags: ParsableArguments {
     @Option(help: "The duration of each claim and extension.")
     var claimTime = DurationArgument(milliseconds: 10_000)
 
-    @Option(help: "The time between two extensions of a lease. (default: half the claim time)")
+    @Option(
+        help: "The time between two extensions of a lease. (default: half the claim time, or a third with --library)"
+    )
     var renewTime: DurationArgument?
 
     @Option(name: .customLong("for"), help: "The duration of the run. (default: 60s, or until the last step has ended)")
@@ -39,8 +41,8 @@ struct LoadFlags: ParsableArguments {
 
     @Option(
         help: """
-            How many connections to open: per-contender, shared (one for each controller, or more if there are very many \
-            contenders), or a number. (default: per-contender, or shared with --library, --rate and --schedule)
+            How many connections to open: per-contender, shared (one for each controller, or with --library for each \
+            account, and more for very many contenders), or a number. (default: per-contender, or shared with --library, --rate and --schedule)
             """
     )
     var connections: ConnectionSharing?
