@@ -204,6 +204,8 @@ actor HoldingRunner {
             (claim.token, claim.operation, claim.mayWait) = (token, .forOneAttempt(), attempt.mayWait)
             self.send(.extend(claim), for: attempt)
         case .revoke:
+            // A claim that still waits for a connection would be sent together with the revoke, and could be applied after it.
+            for earlier in self.attempts.values { earlier.cancel() }
             self.send(
                 .revoke(
                     RevokeRequest(

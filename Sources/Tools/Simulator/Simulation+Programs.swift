@@ -205,6 +205,7 @@ extension Simulation {
                     self.search(program, .leave(connection))
                 }
                 if case .resolve(let number) = attempt.request { program.unsent.removeAll { $0.number == number } }
+                if attempt.request == .revoke { program.unsent.removeAll() }
                 program.unsent.append(attempt)
                 self.search(program, .needed)
             case .wait(let wait):
