@@ -71,7 +71,7 @@ def test_a_bearer_token_must_belong_to_exactly_one_account(cluster, call, tmp_pa
 
 def test_schemathesis_finds_no_difference(cluster, tmp_path):
     command = f"""schemathesis run https://127.0.0.1:{cluster.ports[0]}/openapi.yaml --generation-deterministic
-        --checks all --tls-verify {cluster.folder}/authority/ca.pem --max-examples {os.environ.get("EXAMPLES", 30)}
+        --checks all --tls-verify {cluster.folder}/authority/ca.pem --max-examples 30
         --exclude-checks positive_data_acceptance,not_a_server_error --suppress-health-check too_slow"""
     environment = os.environ | {"PYTHONPATH": str(Path(__file__).parent), "SCHEMATHESIS_HOOKS": "schemathesis_hooks"}
     header = f"Authorization: Bearer {cluster.configuration['token']}"
