@@ -89,6 +89,12 @@ struct LibraryRun: Sendable {
         while !Task.isCancelled {
             do {
                 try await client.withLease(lease, holder: holder, for: Duration(self.plan.claimTime)) { held in
+                    // `withLease` releases a lost lease before it throws, so a successor may hold it by then.
+                    defer {
+                        self.recorder.state.withLock {
+                            $0.statistics.tenures.end(lease: index, contender: number, now: .now)
+                        }
+                    }
                     var safeUntil: ContinuousClock.Instant?
                     for await _ in held.changes() where held.isSafe && held.safeUntil != safeUntil {
                         let end = Instant.now + TimeAmount(held.safeUntil - .now)

@@ -23,7 +23,7 @@ struct Statistics: Sendable {
     /// holders.
     var tokenViolations = 0
     private(set) var gap: GrantGap
-    private var tenures = TenureLedger()
+    var tenures = TenureLedger()
 
     init(startingAt start: Instant) { self.gap = GrantGap(from: start) }
 
