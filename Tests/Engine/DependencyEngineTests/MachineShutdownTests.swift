@@ -265,4 +265,20 @@ import Testing
         rig.send(.cancelsDependents, from: "a")
         #expect(rig.take().filter { $0.hasPrefix("cancel") } == ["cancel b", "cancel c"])
     }
+
+    @Test("a cycle stops after its deferred and live users, and before its own providers")
+    func softInputs() throws {
+        var rig = try MachineRig([
+            declare("disk"), declare("hub", deferred: ["raft", "disk"]), declare("raft", needs: ["hub"]),
+            declare("cache", deferred: ["hub"]), declare("http", live: ["cache"]),
+        ])
+        rig.started("disk", "hub", "raft", "cache", "http")
+        rig.send(.shutdown(.graceful))
+        #expect(rig.report["cache"]?.reason?.hasSuffix("waits for http to end") == true)
+        for name in ["http", "cache", "raft", "hub", "disk"] {
+            #expect(rig.take().filter { $0.hasPrefix("stop") } == ["stop \(name)"])
+            rig.ended(name)
+        }
+        #expect(rig.outcome == .completed)
+    }
 }

@@ -21,11 +21,15 @@ import Testing
         #expect(rig.state("a") == .stopping)
     }
 
-    @Test("no worker drains until those that stop first have ended, even if they ask for more time")
-    func stopsFirst() throws {
+    @Test(
+        "no worker drains until those that stop first have ended, even if they ask for more time",
+        arguments: [false, true]
+    )
+    func stopsFirst(isDeferred: Bool) throws {
         var leases = declare("leases")
         leases.stopsFirst = true
-        var rig = try MachineRig([declare("raft", draining: .seconds(1)), leases, declare("holder", needs: ["leases"])])
+        let holder = isDeferred ? declare("holder", deferred: ["leases"]) : declare("holder", needs: ["leases"])
+        var rig = try MachineRig([declare("raft", draining: .seconds(1)), leases, holder])
         rig.started("raft", "leases", "holder")
         _ = rig.take()
         rig.send(.shutdown(.graceful))

@@ -122,6 +122,10 @@ extension EngineMachine {
 
     private func reasonForState(_ id: ManifoldID, now: Duration) -> String? {
         guard self.nodes[id].manifold != nil else { return "not installed" }
+        if self.state != .running, self.nodes[id].isRunning, !self.shutdown.order.users(of: id).isEmpty {
+            let users = self.shutdown.order.users(of: id).map { self.nodes[$0].name }.sorted()
+            return "\(self.text(of: .shutdown)); waits for \(users.abbreviated()) to end"
+        }
         // Most manifolds are ready, so check this first to save time.
         if self.nodes[id].isReady { return nil }
         let failures = self.nodes[id].failures
@@ -203,8 +207,7 @@ extension EngineMachine {
         seen: inout Set<ManifoldID>
     ) -> Explanation {
         var causes: [Explanation] = []
-        // A job that is done no longer uses its inputs.
-        let isDone = self.nodes[id].isReady && self.nodes[id].manifold?.releasesInputs == true
+        let isDone = self.nodes[id].isFinishedJob
         if seen.insert(id).inserted, !isDone {
             var listed: Set<ManifoldID> = []
             let missing = self.reportedInputs(id).filter { !self.isAvailable($0) }

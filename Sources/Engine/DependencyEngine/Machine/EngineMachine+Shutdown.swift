@@ -4,6 +4,8 @@
 struct ShutdownProgress: Sendable {
     /// The manifolds that must end before the first phase begins; see `Manifold.stopsFirst`.
     var stoppingFirst: Set<ManifoldID> = []
+    /// The order in which `stoppingFirst`, and later all manifolds, stop.
+    var order = StopOrder()
     /// The manifolds that the engine waits for in the first phase. They have a `drainDeadline`, and their workers have
     /// not finished their current work yet.
     var drainingManifolds: Set<ManifoldID> = []
@@ -76,9 +78,36 @@ extension EngineMachine {
         let first = self.nodes.indices.filter {
             self.nodes[$0].hasInstance && self.nodes[$0].manifold?.stopsFirst == true
         }
-        self.shutdown.stoppingFirst = Set(first)
-        for id in first { self.requestStop(id, .shutdown) }
-        if first.isEmpty { self.drainAll() }
+        let users = self.allUsers(of: first)
+        self.shutdown.stoppingFirst = Set(users.keys)
+        if first.isEmpty { self.drainAll() } else { self.stop(in: StopOrder(users: users)) }
+    }
+
+    /// Returns the workers that use each of these manifolds through any kind of input, the users of those workers, and so on.
+    private func allUsers(of ids: [ManifoldID]) -> [ManifoldID: [ManifoldID]] {
+        var users: [ManifoldID: [ManifoldID]] = [:]
+        var work = ids
+        while let id = work.popLast() {
+            guard users[id] == nil else { continue }
+            let own = (self.nodes[id].dependents + self.nodes[id].deferredDependents).filter(self.canUseProvider).map(
+                \.manifold
+            )
+            users[id] = own
+            work += own
+        }
+        return users
+    }
+
+    private func canUseProvider(_ dependent: MachineNode.Dependent) -> Bool {
+        let id = dependent.manifold
+        let input = self.nodes[id].inputs[dependent.input]
+        guard input.kind == .deferred || input.isLive else { return input.isInUse }
+        return self.nodes[id].hasInstance && !self.nodes[id].isFinishedJob
+    }
+
+    private mutating func stop(in order: StopOrder) {
+        self.shutdown.order = order
+        for id in order.unused { self.requestStop(id, .shutdown) }
     }
 
     /// Continues the shutdown if it has waited for the end of this manifold's worker.
@@ -118,9 +147,16 @@ extension EngineMachine {
         self.state = .stopping
         self.shutdown.drainEndsAt = nil
         self.reportEngineState()
+        for id in self.nodes.indices where !self.nodes[id].hasInstance { self.endSettling(id) }
+        self.stop(in: StopOrder(users: self.allUsers(of: self.nodes.indices.filter { self.nodes[$0].hasInstance })))
+    }
+
+    /// Asks all workers to stop at the same time, even if others still use their output.
+    private mutating func stopAllAtOnce() {
+        self.stopAll()
         for id in self.nodes.indices {
-            self.endSettling(id)
             self.requestStop(id, .shutdown)
+            self.askToStop(id)
         }
     }
 
@@ -186,18 +222,12 @@ extension EngineMachine {
             self.shutdown.cancelsAllAt = nil
             self.interruptShutdown("shutdownDeadline has almost passed")
             self.shutdown.isForced = true
-            self.stopAll()
-            // Ask all workers to stop at the same time, even if others still use their output. There is no time left to
-            // stop them one after the other.
-            for id in self.nodes.indices { self.askToStop(id) }
+            self.stopAllAtOnce()
             self.cancelStopping()
         } else {
             self.shutdown.abandonsAllAt = nil
-            self.stopAll()
-            for id in self.nodes.indices where self.nodes[id].hasInstance {
-                self.askToStop(id)
-                self.abandon(id)
-            }
+            self.stopAllAtOnce()
+            for id in self.nodes.indices where self.nodes[id].hasInstance { self.abandon(id) }
         }
     }
 

@@ -145,9 +145,8 @@ extension EngineMachine {
     mutating func settleWindowEnded(_ id: ManifoldID) {
         self.endSettling(id)
         guard self.nodes[id].isRunning else { return self.startIfPossible(id, hasSettled: true) }
-        let usesInputs = self.nodes[id].manifold?.releasesInputs != true || !self.nodes[id].isReady
         let hasChanged =
-            usesInputs
+            !self.nodes[id].isFinishedJob
             && self.nodes[id].inputs.contains {
                 $0.kind == .optional && !$0.isLive && $0.generation != self.readyGeneration($0.provider)
             }

@@ -198,6 +198,7 @@ extension EngineMachine {
                 self.removedIDs.append(provider)
             }
         }
+        for provider in self.shutdown.order.remove(id) { self.requestStop(provider, .shutdown) }
         if self.nodes[id].isBeingRemoved { self.removeOrReplace(id) }
         self.startIfPossible(id)
     }

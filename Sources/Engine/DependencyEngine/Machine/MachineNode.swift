@@ -217,6 +217,9 @@ extension MachineNode {
         }
     }
 
+    /// Whether this is a job whose work is done. It no longer uses its inputs.
+    var isFinishedJob: Bool { self.isReady && self.manifold?.releasesInputs == true }
+
     var readySince: Duration? { if case .ready(let since)? = self.phase { since } else { nil } }
 
     var hold: Hold? {

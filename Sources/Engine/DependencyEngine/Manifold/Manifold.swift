@@ -62,7 +62,7 @@ public struct Manifold: Sendable {
     package var liveness: Liveness?
     /// Whether the manifold was declared with `quarantinable()`.
     package var isQuarantinable = false
-    /// Whether a graceful shutdown stops this manifold and its dependents before it asks any other worker to drain.
+    /// Whether a graceful shutdown stops this manifold and its users, also the deferred ones, before it asks any other worker to drain.
     package var stopsFirst = false
     /// If this is set, the manifold is installed as parked.
     package var parkReason: String?

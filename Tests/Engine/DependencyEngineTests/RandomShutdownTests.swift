@@ -1,0 +1,107 @@
+import DependencyEngineTesting
+import HoldfastUtilities
+import Testing
+
+@testable import DependencyEngine
+
+/// A random graph of real workers, with all kinds of inputs, cycles, nested engines and workers that fail during their stop.
+private struct RandomGraph {
+    struct Edge {
+        let user: Int
+        let provider: Int
+        /// Whether this is a deferred or live input.
+        let isHandle: Bool
+    }
+
+    let journal = Journal()
+    var manifolds: [Manifold] = []
+    var edges: [Edge] = []
+    var failing: Set<String> = []
+
+    init(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        let size = Int.random(in: 2...10, using: &random)
+        for index in 0..<size {
+            var inputs: [InputEdge] = []
+            for provider in (0..<size).shuffled(using: &random).prefix(.random(in: 0...2, using: &random)) {
+                // Only deferred inputs may form cycles.
+                let kind = provider < index ? Int.random(in: 0..<5, using: &random) : 0
+                inputs.append(
+                    InputEdge(
+                        name: "\(provider)",
+                        kind: kind == 0 ? .deferred : kind == 4 ? .required : .optional,
+                        valueType: Void.self,
+                        isLive: kind == 1,
+                        isGroup: kind == 2
+                    )
+                )
+                self.edges.append(Edge(user: index, provider: provider, isHandle: kind <= 1))
+            }
+            self.add("\(index)", inputs, isNested: random.nextUnit() < 0.3, fails: random.nextUnit() < 0.2)
+        }
+    }
+
+    private mutating func add(_ name: String, _ inputs: [InputEdge], isNested: Bool, fails: Bool) {
+        let worker = Manifold(name) { [journal] in
+            ClosureWorker { context in
+                await context.stop.wait()
+                journal.append("stop \(name)")
+                for _ in 0..<20 { await Task.yield() }
+                journal.append("end \(name)")
+                if fails { throw Broken() }
+            }
+        }
+        let model = isNested ? Manifold.nested(name, until: [name]) { worker } : worker
+        var manifold = Manifold(
+            Resource<Void>(name),
+            site: model.site,
+            edges: inputs,
+            isProbed: false,
+            start: { [journal] values in
+                for entry in values.entries { journal.append("\(name) receives \(entry.provider)") }
+                return try await model.start(values)
+            }
+        )
+        manifold.readiness = model.readiness
+        manifold.nesting = model.nesting
+        self.manifolds.append(manifold.joining(ResourceGroup<Void>(name)))
+        if fails { self.failing.insert(name) }
+    }
+
+    /// The manifolds that `user` uses, directly or indirectly.
+    func providers(of user: Int) -> Set<Int> {
+        var found: Set = [user]
+        for _ in self.manifolds { found.formUnion(self.edges.filter { found.contains($0.user) }.map(\.provider)) }
+        return found
+    }
+}
+
+@Suite(.timeLimit(.minutes(5))) struct RandomShutdownTests {
+    @Test("in random graphs, each worker ends before its providers stop, except for handles inside a cycle")
+    func order() async throws {
+        for seed in Array(1...100) + (1...100).map({ _ in UInt64.random(in: .min ... .max) }) {
+            var graph = RandomGraph(seed: seed)
+            var failed: Set<String> = []
+            do {
+                try await withEngine(graph.manifolds) { engine, _ in
+                    try await engine.ready(graph.manifolds.map(\.name))
+                }
+            } catch EngineError.failedStops(let problems) { failed = Set(problems.keys) }
+            // A worker can start without an optional input, and then does not use it.
+            graph.edges = graph.edges.filter { graph.journal.count("\($0.user) receives \($0.provider)") > 0 }
+            #expect(failed == graph.failing, "seed \(seed)")
+            func check(_ user: Int, endsBefore provider: Int) throws {
+                let end = try #require(graph.journal.lines.firstIndex(of: "end \(user)"))
+                #expect(graph.journal.lines[end...].contains("stop \(provider)"), "seed \(seed)")
+            }
+            for edge in graph.edges where !edge.isHandle { try check(edge.user, endsBefore: edge.provider) }
+            // All members of a cycle wait for its outside users.
+            for edge in graph.edges where !graph.providers(of: edge.provider).contains(edge.user) {
+                for member in graph.providers(of: edge.provider)
+                where graph.providers(of: member).contains(edge.provider) {
+                    try check(edge.user, endsBefore: member)
+                }
+            }
+        }
+    }
+}
