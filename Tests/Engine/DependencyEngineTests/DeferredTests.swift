@@ -180,4 +180,17 @@ import Testing
         await #expect(throws: InputError.notAvailable("a")) { try await waiting.value }
         await #expect(throws: InputError.notAvailable("a")) { try await handle.value(timeout: .seconds(5)) }
     }
+
+    @Test("why explains a start that waits for a deferred input, and the input ends the delay after a time-out")
+    func awaited() throws {
+        var rig = try MachineRig([declare("database", policy: .never), declare("http", deferred: ["database"])])
+        rig.failed("database")
+        rig.send(.awaitsInput("database"), from: "http")
+        let explanation = rig.machine.explain(rig.id("http"), now: rig.now)
+        #expect(explanation.reason == "waits for database" && explanation.rootCauses.map(\.name) == ["database"])
+        rig.failed("http")
+        rig.send(.request(.resume, rig.id("database")))
+        rig.started("database")
+        #expect(rig.report["http"]?.reason?.hasPrefix("its start function runs") == true)
+    }
 }

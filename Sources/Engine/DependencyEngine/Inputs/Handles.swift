@@ -6,6 +6,8 @@
 public struct Deferred<Value: Sendable>: Sendable {
     let source: OutputCell
     let clock: EngineClock
+    /// Tells the engine that the worker waits for the value.
+    var reportWait: @Sendable () -> Void = {}
 
     /// The provider's value, or nil while the handle is empty.
     @inlinable public var current: Value? { (self.output as? TypedOutput<Value>)?.value }
@@ -15,10 +17,14 @@ public struct Deferred<Value: Sendable>: Sendable {
 
     /// Returns the provider's value. If the provider is not ready, waits until it is, but no longer than `timeout`.
     ///
+    /// If the worker is not ready yet, `Engine.why(_:)` names the provider as the cause. If the worker then fails, its next attempt begins
+    /// as soon as the provider is ready.
+    ///
     /// Throws `InputError.timedOut` after this time, `InputError.notAvailable` if the engine ends, and
     /// `CancellationError` if the task is cancelled.
     public func value(timeout: Duration) async throws -> Value {
         if let value = self.current { return value }
+        self.reportWait()
         let (source, clock, deadline) = (self.source, self.clock, self.clock.elapsed + timeout)
         let waiter = source.newWaiter()
         let timer = clock.call(at: deadline) { source.wake(waiter, .timedOut) }

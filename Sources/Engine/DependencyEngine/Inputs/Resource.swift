@@ -66,7 +66,10 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
     @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Deferred<Value> {
         for entry in values.entries where entry.provider == self.resource.name {
-            if case .deferred(let cell) = entry.content { return Deferred(source: cell, clock: values.engine.clock) }
+            guard case .deferred(let cell) = entry.content else { continue }
+            return Deferred(source: cell, clock: values.engine.clock) { [weak worker = values.worker] in
+                worker?.sendUnlessEnded(.awaitsInput(cell.name))
+            }
         }
         throw .notAvailable(self.resource.name)
     }

@@ -128,6 +128,10 @@ extension EngineMachine {
         }
         // Most manifolds are ready, so check this first to save time.
         if self.nodes[id].isReady { return nil }
+        let awaited = self.nodes[id].inputs.filter(\.isAwaited).map { self.nodes[$0.provider].name }
+        if self.nodes[id].isRunning, !awaited.isEmpty {
+            return "waits for " + awaited.abbreviated() + self.earlierFailures(id)
+        }
         let failures = self.nodes[id].failures
         switch self.nodes[id].state {
         case .running(.ready): return nil
@@ -213,7 +217,9 @@ extension EngineMachine {
             let missing = self.reportedInputs(id).filter { !self.isAvailable($0) }
             for input in missing.filter({ $0.kind == .required }) + missing.filter({ $0.kind != .required })
             where listed.insert(input.provider).inserted {
-                causes.append(self.explain(input.provider, kind: input.kind, now: now, seen: &seen))
+                causes.append(
+                    self.explain(input.provider, kind: input.isAwaited ? .required : input.kind, now: now, seen: &seen)
+                )
             }
         }
         return Explanation(

@@ -33,6 +33,7 @@ extension EngineMachine {
     private mutating func start(_ id: ManifoldID) {
         self.endSettling(id)
         self.nodes[id].hasLostMember = false
+        self.forgetAwaitedInputs(of: id)
         self.nodes[id].generation += 1
         self.nodes[id].extendedUntil = .zero
         self.setState(id, .running(.starting))
@@ -91,15 +92,29 @@ extension EngineMachine {
     mutating func becomeReady(_ id: ManifoldID) {
         self.setState(id, .running(.ready(since: self.now)))
         if self.nodes[id].manifold?.releasesInputs == true { _ = self.releaseInputs(id) }
+        self.forgetAwaitedInputs(of: id)
         self.actions.append(.publish(id))
         self.report(.ready, id)
         for dependent in self.nodes[id].dependents { self.inputBecameReady(dependent) }
         for dependent in self.nodes[id].deferredDependents {
+            let wasAwaited = exchange(&self.nodes[dependent.manifold].inputs[dependent.input].isAwaited, with: false)
             switch self.nodes[dependent.manifold].hold {
+            case .backingOff where wasAwaited: self.inputBecameReady(dependent)
             case .parkedByVerdict: self.inputBecameReady(dependent)
             case .backingOff, .failedTooOften, .parkedOnRequest, .finished, nil: break
             }
         }
+    }
+
+    mutating func awaitInput(_ name: String, of id: ManifoldID) {
+        guard let provider = self.ids[name], !self.nodes[provider].isPublished,
+            let index = self.nodes[id].inputs.firstIndex(where: { $0.provider == provider && $0.kind == .deferred })
+        else { return }
+        self.nodes[id].inputs[index].isAwaited = true
+    }
+
+    private mutating func forgetAwaitedInputs(of id: ManifoldID) {
+        for index in self.nodes[id].inputs.indices { self.nodes[id].inputs[index].isAwaited = false }
     }
 
     /// Called when an input of a manifold has become ready. If the manifold is down, this method starts it if possible,

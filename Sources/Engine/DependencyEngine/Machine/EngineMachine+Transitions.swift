@@ -94,6 +94,9 @@ extension EngineMachine {
         // The state stays the same.
         case (.stopping, .fail(let failure)): self.endIfFatal(id, failure)
         case (_, .worker(.cancelsDependents)): self.cancelUsers(of: id)
+        case (.running(.starting), .worker(.awaitsInput(let name))),
+            (.running(.started), .worker(.awaitsInput(let name))):
+            self.awaitInput(name, of: id)
         case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
         case (_, .worker(.needsTime(let time))): self.nodes[id].extendedUntil = self.now + time
         case (_, .worker(.warns(let problem))): self.report(.warning, id, reason: problem)

@@ -37,6 +37,8 @@ package enum WorkerMessage: Sendable {
     indirect case requestsBounce(String)
     /// The worker is not ready yet, and reports what it waits for.
     indirect case waits(for: String, isActiveElsewhere: Bool = false)
+    /// The start function or the worker waits for the deferred input with this name.
+    indirect case awaitsInput(String)
     /// Something is wrong with the worker, but it continues to run. The text continues a sentence that begins with the
     /// name of the manifold.
     indirect case warns(String)

@@ -9,6 +9,8 @@ package struct MachineNode: Sendable {
         package var kind: InputKind
         /// Whether this is a `LiveInput`, whose changes the running worker receives without a restart.
         package var isLive = false
+        /// Whether the latest attempt to become ready has waited for this deferred input, and the provider has not been ready since.
+        var isAwaited = false
         /// The resource group that this input comes from, as an index in `EngineMachine.groups`. Nil if the manifold
         /// needs `provider` by its name.
         var group: Int?

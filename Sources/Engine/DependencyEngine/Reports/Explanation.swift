@@ -4,6 +4,7 @@ public struct Explanation: Sendable, Hashable, Codable {
     /// The name of the manifold.
     public var name: String
     /// How the manifold one level above in the tree depends on this manifold. Nil at the top of the tree.
+    /// A deferred input counts as required while the manifold waits for it to become ready.
     public var kind: InputKind?
     /// The state of the manifold.
     public var state: ManifoldState
@@ -73,6 +74,7 @@ public struct Explanation: Sendable, Hashable, Codable {
                 }
             }
         }
-        return causes
+        // Workers that wait for each other have no other cause.
+        return causes.isEmpty ? [(self, [])] : causes
     }
 }

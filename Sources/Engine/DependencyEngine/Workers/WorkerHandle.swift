@@ -167,7 +167,7 @@ final class WorkerHandle: TaskExecutor {
 
     /// Sends a message unless the worker has ended. After its end, the engine can use the worker's id for another
     /// manifold, which must not receive messages from the old worker's tasks.
-    private func sendUnlessEnded(_ message: WorkerMessage) {
+    func sendUnlessEnded(_ message: WorkerMessage) {
         self.tasks.state.withLock { if $0.stage != .ended { self.send(message) } }
     }
 
