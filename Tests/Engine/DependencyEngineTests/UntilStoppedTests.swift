@@ -1,5 +1,6 @@
 import DependencyEngine
 import DependencyEngineTesting
+import Logging
 import Testing
 
 @Suite struct UntilStoppedTests {
@@ -40,5 +41,38 @@ import Testing
         #expect(result == nil)
         // A loop must end even if the next piece of work is available immediately.
         #expect(try await context.untilDraining { 9 } == nil)
+    }
+
+    @Test("an error that follows the engine's cancellation is a clean stop, also in a job and in a start function")
+    func wrappedCancellation() async throws {
+        let journal = Journal()
+        let call: @Sendable () async throws -> Void = {
+            journal.append("calls")
+            do { try await ManualClock().sleep(for: .seconds(1)) } catch { throw Broken() }
+        }
+        let manifolds = [
+            Manifold("worker") { ClosureWorker { try await $0.untilStopped(call) } },
+            .job("job") { try await call() }, .computed(Resource<Void>("start")) { try await call() },
+        ]
+        let log = Journal()
+        try await withEngine(manifolds, logger: .writing(to: log, level: .warning)) { _, _ in
+            await journal.wait(for: "calls", count: 3)
+        }
+        #expect(log.lines == [])
+    }
+
+    @Test("a job that ignores its cancellation and returns does not count as done")
+    func cancelledJob() async throws {
+        let journal = Journal()
+        let job = Manifold.job("job", needs: .a) { _ in
+            journal.append("works")
+            try? await ManualClock().sleep(for: .seconds(1))
+        }
+        try await withEngine([.constant(.a, "a"), job]) { engine, _ in
+            await journal.wait(for: "works")
+            try await engine.bounce(.a)
+            await journal.wait(for: "works", count: 2)
+            #expect(await engine.report()["job"]?.state != .ready)
+        }
     }
 }

@@ -107,7 +107,8 @@ public struct WorkerContext: Sendable {
     /// Runs `body`, and cancels it when the worker is asked to stop. Returns when `body` has ended.
     ///
     /// Use this for work that ends when it is cancelled, such as a loop that sleeps. The method throws the errors of
-    /// `body`, except for a `CancellationError` after the request to stop.
+    /// `body` until the request to stop. After it, errors other than a `Verdict` are only logged, because libraries turn a
+    /// cancellation into errors of their own. So do work that must not fail unnoticed, such as saving data, after this call.
     public func untilStopped(_ body: @escaping @Sendable () async throws -> Void) async throws {
         _ = try await self.run(body, until: .stopping)
     }
@@ -115,8 +116,7 @@ public struct WorkerContext: Sendable {
     /// Runs `body`, and cancels it when the worker is asked to drain or to stop. Returns the result of `body`, or nil if it was
     /// cancelled. If the worker is already draining, returns nil without calling `body`.
     ///
-    /// Use this to wait for the next piece of work. The method throws the errors of `body`, except for a `CancellationError`
-    /// after the request.
+    /// Use this to wait for the next piece of work. The method treats the errors of `body` as `untilStopped(_:)` does.
     public func untilDraining<Value: Sendable>(
         _ body: @escaping @Sendable () async throws -> Value
     ) async throws -> Value? {
@@ -132,6 +132,9 @@ public struct WorkerContext: Sendable {
             group.addTask {
                 do { return try await body() } catch is CancellationError where Task.isCancelled || state.phase >= phase
                 {
+                    return nil
+                } catch  where state.phase >= phase && !(error is Verdict) {
+                    self.logger.info("the cancelled work has ended with: \(error)")
                     return nil
                 }
             }

@@ -87,7 +87,17 @@ final class WorkerHandle: TaskExecutor {
     private func start(or started: Manifold.StartedWorker?) async throws -> Manifold.StartedWorker? {
         if let started { return started }
         // Do not store the values of the inputs here, because they must be released before the worker runs.
-        return self.begin(try await self.manifold.start(self.takeValues()))
+        do {
+            return self.begin(try await self.manifold.start(self.takeValues()))
+        } catch  where self.isResultOfCancellation(error) {
+            Logger.current.info("the cancelled start has ended with: \(error)")
+            throw CancellationError()
+        }
+    }
+
+    /// Whether a library may have turned the engine's cancellation of the start function into this error.
+    private func isResultOfCancellation(_ error: any Error) -> Bool {
+        self.tasks.state.withLock { $0.isCancelled } && !(error is Verdict || error is CancellationError)
     }
 
     @inline(never)
