@@ -57,19 +57,10 @@ extension Input where Self == Resource<BookmarkStore> {
 extension Manifold {
     /// Opens the database. It is closed after all manifolds that use it have stopped.
     static func database(_ settings: Setting<Configuration.Database>) -> Manifold {
-        Manifold(.database, needs: settings) { settings in
-            DatabaseWorker(store: try BookmarkStore(DatabaseQueue(path: settings.path)))
-        } provides: {
-            $0.store
+        .scoped(.database, needs: settings) { settings, provide in
+            let queue = try DatabaseQueue(path: settings.path)
+            await provide(try BookmarkStore(queue))
+            try queue.close()
         }
-    }
-}
-
-private struct DatabaseWorker: Worker {
-    let store: BookmarkStore
-
-    func run(_ context: WorkerContext) async throws {
-        await context.stop.wait()
-        try self.store.queue.close()
     }
 }

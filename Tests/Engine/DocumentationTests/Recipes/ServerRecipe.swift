@@ -14,22 +14,12 @@ extension Manifold {
     }
 }
 
-/// Closes the database when it stops.
-struct DatabaseWorker: Worker {
-    let database: Database
-
-    func run(_ context: WorkerContext) async throws {
-        await context.stop.wait()
-        await self.database.close()
-    }
-}
-
 extension Manifold {
     static var database: Manifold {
-        Manifold(.database) {
-            DatabaseWorker(database: try await Database.open())
-        } provides: { worker in
-            worker.database
+        .scoped(.database) { provide in
+            let database = try await Database.open()
+            await provide(database)
+            await database.close()
         }
     }
 }

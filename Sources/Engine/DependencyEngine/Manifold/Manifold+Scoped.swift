@@ -1,0 +1,80 @@
+import HoldfastUtilities
+
+extension Manifold {
+    /// Declares a manifold that acquires a value, provides it and releases it in one function.
+    ///
+    /// ```swift
+    /// Manifold.scoped(.payments, needs: .settings) { settings, provide in
+    ///     try await HTTPClient.withHTTPClient { client in
+    ///         try await logIn(client, settings)
+    ///         await provide(client)
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// `body` receives the inputs, and then the function `provide`, which it must call once. That call makes the manifold ready. It returns
+    /// when the manifold must stop and its dependents have ended, or when its task is cancelled.
+    ///
+    /// The code before the call is the start function, so the engine cancels it if it takes too long or the manifold must stop. The code
+    /// after the call has the usual time to stop. If `body` throws an error or ends too early, the manifold has failed.
+    public static func scoped<each I: Input, Value: Sendable>(
+        _ resource: Resource<Value>,
+        needs input: repeat each I,
+        body: @escaping @Sendable @concurrent (repeat (each I).Received, Provide<Value>) async throws -> Void,
+        fileID: StaticString = #fileID,
+        line: UInt = #line
+    ) -> Manifold {
+        Manifold(resource, site: "\(fileID):\(line)", edges: Self.edges(repeat each input), isProbed: false) { values in
+            let received = (repeat try (each input).received(from: values))
+            let worker = try await ScopeWorker<Value>(values.worker) { try await body(repeat each received, $0) }
+            return StartedWorker(worker: worker, output: { TypedOutput(worker.value) })
+        }
+    }
+}
+
+/// The last argument of the closure of `Manifold.scoped`. Call it like a function, from any task.
+public struct Provide<Value: Sendable>: Sendable {
+    fileprivate let result = FirstResult<Value>()
+    fileprivate let stop: StopSignal
+
+    /// Passes the value to other manifolds. Returns when the manifold must stop, or when the current task is cancelled.
+    public func callAsFunction(_ value: Value) async {
+        self.result.complete(.success(value))
+        await self.stop.wait()
+    }
+}
+
+/// Runs the closure of `Manifold.scoped` in a task that begins with the start function, and ends with the worker.
+private struct ScopeWorker<Value: Sendable>: Worker {
+    let value: Value
+    private let task: Task<Void, any Error>
+
+    /// Returns when `body` has provided its value. If it throws, `body` has ended.
+    init(_ handle: WorkerHandle, _ body: @escaping @Sendable (Provide<Value>) async throws -> Void) async throws {
+        let provide = Provide<Value>(stop: StopSignal(state: handle.tasks))
+        let task = Task(executorPreference: handle) {
+            do { try await body(provide) } catch {
+                provide.result.complete(.failure(error))
+                throw error
+            }
+            provide.result.complete(.failure(TextError(description: "its closure returned without calling provide")))
+        }
+        self.task = task
+        self.value = try await withTaskCancellationHandler {
+            try await provide.result.value()
+        } onCancel: {
+            task.cancel()
+        }
+    }
+
+    func run(_ context: WorkerContext) async throws {
+        try await withTaskCancellationHandler {
+            try await self.task.value
+        } onCancel: {
+            self.task.cancel()
+        }
+        guard context.stop.isRequested else {
+            throw TextError(description: "its closure returned although it was not asked to stop")
+        }
+    }
+}
