@@ -15,6 +15,30 @@ struct ThreadID: Equatable, @unchecked Sendable {
     static func == (left: ThreadID, right: ThreadID) -> Bool { pthread_equal(left.thread, right.thread) != 0 }
 }
 
+/// Lets other threads find out whether a thread is computing.
+struct ThreadStatus: Sendable {
+    private let path: String
+
+    static var current: ThreadStatus {
+        var link = [UInt8](repeating: 0, count: 64)
+        let count = max(readlink("/proc/thread-self", &link, link.count), 0)
+        return ThreadStatus(path: "/proc/\(String(decoding: link.prefix(count), as: UTF8.self))/stat")
+    }
+
+    /// Whether the thread uses a core or waits for one. False if it is blocked, or if /proc is not available.
+    var isComputing: Bool {
+        let file = open(self.path, O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { return false }
+        defer { close(file) }
+        var bytes = [UInt8](repeating: 0, count: 64)
+        // The state follows the name, which is in parentheses; see proc_pid_stat(5).
+        guard read(file, &bytes, bytes.count) > 0, let end = bytes.lastIndex(of: UInt8(ascii: ")")) else {
+            return false
+        }
+        return bytes[end...].starts(with: ") R".utf8)
+    }
+}
+
 /// The number of processor cores of this computer.
 let coreCount = max(Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))), 1)
 

@@ -124,4 +124,56 @@ import Testing
         }
         #expect(log.lines.count == 1)
     }
+
+    @Test("computing jobs get a thread for each core, and blocked or endless ones get more")
+    func share() {
+        var share = ThreadShare<Int>(cores: 2)
+        #expect((1...9).compactMap { share.admit($0) } == [1, 2])
+        #expect((1...50).compactMap { _ in share.adjust(isComputing: true) } == [])
+        #expect(share.adjust(isComputing: false) == 3)
+        #expect(share.end() == 4)
+        #expect(share.adjust(isComputing: true) == nil)
+        #expect(share.end() == nil, "the limit has shrunk again")
+        #expect((0...ThreadShare<Int>.patience).compactMap { _ in share.adjust(isComputing: true) } == [5])
+        #expect(ThreadStatus.current.isComputing)
+    }
+
+    @Test("all blocking tasks of one worker get a thread")
+    func blockingTasks() async throws {
+        let (condition, journal, count) = (Condition(), Journal(), coreCount + 70)
+        let job = Manifold.job("job") {
+            await withDiscardingTaskGroup { group in
+                for _ in 0..<count {
+                    group.addTask {
+                        journal.append("blocked")
+                        condition.wait()
+                    }
+                }
+            }
+        }
+        try await withEngine([job]) { _, _ in
+            await journal.wait(for: "blocked", count: count)
+            condition.open()
+        }
+    }
+
+    @Test("a worker whose tasks compute without a pause delays no other worker, and can be stopped")
+    func computingTasks() async throws {
+        let journal = Journal()
+        let job = Manifold.job("job") {
+            await withDiscardingTaskGroup { group in
+                for _ in 0..<coreCount + 4 {
+                    group.addTask {
+                        journal.append("computes")
+                        while !Task.isCancelled {}
+                    }
+                }
+            }
+        }
+        try await withEngine([job]) { engine, _ in
+            await journal.wait(for: "computes", count: coreCount)
+            try await engine.install(recordingChain(journal))
+            await journal.wait(for: "run c")
+        }
+    }
 }

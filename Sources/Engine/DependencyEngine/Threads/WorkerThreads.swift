@@ -7,6 +7,8 @@ import HoldfastUtilities
 /// There is one thread for each processor core. If jobs wait while all threads are blocked or busy for 10 ms, another
 /// thread is added. So a worker that blocks does not prevent others from running. Swift's own threads are not used,
 /// because their number is fixed: a few workers that block could stop the whole program.
+///
+/// A `ThreadShare` keeps a worker whose tasks compute from getting more threads than there are cores.
 final class WorkerThreads: TaskExecutor {
     static let shared = WorkerThreads()
 
@@ -17,11 +19,18 @@ final class WorkerThreads: TaskExecutor {
     /// If a worker uses a thread for this number of seconds without a pause, the engine logs a warning.
     private static let warningAfterSeconds = 5
 
-    private struct Job {
+    fileprivate struct Job {
         /// A part of a task, which runs until the task ends or has to wait.
         let part: UnownedJob
         /// The worker that the task belongs to. Nil for other tasks, for example the one that writes log lines.
         let worker: WorkerHandle?
+    }
+
+    /// The `ThreadShare` of one worker. The lock of `state` protects it.
+    final class Share: @unchecked Sendable {
+        fileprivate var jobs = ThreadShare<Job>(cores: coreCount)
+        /// Whether `adjustShare` will be called.
+        fileprivate var isWatched = false
     }
 
     /// What one thread is doing. The lock of `state` protects these values.
@@ -29,6 +38,9 @@ final class WorkerThreads: TaskExecutor {
         var worker: WorkerHandle?
         /// The value of `State.seconds` when the current job began.
         var begunAt = 0
+        /// The value of `State.begunCount` when the current job began.
+        var jobNumber = 0
+        var status: ThreadStatus?
     }
 
     private struct State {
@@ -70,7 +82,35 @@ final class WorkerThreads: TaskExecutor {
 
     /// Runs a part of a task that belongs to `worker`.
     func enqueue(_ job: consuming ExecutorJob, of worker: WorkerHandle) {
-        self.add(Job(part: UnownedJob(job), worker: worker))
+        let job = Job(part: UnownedJob(job), worker: worker)
+        let (admitted, mustWatch) = self.state.withLock { _ -> (Job?, Bool) in
+            let admitted = worker.share.jobs.admit(job)
+            return (admitted, admitted == nil && !exchange(&worker.share.isWatched, with: true))
+        }
+        if let admitted { self.add(admitted) }
+        if mustWatch { self.watchShare(of: worker) }
+    }
+
+    private func watchShare(of worker: WorkerHandle) {
+        _ = EngineThread.shared.call(after: Self.longestWait) { [weak worker] in worker.map(self.adjustShare) }
+    }
+
+    /// Lets a worker with a backlog use another thread if its jobs are blocked.
+    private func adjustShare(of worker: WorkerHandle) {
+        let latest = self.state.withLock { state -> [ThreadStatus]? in
+            let threads = state.threads.filter { $0.worker === worker }
+            guard worker.share.jobs.hasBacklog, threads.count == worker.share.jobs.admittedCount else { return nil }
+            return threads.sorted { $0.jobNumber < $1.jobNumber }.suffix(coreCount).compactMap(\.status)
+        }
+        // The backlog of a stopping worker can contain the job that cancels its computations.
+        let isComputing = latest.map { worker.tasks.phase != .stopping && $0.allSatisfy(\.isComputing) }
+        let (admitted, hasBacklog) = self.state.withLock { _ -> (Job?, Bool) in
+            let admitted = isComputing.flatMap { worker.share.jobs.adjust(isComputing: $0) }
+            worker.share.isWatched = worker.share.jobs.hasBacklog
+            return (admitted, worker.share.isWatched)
+        }
+        if let admitted { self.add(admitted) }
+        if hasBacklog { self.watchShare(of: worker) }
     }
 
     private func add(_ job: Job) {
@@ -98,6 +138,8 @@ final class WorkerThreads: TaskExecutor {
 
     private func run(_ activity: Activity) {
         let hasStarted = startThread(name: "workers") {
+            let status = ThreadStatus.current
+            self.state.withLock { _ in activity.status = status }
             withSignalStack {
                 while let job = self.nextJob(activity) {
                     attributingCrashes(to: job.worker?.log.path ?? "") {
@@ -125,11 +167,13 @@ final class WorkerThreads: TaskExecutor {
             var (mustCountSeconds, mustWake) = (false, false)
             let (job, isNeeded) = self.state.withLock { state -> (Job?, Bool) in
                 previous = activity.worker.take()
+                if let next = previous?.share.jobs.end() { state.jobs.append(next) }
                 defer { mustWake = state.mustWake() }
                 if let job = state.jobs.popFirst() {
                     activity.worker = job.worker
                     activity.begunAt = state.seconds
                     state.begunCount &+= 1
+                    activity.jobNumber = state.begunCount
                     mustCountSeconds = !state.isCountingSeconds
                     state.isCountingSeconds = true
                     return (job, true)

@@ -12,6 +12,7 @@ final class WorkerHandle: TaskExecutor {
     let log: WorkerLog
     let engine: Engine
     let tasks = WorkerTasks()
+    let share = WorkerThreads.Share()
 
     var generation: Int { self.log.generation }
     private var readiness: Readiness { self.manifold.readiness }

@@ -1,0 +1,63 @@
+import DequeModule
+
+/// Limits how many jobs of one worker use `WorkerThreads` at the same time. This is a value without side effects.
+///
+/// The limit begins at the number of cores, because more threads would only make each computing job slower. It grows while jobs block.
+/// Each worker has its own limit, so the requests of a busy server do not delay other workers.
+struct ThreadShare<Job> {
+    /// If no job has ended during this many calls of `adjust`, computing jobs count as blocked. Otherwise, endless computations would stop the
+    /// other tasks of their worker, including its liveness check.
+    static var patience: Int { 100 }
+
+    private let cores: Int
+    private var limit: Int
+    /// The number of jobs that run, or wait for a thread.
+    private(set) var admittedCount = 0
+    private var backlog = Deque<Job>()
+    private var checksWithoutEnd = 0
+
+    init(cores: Int) {
+        self.cores = cores
+        self.limit = cores
+    }
+
+    var hasBacklog: Bool { !self.backlog.isEmpty }
+
+    /// Returns the job if it may run now. Otherwise, a later call of `end` or `adjust` returns it.
+    mutating func admit(_ job: Job) -> Job? {
+        guard self.admittedCount < self.limit else {
+            self.backlog.append(job)
+            return nil
+        }
+        self.admittedCount += 1
+        return job
+    }
+
+    /// Records the end of a job, and returns the one that may run instead.
+    mutating func end() -> Job? {
+        self.admittedCount -= 1
+        self.checksWithoutEnd = 0
+        if self.admittedCount == 0 { self.limit = self.cores }
+        return self.next()
+    }
+
+    /// Changes the limit, and returns a further job that may run. Call this regularly while there is a backlog.
+    ///
+    /// - Parameter isComputing: whether the worker's latest jobs use all cores.
+    mutating func adjust(isComputing: Bool) -> Job? {
+        self.checksWithoutEnd += 1
+        if self.checksWithoutEnd > (isComputing ? Self.patience : 1) {
+            self.limit = self.admittedCount + 1
+            self.checksWithoutEnd = 1
+        } else if isComputing, self.checksWithoutEnd == 1 {
+            self.limit = max(self.limit - 1, self.cores)
+        }
+        return self.next()
+    }
+
+    private mutating func next() -> Job? {
+        guard self.admittedCount < self.limit, let job = self.backlog.popFirst() else { return nil }
+        self.admittedCount += 1
+        return job
+    }
+}
