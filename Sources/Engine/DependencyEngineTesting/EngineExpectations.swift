@@ -1,17 +1,47 @@
 public import DependencyEngine
 
 /// Waits until the engine's report meets a condition. Throws `EngineError.ended` if the engine ends first, or if the
-/// task is cancelled, for example at the time limit of the test.
+/// task is cancelled, for example at the time limit of the test. Throws a `WaitTimeoutError` after `limit`, which is real time.
 ///
 /// The condition is checked at the beginning and after each event of the engine. So a state that lasts only a short
 /// time can be missed. Some values change without an event, such as the time since a manifold became ready. Such a
 /// change does not cause a check.
 ///
 /// After `Engine.shutdown()`, wait for the end of the engine with `$0.state == .stopped`.
-public func until(_ engine: Engine, _ condition: (EngineReport) -> Bool) async throws {
-    var events = engine.observe().makeAsyncIterator()
+public func until(_ engine: Engine, within limit: Duration = .seconds(45), _ condition: (EngineReport) -> Bool)
+    async throws
+{
+    let (changes, continuation) = AsyncThrowingStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    let events = engine.observe()
+    let forwarding = Task {
+        for await _ in events { continuation.yield() }
+        continuation.finish()
+    }
+    defer { forwarding.cancel() }
+    let timer = Task {
+        try await Task.sleep(for: limit)
+        var explanations: [Explanation] = []
+        for manifold in await engine.report().manifolds.filter({ $0.state != .ready }).prefix(10) {
+            if let explanation = try? await engine.why(manifold.name) { explanations.append(explanation) }
+        }
+        continuation.finish(throwing: WaitTimeoutError(explanations: explanations))
+    }
+    defer { timer.cancel() }
+    var iterator = changes.makeAsyncIterator()
     while await !condition(engine.report()) {
-        guard await events.next() != nil else { throw EngineError.ended }
+        guard try await iterator.next() != nil else { throw EngineError.ended }
+    }
+}
+
+/// The condition of `until` was not met in time.
+public struct WaitTimeoutError: Error, Sendable, CustomStringConvertible {
+    /// The explanations of the first ten manifolds that were not ready.
+    public let explanations: [Explanation]
+
+    /// The texts of the explanations.
+    public var description: String {
+        let texts = self.explanations.isEmpty ? ["all manifolds are ready"] : self.explanations.map(\.text)
+        return "the condition was not met in time:\n" + texts.joined(separator: "\n")
     }
 }
 
@@ -26,8 +56,7 @@ public struct EngineExpectations: Sendable {
         self.engine = engine
     }
 
-    /// Waits until the manifold called `name` is in `state`. Throws `EngineError.ended` if the engine ends first, or if
-    /// the task is cancelled.
+    /// Waits until the manifold called `name` is in `state`. Throws the errors of the function `until`.
     public func until(_ name: String, is state: ManifoldState) async throws {
         try await DependencyEngineTesting.until(self.engine) { $0[name]?.state == state }
     }

@@ -3,11 +3,9 @@ public import Logging
 
 /// Runs an engine with a manual clock while `body` runs. Then shuts the engine down, and waits until it has ended.
 ///
-/// Throws the errors of `Engine.install` and `body`, but ignores errors that end the engine. To test errors that end
-/// the engine, call `Engine.run` instead.
+/// Throws the errors of `Engine.install`, `body` and `Engine.run`. So a fatal error or a worker that does not stop cleanly fails the test.
 ///
-/// After `body` has returned, the clock stands still, so that no deadline of the shutdown passes. If the engine has not ended
-/// after five seconds of real time, the clock moves on, and the engine cancels the workers that do not end.
+/// If the shutdown takes more than a second, the clock begins to follow real time, so that the workers get their usual time to stop.
 ///
 /// - Parameters:
 ///   - manifolds: The manifolds of the engine.
@@ -31,12 +29,15 @@ public func withEngine<Result>(
         result = try await body(engine, clock)
     } catch {
         run.cancel()
-        await end(run, clock, after: .zero)
+        let hadEnded = await !engine.fatalErrors.isEmpty
+        let outcome = await end(run, clock, realTime: .zero)
+        // The engine's own error says why a wait has failed.
+        if hadEnded, case EngineError.ended = error { try outcome.get() }
         throw error
     }
     engine.shutdown()
-    await withTaskCancellationHandler {
-        await end(run, clock, after: .seconds(5))
+    try await withTaskCancellationHandler {
+        try await end(run, clock, realTime: .seconds(20)).get()
     } onCancel: {
         // The task was cancelled, usually at the time limit of the test.
         run.cancel()
@@ -44,15 +45,18 @@ public func withEngine<Result>(
     return result
 }
 
-/// Waits until the engine has ended. After some real time, moves the clock past all deadlines, so that the engine abandons
-/// workers that do not end.
-private func end(_ run: Task<Void, any Error>, _ clock: ManualClock, after pause: Duration) async {
-    // The engine sets each deadline when the previous one has passed. So advance the clock repeatedly, and give each worker
-    // some real time to end.
+/// Waits until the engine has ended. The clock follows real time for `realTime`, and then moves quickly past all deadlines.
+private func end(_ run: Task<Void, any Error>, _ clock: ManualClock, realTime: Duration) async -> Result<
+    Void, any Error
+> {
     let advancing = Task {
-        try await Task.sleep(for: pause)
-        while (try? await Task.sleep(for: .milliseconds(100))) != nil { clock.advance(by: .seconds(60)) }
+        let step = Duration.milliseconds(100)
+        try await Task.sleep(for: min(realTime, .seconds(1)))
+        for count in 1... {
+            try await Task.sleep(for: step)
+            clock.advance(by: step * count <= realTime ? step : .seconds(60))
+        }
     }
-    _ = await run.result
-    advancing.cancel()
+    defer { advancing.cancel() }
+    return await run.result
 }

@@ -132,4 +132,28 @@ import Testing
         try await run.value
         await #expect(throws: EngineError.self) { try await waiting.value }
     }
+
+    @Test("a graph that cannot start fails each kind of wait with the text of why")
+    func cannotStart() async throws {
+        let failing = Manifold.computed(.a) { () -> String in throw Broken() }
+        let server = Manifold.computed(.b, needs: .a.deferred) { try await $0.value(timeout: .seconds(20)) }
+        try await withEngine([failing, server]) { engine, _ in
+            let expected = "last error: broken\n└─ affects b\nb: starting: waits for a"
+            let error = await #expect(throws: EngineError.self) { try await engine.ready(["b"]) }
+            #expect(error?.description.hasSuffix(expected) == true)
+            let timeout = await #expect(throws: WaitTimeoutError.self) {
+                try await until(engine, within: .zero) { _ in false }
+            }
+            #expect(timeout?.description.hasSuffix(expected) == true)
+        }
+    }
+
+    @Test("withEngine throws the fatal error that has ended a wait")
+    func fatalError() async {
+        let failing = Manifold.computed(.a) { () -> String in throw Verdict.fatal(Broken()) }
+        let error = await #expect(throws: EngineError.self) {
+            try await withEngine([failing]) { engine, _ in try await engine.ready(["a"]) }
+        }
+        #expect(error?.description == "manifold a ended the engine: broken")
+    }
 }

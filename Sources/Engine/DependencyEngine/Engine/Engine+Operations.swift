@@ -215,6 +215,9 @@ extension Engine {
     /// has finished or is not installed. Throws `EngineError.unknownManifold` if a name is neither installed nor needed,
     /// `EngineError.ended` if the engine ends first, and `CancellationError` if
     /// the current task is cancelled.
+    ///
+    /// If the clock of a test stands still, this method throws `EngineError.notReady` with the text of `why(_:)` instead of hanging. It does so
+    /// after 5 s of real time if the cause is a restart delay, and otherwise after `EngineConfiguration.startDeadline`.
     public func ready(_ names: [String], within limit: Duration? = nil) async throws {
         let start = self.clock.elapsed
         let own = names.map { self.split($0).map { self.machine.nodes[$0.parent].name } ?? $0 }
@@ -243,6 +246,7 @@ extension Engine {
             self.clock.call(at: self.clock.elapsed + limit) { self.onThread { $0.endWait(id, after: limit) } }
         }
         defer { timer?.cancel() }
+        if failsEarly, !self.clock.isReal { self.watchTestClock(for: id, stillFor: .zero) }
         try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, any Error>) in
                 if Task.isCancelled {
@@ -256,6 +260,27 @@ extension Engine {
             }
         } onCancel: {
             self.onThread { $0.waiters.removeValue(forKey: id)?.continuation.resume(throwing: CancellationError()) }
+        }
+    }
+
+    /// Ends a wait for ready manifolds if the clock of a test stands still for too long.
+    private func watchTestClock(for id: UInt64, stillFor: Duration) {
+        let interval = Duration.seconds(5)
+        _ = EngineThread.shared.call(after: interval) { [weak self, time = self.clock.elapsed] in
+            self?.assumeIsolated { engine in
+                guard case .ready(let names)? = engine.waiters[id]?.condition else { return }
+                guard engine.clock.elapsed == time else { return engine.watchTestClock(for: id, stillFor: .zero) }
+                let isOverdue = stillFor + interval >= engine.machine.configuration.startDeadline
+                let missing = names.filter { !engine.isReady($0) }.compactMap { try? engine.why($0) }
+                guard let stuck = missing.first(where: { isOverdue || $0.rootCauses.first?.state == .backingOff })
+                else {
+                    return engine.watchTestClock(for: id, stillFor: stillFor + interval)
+                }
+                let cause = "the test's clock stands still, so restarts and probes wait for advance(by:)\n\(stuck.text)"
+                engine.waiters.removeValue(forKey: id)?.continuation.resume(
+                    throwing: EngineError.notReady(manifold: stuck.name, cause: cause)
+                )
+            }
         }
     }
 
