@@ -61,4 +61,10 @@ import Testing
         rig.failed("a")
         #expect(rig.state("a") == .parked)
     }
+
+    @Test("the longest delays keep their jitter")
+    func longestDelay() {
+        let delays = [0, 0.5, 1].map { RestartPolicy.standard.delay(failures: 30, random: $0) }
+        #expect(delays == [.seconds(48), .seconds(54), .seconds(60)])
+    }
 }

@@ -38,6 +38,8 @@ extension Engine {
 
     /// Stops a manifold and removes it. The workers that received its output as a required or optional input stop
     /// first. This method returns before the workers have ended.
+    ///
+    /// - Throws: `EngineError.unknownManifold` if no manifold with this name or path is installed.
     public func uninstall(_ name: String) throws(EngineError) {
         try self.request(.uninstall, name)
     }
@@ -48,6 +50,8 @@ extension Engine {
     /// Restarts a manifold. The workers that received its output as a required or optional input stop first, and
     /// restart too. If the manifold has failed and waits for its next attempt, this attempt begins immediately. A
     /// parked manifold stays parked.
+    ///
+    /// - Throws: `EngineError.unknownManifold` if no manifold with this name or path is installed.
     public func bounce(_ name: String) throws(EngineError) {
         try self.request(.bounce, name)
     }
@@ -57,6 +61,8 @@ extension Engine {
 
     /// Stops a manifold, and keeps it stopped until `resume(_:)` is called. The workers that received its output as a
     /// required or optional input stop first.
+    ///
+    /// - Throws: `EngineError.unknownManifold` if no manifold with this name or path is installed.
     public func park(_ name: String) throws(EngineError) {
         try self.request(.park, name)
     }
@@ -66,6 +72,8 @@ extension Engine {
 
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
     /// then treats it as if it had not failed before. Does nothing if the manifold is running.
+    ///
+    /// - Throws: `EngineError.unknownManifold` if no manifold with this name or path is installed.
     public func resume(_ name: String) throws(EngineError) {
         try self.request(.resume, name)
     }

@@ -143,9 +143,11 @@ extension RestartPolicy {
         // Calculate with `Double`. If the value grows too large, it becomes infinite, while an integer would overflow.
         let (first, limit) = (self.firstDelay.inSeconds, self.maximumDelay.inSeconds)
         var seconds = first
-        for _ in 1..<max(failures, 1) where seconds < 2 * limit { seconds *= self.factor }
-        seconds *= 1 + self.jitter * (2 * random - 1)
-        // Apply the limit after the random change, so that no delay exceeds the maximum.
+        for _ in 1..<max(failures, 1) where seconds < limit { seconds *= self.factor }
+        // Limit the range instead of the result, so that the longest delays differ too.
+        let shortest = min(seconds, limit) * (1 - self.jitter)
+        let longest = min(seconds * (1 + self.jitter), limit)
+        seconds = shortest + (longest - shortest) * random
         return seconds < limit ? .seconds(max(seconds, 0)) : self.maximumDelay
     }
 

@@ -65,6 +65,8 @@ extension Engine {
     /// explains each of them, down to the root causes.
     ///
     /// `name` can also be a path into a nested engine, or a manifold that is not installed, for example one that another manifold needs.
+    ///
+    /// - Throws: `EngineError.unknownManifold` if the name is neither installed nor needed.
     public func why(_ name: String) throws(EngineError) -> Explanation {
         let (engine, rest, prefix) = self.resolve(name)
         guard let explanation = engine.assumeIsolated({ $0.explain(rest, prefix: prefix) }) else {
