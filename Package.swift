@@ -537,7 +537,7 @@ let package = Package(
         ),
         executable(
             "Tests/Supervision/shop",
-            ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging],
+            ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging, metrics],
             linking: forPlugins
         ),
         executable("Tests/Support/SystemdProcess", ["HoldfastSystemd", logging, systemd]),

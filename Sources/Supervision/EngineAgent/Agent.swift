@@ -1,9 +1,12 @@
 import ArgumentParser
+public import CoreMetrics
 public import DependencyEngine
+public import Logging
 
 /// A program that runs a graph of workers as a service, with the commands `run`, `check`, `unit`, `catalog`, `logs` and `engine`.
 ///
-/// Mark the type with `@main`. The agent bootstraps swift-log and swift-metrics, so do not do that yourself. `docs/agents/agents.md` is the guide.
+/// Mark the type with `@main`. The agent bootstraps swift-log and swift-metrics, so do not do that yourself. To use other backends,
+/// implement `logHandler(label:standard:)` or `metricsFactory(standard:)`. `docs/agents/agents.md` is the guide.
 public protocol Agent: SendableMetatype {
     /// The type of the settings.
     associatedtype Settings: AgentSettings = NoSettings
@@ -16,6 +19,18 @@ public protocol Agent: SendableMetatype {
     static var essentialWorkers: [String]? { get }
     /// The time limits of the engine.
     static var engineConfiguration: EngineConfiguration { get }
+    /// Adds metadata to all log lines, such as the id of the current trace.
+    static var metadataProvider: Logger.MetadataProvider { get }
+
+    /// Returns the handler for a new logger. `standard` writes to the journal or to standard error.
+    ///
+    /// Called on any thread. The agent applies `log-level`, hides secrets, and puts all metadata into each event before the handler receives it.
+    static func logHandler(label: String, standard: any LogHandler) -> any LogHandler
+
+    /// Returns the factory for the metrics of the engine and of your code. `standard` serves them under `/metrics`.
+    ///
+    /// Called once, before `graph`. An error ends the agent.
+    static func metricsFactory(standard: any MetricsFactory) throws -> any MetricsFactory
 
     /// Declares the workers. Each reload calls this again, and compares the result.
     @GraphBuilder static func graph(_ settings: Setting<Settings>) throws -> Graph
@@ -30,6 +45,12 @@ extension Agent {
     public static var essentialWorkers: [String]? { nil }
     /// The default configuration.
     public static var engineConfiguration: EngineConfiguration { EngineConfiguration() }
+    /// Adds nothing.
+    public static var metadataProvider: Logger.MetadataProvider { Logger.MetadataProvider { [:] } }
+    /// Returns `standard`.
+    public static func logHandler(label: String, standard: any LogHandler) -> any LogHandler { standard }
+    /// Returns `standard`.
+    public static func metricsFactory(standard: any MetricsFactory) -> any MetricsFactory { standard }
 
     /// Runs the command in the program's arguments.
     @MainActor public static func main() async {

@@ -39,7 +39,9 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
         var state: String?
 
         @concurrent func run() async {
-            let process = AgentProcess(name: Program.name)
+            let process = AgentProcess(name: Program.name, metadataProvider: Program.metadataProvider) {
+                Program.logHandler(label: $0, standard: $1)
+            }
             await process.run {
                 try await GraphAgent(
                     self.options,

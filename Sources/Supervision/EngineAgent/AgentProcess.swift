@@ -27,7 +27,14 @@ public struct AgentProcess: Sendable {
     /// - Parameters:
     ///   - name: The program's name in the journal.
     ///   - messageIDs: The `MESSAGE_ID` for each value of the metadata `event`, if the program has its own catalogue.
-    public init(name: String, messageIDs: [String: String]? = nil) {
+    ///   - metadataProvider: Adds metadata to all log lines.
+    ///   - logHandler: Wraps or replaces the handler of each logger; see `Agent.logHandler(label:standard:)`.
+    public init(
+        name: String,
+        messageIDs: [String: String]? = nil,
+        metadataProvider: Logger.MetadataProvider? = nil,
+        logHandler: @escaping @Sendable (_ label: String, _ standard: any LogHandler) -> any LogHandler = { $1 }
+    ) {
         Self.prepareSignals()
         Self.raiseDescriptorLimit()
         holdfast_flush_each_line()
@@ -39,7 +46,16 @@ public struct AgentProcess: Sendable {
         ) {
             JournalCatalog.prepare(&$0, messageIDs: ids)
         }
-        LoggingSystem.bootstrap { ServiceLogHandler(label: $0, sink: sink) }
+        LoggingSystem.bootstrap(
+            { label, provider in
+                let backend = logHandler(label, ServiceLogHandler(label: label, sink: sink))
+                var handler: any LogHandler =
+                    backend is ServiceLogHandler ? backend : CustomLogHandler(backend, sink: sink)
+                handler.metadataProvider = provider
+                return handler
+            },
+            metadataProvider: metadataProvider
+        )
         self.sink = sink
         self.logger = Logger(label: name)
     }

@@ -32,12 +32,15 @@ struct GraphAgent<Program: Agent>: Supervised {
         }
         let metrics = MetricRegistry(prefix: "", helps: AgentProcess.engineMetrics, seriesLimit: 200_000)
         _ = metrics.add { [process = ProcessMetrics()] in process.families }
-        MetricsSystem.bootstrap(metrics.factory)
+        let standard: any MetricsFactory = metrics.factory
+        let factory = try Program.metricsFactory(standard: standard)
+        MetricsSystem.bootstrap(factory)
+        let hasReader = options.listen != nil || type(of: factory) != type(of: standard)
         self.configured = try await options.settings.makeEngine(
             process.start(version: Program.version, path: options.settings.path),
             state: state,
             logger: process.logger,
-            metrics: options.listen == nil ? nil : metrics.factory
+            metrics: hasReader ? factory : nil
         )
         if let plugins = self.control.plugins {
             _ = metrics.add {

@@ -169,6 +169,26 @@ import Testing
         )
     }
 
+    @Test("an agent's own backends get its metrics and metadata, follow the log level, and see no secrets")
+    func backends() async throws {
+        try await self.run(
+            #"""
+            echo '{"password": "swordfish"}' >/etc/shop.json
+            OWN_BACKENDS=1 shop >json 2>log &
+            await 'grep "using <secret>" json | grep trace...42'
+            await 'grep "using <secret>" log | grep trace=42'
+            await 'grep "counter engine_starts" json'
+            echo '{"log-level": "notice"}' >/etc/shop.json
+            kill -HUP $!
+            await 'grep event...reloaded json'
+            kill $!
+            wait $!
+            grep agent-stopped json
+            test "$(grep -c -e swordfish -e message...saved json)" = 0
+            """#
+        )
+    }
+
     @Test("a worker that keeps crashing is quarantined, and programs end with a killed agent")
     func faults() async throws {
         try await self.run(
