@@ -145,13 +145,15 @@ import Testing
         )
     }
 
-    @Test("the template for plugins compiles for any agent, and gets its settings")
+    @Test("the template for plugins compiles for any agent, gets its settings, and can use a library with C modules")
     func plugin() async throws {
         let folder = program("plugin-\(UUID())")
         defer { try? FileManager.default.removeItem(at: folder) }
         let build = """
-            Scripts/plugin-sdk --build "${0%/*}" --program holdfast-shop --output "$0/sdk"
-            Examples/PluginTemplate/build --sdk "$0/sdk" --output "${0%/*}" --debug
+            Scripts/plugin-sdk --build "${0%/*}" --program holdfast-shop --output "$0/first" --modules NIOPosix
+            mv "$0/first" "$0/sdk"
+            echo 'import NIOPosix; public func group() -> Any { MultiThreadedEventLoopGroup.singleton }' >"$0/Group.swift"
+            Examples/PluginTemplate/build --sdk "$0/sdk" --output "${0%/*}" --debug -- "$0/Group.swift"
             """
         let arguments = ["--chdir", Project.root.path, "sh", "-ec", build, folder.path]
         try #require(await Process.run(URL(filePath: "/usr/bin/env"), arguments: arguments).status() == 0)
@@ -176,7 +178,7 @@ import Testing
             echo '{"password": "swordfish"}' >/etc/shop.json
             OWN_BACKENDS=1 shop >json 2>log &
             await 'grep "using <secret>" json | grep trace...42'
-            await 'grep "using <secret>" log | grep trace=42'
+            await 'grep "cache ready" log | grep trace=42'
             await 'grep "counter engine_starts" json'
             echo '{"log-level": "notice"}' >/etc/shop.json
             kill -HUP $!
@@ -184,7 +186,7 @@ import Testing
             kill $!
             wait $!
             grep agent-stopped json
-            test "$(grep -c -e swordfish -e message...saved json)" = 0
+            fails grep -e swordfish -e message...saved json
             """#
         )
     }
