@@ -171,6 +171,7 @@ docs: setup
 examples: setup
 	for package in Examples/*/Package.swift; do swift package --package-path "$${package%/*}" describe >/dev/null || exit 1; done
 	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= PATH="$(CURDIR)/.build/debug:$$PATH" swift test
+	[ $(EXAMPLES) != all ] || Examples/Bookmarks/restarts .build/debug/Bookmarks
 
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of
 # connections.

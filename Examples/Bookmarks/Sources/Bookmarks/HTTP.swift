@@ -1,5 +1,7 @@
 import DependencyEngine
 import EngineAgent
+import GRDB
+import HTTPTypes
 import Hummingbird
 import Logging
 import NIOCore
@@ -11,10 +13,11 @@ extension Input where Self == Resource<Int> {
 }
 
 extension Manifold {
-    /// The HTTP server, which is ready when its port is bound. The first closure creates a new server for each start.
+    /// The HTTP server. It waits for the database at its start, keeps its port open while the database restarts, and stops before it.
     static func http(_ settings: Setting<Configuration.HTTP>) -> Manifold {
-        .service(.http, needs: settings, .database) { settings, store in
-            HTTPServer(settings, makeRouter(store))
+        .service(.http, needs: settings, .database.deferred) { settings, database in
+            _ = try await database.value(timeout: .seconds(25))
+            return HTTPServer(settings, makeRouter(database))
         } provides: {
             $0.port.current
         }
@@ -49,14 +52,43 @@ struct HTTPServer: Service {
 
 extension Bookmark: ResponseEncodable {}
 
-func makeRouter(_ store: BookmarkStore) -> Router<BasicRequestContext> {
+func makeRouter(_ database: Deferred<BookmarkStore>) -> Router<BasicRequestContext> {
     let router = Router()
     router.get("bookmarks") { _, _ in
-        try await store.all()
+        try await database.use { try await $0.all() }
     }
     router.post("bookmarks") { request, context in
         let bookmark = try await request.decode(as: Bookmark.self, context: context)
-        return EditedResponse(status: .created, response: try await store.add(bookmark))
+        return EditedResponse(status: .created, response: try await database.use { try await $0.add(bookmark) })
+    }
+    router.get("events") { _, _ in
+        Response(status: .ok, headers: [.contentType: "text/event-stream"], body: counts(in: database))
     }
     return router
+}
+
+extension Deferred<BookmarkStore> {
+    /// Calls `body` with the current database. During a restart of the database, waits for the next one.
+    func use<Result>(_ body: (BookmarkStore) async throws -> Result) async throws -> Result {
+        while let store = try? await self.value(timeout: .seconds(5)) {
+            do {
+                return try await body(store)
+            } catch DatabaseError.SQLITE_MISUSE where self.current?.queue !== store.queue {
+                // The database was closed before the statement began, so it is safe to try again.
+            }
+        }
+        throw HTTPError(.serviceUnavailable)
+    }
+}
+
+/// Sends the number of bookmarks once a second, until the server stops.
+func counts(in database: Deferred<BookmarkStore>) -> ResponseBody {
+    ResponseBody { writer in
+        let ticks = AsyncStream { try? await Task.sleep(for: .seconds(1)) }
+        for await _ in ticks.cancelOnGracefulShutdown() {
+            let count = try await database.use { try await $0.all().count }
+            try await writer.write(ByteBuffer(string: "data: \(count)\n\n"))
+        }
+        try await writer.finish(nil)
+    }
 }
