@@ -142,6 +142,7 @@ import Testing
             try await engine.resume("deaf")
             await journal.wait(for: "run", count: 2)
             gate.open()
+            while await engine.report()["deaf"]?.abandoned != 0 { await Task.yield() }
         }
     }
 

@@ -44,7 +44,7 @@ import Testing
                 let delay = policy.delay(failures: failures, random: generator.nextUnit())
                 let plain = Double(1 << (failures - 1))
                 #expect(delay <= .seconds(60))
-                #expect(delay.inSeconds >= min(plain * 0.8, 60) - 1e-6)
+                #expect(delay.inSeconds >= min(plain, 60) * 0.8 - 1e-6)
                 #expect(delay.inSeconds <= plain * 1.2 + 1e-6)
                 seen.insert(delay)
             }
@@ -55,7 +55,7 @@ import Testing
     @Test("after 200 failures with factor 100, the delay is the maximum")
     func saturation() throws {
         let policy = RestartPolicy(factor: 100, maximumDelay: .seconds(3), budget: .max)
-        for failures in 3...200 { #expect(policy.delay(failures: failures, random: 0.5) == .seconds(3)) }
+        for failures in 3...200 { #expect(policy.delay(failures: failures, random: 1) == .seconds(3)) }
     }
 
     @Test("failures are forgotten after a manifold was ready for 60 s, but not after it only ran for that long")

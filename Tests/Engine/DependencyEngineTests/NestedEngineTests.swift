@@ -132,6 +132,7 @@ private func counting(_ resource: Resource<String>) -> Manifold {
             #expect(journal.count("end x on inside") == 1, "the other inner worker was asked to stop, and ended")
             clock.advance(by: .seconds(1))
             await journal.wait(for: "run x on inside", count: 2)
+            try await until(engine) { $0["inner"]?.failureCount == 2 }
         }
     }
 
@@ -204,6 +205,7 @@ private func counting(_ resource: Resource<String>) -> Manifold {
                 clock.advance(by: .seconds(5))
             }
             gate.open()
+            while await engine.report()["inner/deaf"] != nil { await Task.yield() }
         }
     }
 

@@ -200,6 +200,8 @@ extension EngineMachine {
         self.shutdown.cancelsAllAt = nil
         self.shutdown.abandonsAllAt = min(self.now + limit, self.shutdown.abandonsAllAt ?? .longestDelay)
         self.stopAll()
+        // There is no time to wait for deferred and live users.
+        for id in self.nodes.indices { self.requestStop(id, .shutdown) }
         self.cancelStopping()
     }
 

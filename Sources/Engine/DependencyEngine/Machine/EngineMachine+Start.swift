@@ -62,6 +62,7 @@ extension EngineMachine {
     }
 
     mutating func startReturned(_ id: ManifoldID, isStandby: Bool) {
+        self.forgetAwaitedInputs(of: id)
         self.nodes[id].startCount += 1
         if isStandby {
             self.setState(id, .running(.started(waitingFor: nil)))

@@ -219,8 +219,9 @@ extension EngineMachine {
     }
 
     /// Restarts a manifold because its worker has asked for it, for example because its configuration has changed.
-    /// During a shutdown, the request is ignored, because the worker could not start again.
+    /// During a shutdown, the worker could not start again. It keeps running in the first phase, and stops out of turn in the second.
     mutating func workerRequestsBounce(_ id: ManifoldID, _ reason: String) {
+        if self.state == .stopping { self.requestStop(id, .shutdown) }
         guard self.state == .running else { return }
         let delay = self.delayAfterBounce(id)
         self.nodes[id].endReason = reason

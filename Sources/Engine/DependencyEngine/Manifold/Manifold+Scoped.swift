@@ -24,12 +24,25 @@ extension Manifold {
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
-        Manifold(resource, site: "\(fileID):\(line)", edges: Self.edges(repeat each input), isProbed: false) { values in
-            let received = (repeat try (each input).received(from: values))
-            let worker = try await ScopeWorker<Value>(values.worker) { try await body(repeat each received, $0) }
+        // This closure is synchronous, because Swift 6.3 miscompiles an asynchronous one that extends a parameter pack.
+        let prepare = { @Sendable (values: InputValues, provide: Provide<Value>) in
+            try bind(body, to: repeat (each input).received(from: values), provide)
+        }
+        return Manifold(resource, site: "\(fileID):\(line)", edges: Self.edges(repeat each input), isProbed: false) {
+            values in
+            let worker = try await ScopeWorker<Value>(values, prepare)
             return StartedWorker(worker: worker, output: { TypedOutput(worker.value) })
         }
     }
+}
+
+/// Returns a closure that calls `function`. Swift cannot call it directly if another parameter follows a parameter pack.
+@inline(never)
+private func bind<each Argument: Sendable>(
+    _ function: @escaping @Sendable @concurrent (repeat each Argument) async throws -> Void,
+    to argument: repeat each Argument
+) -> @Sendable () async throws -> Void {
+    { try await function(repeat each argument) }
 }
 
 /// The last argument of the closure of `Manifold.scoped`. Call it like a function, from any task.
@@ -48,18 +61,25 @@ public struct Provide<Value: Sendable>: Sendable {
 private struct ScopeWorker<Value: Sendable>: Worker {
     let value: Value
     private let task: Task<Void, any Error>
+    private let classify: (@Sendable (any Error) -> Verdict?)?
 
-    /// Returns when `body` has provided its value. If it throws, `body` has ended.
-    init(_ handle: WorkerHandle, _ body: @escaping @Sendable (Provide<Value>) async throws -> Void) async throws {
+    /// Runs the closure that `prepare` returns, and waits until it has provided its value. After an error, the closure has ended.
+    @inline(never)
+    init(_ values: InputValues, _ prepare: (InputValues, Provide<Value>) throws -> @Sendable () async throws -> Void)
+        async throws
+    {
+        let handle = values.worker
         let provide = Provide<Value>(stop: StopSignal(state: handle.tasks))
+        let body = try prepare(values, provide)
         let task = Task(executorPreference: handle) {
-            do { try await body(provide) } catch {
+            do { try await body() } catch {
                 provide.result.complete(.failure(error))
                 throw error
             }
             provide.result.complete(.failure(TextError(description: "its closure returned without calling provide")))
         }
         self.task = task
+        self.classify = handle.manifold.classify
         self.value = try await withTaskCancellationHandler {
             try await provide.result.value()
         } onCancel: {
@@ -68,10 +88,16 @@ private struct ScopeWorker<Value: Sendable>: Worker {
     }
 
     func run(_ context: WorkerContext) async throws {
-        try await withTaskCancellationHandler {
-            try await self.task.value
-        } onCancel: {
-            self.task.cancel()
+        // The engine may have cancelled the start just before the call of `provide`.
+        let wasCancelled = self.task.isCancelled
+        do {
+            try await withTaskCancellationHandler {
+                try await self.task.value
+            } onCancel: {
+                self.task.cancel()
+            }
+        } catch let error where wasCancelled && context.stop.isRequested {
+            try ignoreAfterCancellation(error, classify: self.classify, logger: context.logger)
         }
         guard context.stop.isRequested else {
             throw TextError(description: "its closure returned although it was not asked to stop")

@@ -1,3 +1,5 @@
+import Logging
+
 /// Tells the engine how to react to a problem. Start functions and workers throw it, and `Manifold.classifying(_:)`
 /// returns it for other errors.
 ///
@@ -36,4 +38,15 @@ public enum Verdict: Error, Sendable, CustomStringConvertible {
         case .fatal(let error): "fatal: \(error)"
         }
     }
+}
+
+/// Only logs an error that follows the engine's own cancellation, because libraries turn a cancellation into errors of their own.
+///
+/// Throws the error if it is a `Verdict`, or if `classify` makes it fatal.
+func ignoreAfterCancellation(_ error: any Error, classify: (@Sendable (any Error) -> Verdict?)?, logger: Logger) throws
+{
+    if error is CancellationError { return }
+    if error is Verdict { throw error }
+    if case .fatal(let cause)? = classify?(error) { throw Verdict.fatal(cause) }
+    logger.info("the cancelled work has ended with: \(error)")
 }

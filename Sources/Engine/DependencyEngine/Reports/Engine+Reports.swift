@@ -107,11 +107,12 @@ extension Engine {
     func rootCause(of name: String) -> (name: String, text: String) {
         guard var id = self.machine.ids[name] else { return (name, "\(name) (unknown: not installed)") }
         // The inputs of a manifold that is being removed are outdated, and can form a cycle with new ones.
-        while !self.machine.nodes[id].isBeingRemoved,
+        var seen: Set<ManifoldID> = []
+        while seen.insert(id).inserted, !self.machine.nodes[id].isBeingRemoved,
             ![.parked, .finished].contains(self.machine.manifoldState(id))
         {
             let missing = self.machine.nodes[id].inputs.first {
-                $0.kind == .required && !self.machine.nodes[$0.provider].isReady
+                ($0.kind == .required || $0.isAwaited) && !self.machine.nodes[$0.provider].isReady
             }
             guard let missing else { break }
             id = missing.provider

@@ -77,10 +77,18 @@ public struct WorkerContext: Sendable {
     @TaskLocal public static var current: WorkerContext?
 
     let log: WorkerLog
+    private let declaration: SharedManifold?
     let send: @Sendable (WorkerMessage) -> Void
 
-    init(log: WorkerLog, logger: Logger, stop: StopSignal, send: @escaping @Sendable (WorkerMessage) -> Void) {
+    init(
+        log: WorkerLog,
+        logger: Logger,
+        stop: StopSignal,
+        manifold: SharedManifold? = nil,
+        send: @escaping @Sendable (WorkerMessage) -> Void
+    ) {
         self.log = log
+        self.declaration = manifold
         self.logger = logger
         self.stop = stop
         self.send = send
@@ -130,11 +138,10 @@ public struct WorkerContext: Sendable {
         let state = self.stop.state
         return try await withThrowingTaskGroup(of: Value?.self) { group in
             group.addTask {
-                do { return try await body() } catch is CancellationError where Task.isCancelled || state.phase >= phase
-                {
-                    return nil
-                } catch  where state.phase >= phase && !(error is Verdict) {
-                    self.logger.info("the cancelled work has ended with: \(error)")
+                do {
+                    return try await body()
+                } catch let error where state.phase >= phase || error is CancellationError && Task.isCancelled {
+                    try ignoreAfterCancellation(error, classify: self.declaration?.classify, logger: self.logger)
                     return nil
                 }
             }

@@ -76,9 +76,12 @@ final class WorkerHandle: TaskExecutor {
     }
 
     /// Cancels a task on one of the `WorkerThreads`. Its cancellation handlers are the user's code and may block, so they
-    /// must not run on the engine's thread.
+    /// must not run on the engine's thread. The cancellation does not wait behind the worker's other tasks.
     func cancelLater<Result, Failure>(_ task: Task<Result, Failure>?) {
-        if let task { Task.detached(executorPreference: self) { task.cancel() } }
+        guard let task else { return }
+        Task.detached(executorPreference: WorkerThreads.shared) { [path = self.log.path] in
+            attributingCrashes(to: path) { task.cancel() }
+        }
     }
 
     // The following methods are not inlined, so that the frame of the worker's task stays small. See `WorkerTasks.wait`.
@@ -90,15 +93,10 @@ final class WorkerHandle: TaskExecutor {
         // Do not store the values of the inputs here, because they must be released before the worker runs.
         do {
             return self.begin(try await self.manifold.start(self.takeValues()))
-        } catch  where self.isResultOfCancellation(error) {
-            Logger.current.info("the cancelled start has ended with: \(error)")
+        } catch let error where self.tasks.state.withLock({ $0.isCancelled }) {
+            try ignoreAfterCancellation(error, classify: self.manifold.classify, logger: .current)
             throw CancellationError()
         }
-    }
-
-    /// Whether a library may have turned the engine's cancellation of the start function into this error.
-    private func isResultOfCancellation(_ error: any Error) -> Bool {
-        self.tasks.state.withLock { $0.isCancelled } && !(error is Verdict || error is CancellationError)
     }
 
     @inline(never)
@@ -132,7 +130,8 @@ final class WorkerHandle: TaskExecutor {
 
     @inline(never)
     private func context(_ started: Manifold.StartedWorker) -> WorkerContext {
-        WorkerContext(log: self.log, logger: .current, stop: StopSignal(state: self.tasks)) { message in
+        WorkerContext(log: self.log, logger: .current, stop: StopSignal(state: self.tasks), manifold: self.manifold) {
+            message in
             switch message {
             case .ready(let output):
                 if self.readiness.isSignalled { self.sendUnlessEnded(.ready(output: output ?? started.output())) }

@@ -20,21 +20,12 @@ final class Motor: Sendable {
     func release() { self.isUsed.withLock { $0 = false } }
 }
 
-/// Moves the motor, which was reserved for this worker.
-struct MotorWorker: Worker {
-    let motor: Motor
-
-    func run(_ context: WorkerContext) async throws {
-        defer { self.motor.release() }
-        await context.stop.wait()
-    }
-}
-
 extension Manifold {
     static func motor(_ motor: Motor) -> Manifold {
-        Manifold("motor") {
+        .scoped(Resource<Motor>("motor")) { provide in
             try await motor.reserve()
-            return MotorWorker(motor: motor)
+            await provide(motor)
+            motor.release()
         }
     }
 }

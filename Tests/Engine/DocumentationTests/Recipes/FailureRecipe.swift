@@ -68,13 +68,15 @@ func runApplication() async throws {
 
     @Test("the third error of one kind ends the engine")
     func damaged() async throws {
-        try await withEngine([Manifold("a") { () -> Idle in throw Damaged() }.endingIfDamaged]) { engine, clock in
-            for failures in 1...2 {
-                try await until(engine) { $0["a"]?.failureCount == failures }
-                clock.advance(by: .seconds(60))
+        await #expect(throws: EngineError.self) {
+            try await withEngine([Manifold("a") { () -> Idle in throw Damaged() }.endingIfDamaged]) { engine, clock in
+                for failures in 1...2 {
+                    try await until(engine) { $0["a"]?.failureCount == failures }
+                    clock.advance(by: .seconds(60))
+                }
+                try await until(engine) { $0.state == .stopped }
+                #expect(await engine.fatalErrors.count == 1)
             }
-            try await until(engine) { $0.state == .stopped }
-            #expect(await engine.fatalErrors.count == 1)
         }
     }
 
