@@ -64,7 +64,11 @@ final class GuardedProcess: Sendable {
     ) async throws {
         try Task.checkCancellation()
         try program.checkBeforeStart()
-        let log = try ProgramLog(level: logLevel, linesPerSecond: program.logLinesPerSecond)
+        let log = try ProgramLog(
+            level: logLevel,
+            linesPerSecond: program.logLinesPerSecond,
+            isRaw: program.hasRawOutput
+        )
         let launch = GuardedProgram.Launch(
             arguments: ([program.executable] + program.arguments).map { Array($0.utf8) },
             environment: program.environment.merging(permit?.environment ?? [:]) { $1 },
@@ -94,7 +98,7 @@ final class GuardedProcess: Sendable {
             state, program.executable, permit, requests, log
         )
         self.supervision = Task(executorPreference: Engine.threads) {
-            async let logging: Void = log.write(output)
+            async let logging: Void = log.write(output, of: Self.firstProcess(in: state) ?? 0)
             async let _: Void? = permit?.followDeadlines { requests.send(StopRules.Event.deadlines($0)) }
             await reports.forEachLine(splittingAt: .max) { line in
                 guard let report = try? JSONDecoder().decode(GuardReport.self, from: Data(line)) else { return }
@@ -115,12 +119,17 @@ final class GuardedProcess: Sendable {
             captured?.closeSoon()
             await logging
         }
-        guard await state.changes().first(where: { $0.id != nil || $0.outcome != nil })?.id == nil else { return }
+        guard await Self.firstProcess(in: state) == nil else { return }
         self.kill()
         _ = try await self.status()
     }
 
     deinit { close(self.requests.descriptor) }
+
+    /// Waits until the program has started. Returns nil if it could not.
+    private static func firstProcess(in state: Watched<State>) async -> pid_t? {
+        await state.changes().first { $0.id != nil || $0.outcome != nil }?.id
+    }
 
     private static func start(_ workerGuard: WorkerGuard, capturesOutput: Bool) async throws -> (
         requests: MessageSocket, reports: LineReader, logged: LineReader, captured: LineReader?

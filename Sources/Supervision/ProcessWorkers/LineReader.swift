@@ -19,6 +19,7 @@ struct LineReader: Sendable {
     }
 
     /// Calls `body` for each line that is not empty, until the input ends. Lines of more than `limit` bytes are split.
+    /// A zero byte also ends a line, as it does for journald.
     ///
     /// Reads at most 10,000 lines a second, so that a program cannot use all of the agent's time.
     func forEachLine(splittingAt limit: Int, _ body: ([UInt8]) -> Void) async {
@@ -27,8 +28,9 @@ struct LineReader: Sendable {
         try? await self.input.executeThenClose { buffers, _ in
             for try await buffer in buffers {
                 for byte in Array(buffer: buffer) {
-                    if byte != UInt8(ascii: "\n") { line.append(byte) }
-                    guard byte == UInt8(ascii: "\n") || line.count == limit else { continue }
+                    let isEnd = byte == UInt8(ascii: "\n") || byte == 0
+                    if !isEnd { line.append(byte) }
+                    guard isEnd || line.count == limit else { continue }
                     if !line.isEmpty { body(exchange(&line, with: [])) }
                     let pause = rate.reserve(1, now: .sinceBoot())
                     if pause > .milliseconds(10) { try await EngineClock.real.sleep(for: pause) }

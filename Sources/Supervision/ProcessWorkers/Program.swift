@@ -41,6 +41,8 @@ public struct Program: Sendable {
     public var user: String?
     /// How many lines of output are logged in the long run, from 1 to 10,000. A burst may have 50 times as many.
     public var logLinesPerSecond: Int
+    /// Whether an agent without a journal writes the program's lines unchanged, for example because they are JSON.
+    public var hasRawOutput: Bool
     /// Throws an error if the program must not start.
     package var checkBeforeStart: @Sendable () throws -> Void = {}
     /// Waits until the program may start. Its argument receives what the program waits for, and whether another copy is active.
@@ -56,7 +58,8 @@ public struct Program: Sendable {
         stopSignal: StopSignal = .terminate,
         signalsAll: Bool = false,
         user: String? = nil,
-        logLinesPerSecond: Int = 100
+        logLinesPerSecond: Int = 100,
+        hasRawOutput: Bool = false
     ) {
         self.executable = executable
         self.arguments = arguments
@@ -65,6 +68,7 @@ public struct Program: Sendable {
         self.stopSignal = stopSignal
         self.signalsAll = signalsAll
         self.user = user
+        self.hasRawOutput = hasRawOutput
         self.logLinesPerSecond = logLinesPerSecond
     }
 

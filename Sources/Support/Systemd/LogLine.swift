@@ -1,4 +1,5 @@
 public import FoundationEssentials
+import HoldfastUtilities
 import Logging
 
 /// One log line. It can be converted to fields for the systemd journal or to text for standard error.
@@ -14,6 +15,20 @@ public struct LogLine: Sendable {
     var function = ""
     /// Further values. In the journal, the key `retry-in-ms` becomes the field `RETRY_IN_MS`.
     public var metadata: [String: String]
+    /// Set if an external program has written the line.
+    var output: ProgramLine?
+
+    /// The fields for a program's line, which looks as if systemd had run the program. The command `logs` finds it by `AGENT`.
+    func journalFields(of output: ProgramLine, agent: String) -> [[UInt8]] {
+        let worker = self.metadata["manifold"] ?? agent
+        let fields = [
+            "PRIORITY=\(output.priority ?? self.level.syslogPriority)", "SYSLOG_IDENTIFIER=\(worker)",
+            "SYSLOG_PID=\(output.process)",
+            "SYSLOG_FACILITY=3", "AGENT=\(agent)", "WORKER=\(worker)",
+            "GENERATION=\(self.metadata["generation"] ?? "")",
+        ]
+        return [Array("MESSAGE=".utf8) + output.bytesWithoutSecrets] + fields.map { Array($0.utf8) }
+    }
 
     /// The fields for the journal. Each metadata value gets its own field, unless `journalFieldName` returns `nil` for
     /// its key.
@@ -30,6 +45,10 @@ public struct LogLine: Sendable {
     /// The line as text for standard error. Line feeds in the message and the metadata are escaped.
     var text: String {
         let time = self.time.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
+        if let output = self.output {
+            let source = "\(self.metadata["manifold"] ?? self.label)[\(output.process)]"
+            return printable("\(time) \(self.level.rawValue) \(source): \(self.message)") + "\n"
+        }
         let metadata = self.metadata.sorted(by: <).map { " \($0.key)=\($0.value)" }.joined()
         let line = "\(time) \(self.level.rawValue) \(self.label): \(self.message)\(metadata)"
         return printable(line).replacing("\n", with: "\\n") + "\n"

@@ -10,6 +10,8 @@ import Synchronization
 /// A separate thread writes the lines, because a slow journal or a full pipe must not block the thread that logs. At
 /// most 8,192 lines with 8 MiB of text are queued. Further lines are dropped, and so are lines that cannot be written. As soon
 /// as the log accepts lines again, a warning with the metadata `event=lines-dropped` reports their number.
+///
+/// The output of external programs has a separate limit of the same size, so it never displaces other lines.
 public final class LogSink: Sendable {
     /// The place that a sink writes to.
     public enum Destination: Sendable, Hashable {
@@ -28,7 +30,10 @@ public final class LogSink: Sendable {
         return DispatchQueue(label: "holdfast.log")
     }()
     private let prepareForJournal: @Sendable (inout LogLine) -> Void
-    private let queuedBytes = Atomic(0)
+    /// Set while `flush` is running out of time.
+    private static let skipsOutput = Atomic(false)
+    private let queuedOwnBytes = Locked(0)
+    private let queuedOutputBytes = Locked(0)
     private let dropped = Atomic(0)
     /// The value of `dropped` in the last warning. Only `queue` uses this and `isReportScheduled`.
     private let reported = Atomic(0)
@@ -80,21 +85,29 @@ public final class LogSink: Sendable {
     private static func flush() {
         let done = DispatchSemaphore(value: 0)
         Self.queue.async { done.signal() }
-        _ = done.wait(timeout: .now() + 2)
+        guard done.wait(timeout: .now() + 1.5) == .timedOut else { return }
+        Self.skipsOutput.store(true, ordering: .relaxed)
+        _ = done.wait(timeout: .now() + 0.5)
+        Self.skipsOutput.store(false, ordering: .relaxed)
     }
 
     func write(_ line: LogLine) {
         let size = max(line.metadata.values.reduce(line.message.utf8.count) { $0 + $1.utf8.count }, 1_024)
         // An empty queue accepts a line of any size. So after each dropped line, there is a queued one that reports it.
-        let (before, after) = self.queuedBytes.add(size, ordering: .relaxed)
-        guard before == 0 || after <= 8 << 20 else {
+        let queuedBytes = line.output == nil ? self.queuedOwnBytes : self.queuedOutputBytes
+        let fits = queuedBytes.withLock { bytes in
+            guard bytes == 0 || bytes + size <= 8 << 20 else { return false }
+            bytes += size
+            return true
+        }
+        guard fits else {
             self.dropped.add(1, ordering: .relaxed)
-            self.queuedBytes.subtract(size, ordering: .relaxed)
             return
         }
         Self.queue.async {
-            if !self.writeNow(line) { self.dropped.add(1, ordering: .relaxed) }
-            self.queuedBytes.subtract(size, ordering: .relaxed)
+            let isSkipped = line.output != nil && Self.skipsOutput.load(ordering: .relaxed)
+            if isSkipped || !self.writeNow(line) { self.dropped.add(1, ordering: .relaxed) }
+            queuedBytes.withLock { $0 -= size }
             self.reportDroppedLines()
         }
     }
@@ -124,30 +137,48 @@ public final class LogSink: Sendable {
         for (key, value) in line.metadata where !["event", "manifold"].contains(key) {
             line.metadata[key] = KnownSecrets.hide(in: value)
         }
-        if self.destination == .journal {
-            var line = line
-            self.prepareForJournal(&line)
-            if sendToJournal(line.journalFields(identifier: self.identifier)) { return true }
-        }
-        return writeToStandardError(line.text)
+        if self.destination == .journal, sendToJournal(self.journalFields(of: line)) { return true }
+        guard let output = line.output, output.isRaw else { return writeToStandardError(Array(line.text.utf8)) }
+        return writeToStandardError(output.bytesWithoutSecrets + [UInt8(ascii: "\n")])
+    }
+
+    private func journalFields(of line: LogLine) -> [[UInt8]] {
+        if let output = line.output { return line.journalFields(of: output, agent: self.identifier) }
+        var line = line
+        self.prepareForJournal(&line)
+        return line.journalFields(identifier: self.identifier).map { Array($0.utf8) }
+    }
+
+    /// Logs standard output at the level `info`, if it shares its connection to the journal with standard error.
+    ///
+    /// The unit's `SyslogLevel=err` then applies only to standard error, where crashes are reported.
+    package func separateStandardOutput() {
+        var (output, errors) = (stat(), stat())
+        guard self.destination == .journal, fstat(STDOUT_FILENO, &output) == 0, fstat(STDERR_FILENO, &errors) == 0,
+            (output.st_dev, output.st_ino) == (errors.st_dev, errors.st_ino)
+        else { return }
+        let stream = holdfast_sd_journal_stream_fd(self.identifier, LOG_INFO, 1)
+        guard stream >= 0 else { return }
+        dup2(stream, STDOUT_FILENO)
+        close(stream)
     }
 }
 
 /// Returns whether the entry was sent.
-private func sendToJournal(_ fields: [String]) -> Bool {
+private func sendToJournal(_ fields: [[UInt8]]) -> Bool {
     // libsystemd reports success if the socket does not exist, for example in a container.
     guard access("/run/systemd/journal/socket", F_OK) == 0 else { return false }
     let buffers = fields.map { field in
-        let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: field.utf8.count, alignment: 1)
-        bytes.copyBytes(from: field.utf8)
+        let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: field.count, alignment: 1)
+        bytes.copyBytes(from: field)
         return iovec(iov_base: bytes.baseAddress, iov_len: bytes.count)
     }
     defer { for buffer in buffers { buffer.iov_base?.deallocate() } }
     return holdfast_sd_journal_sendv(buffers, Int32(buffers.count)) >= 0
 }
 
-private func writeToStandardError(_ text: String) -> Bool {
-    var bytes = Array(text.utf8)[...]
+private func writeToStandardError(_ line: [UInt8]) -> Bool {
+    var bytes = line[...]
     while !bytes.isEmpty {
         let count = bytes.withUnsafeBytes { Glibc.write(STDERR_FILENO, $0.baseAddress, $0.count) }
         if count > 0 { bytes = bytes.dropFirst(count) } else if errno != EINTR { return false }

@@ -1,3 +1,4 @@
+import HoldfastUtilities
 public import Logging
 
 /// A handler for swift-log that writes to the systemd journal or to standard error, through a `LogSink`.
@@ -41,6 +42,8 @@ public struct ServiceLogHandler: LogHandler {
         if let provided = self.metadataProvider?.get() { metadata.merge(provided) { $1 } }
         if let given = event.metadata { metadata.merge(given) { $1 } }
         if let error = event.error { metadata["error"] = "\(error)" }
+        var output: ProgramLine?
+        if case .stringConvertible(let value) = metadata[ProgramLine.metadataKey] { output = value as? ProgramLine }
         self.sink.write(
             LogLine(
                 level: event.level,
@@ -49,7 +52,8 @@ public struct ServiceLogHandler: LogHandler {
                 file: event.file,
                 line: event.line,
                 function: event.function,
-                metadata: metadata.mapValues(\.description)
+                metadata: metadata.mapValues(\.description),
+                output: output
             )
         )
     }

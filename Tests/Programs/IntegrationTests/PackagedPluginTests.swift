@@ -89,7 +89,7 @@ import Testing
             job 86400
             systemctl reload holdfastd@1
             runs
-            logged '^job: token [0-9]' PRIORITY=3
+            logged '^token [0-9]' -t job PRIORITY=3
             holdfast lease check db --holder controller-1
             systemctl restart holdfastd@1
             runs

@@ -1,5 +1,5 @@
 """Runs small programs under each supervisor, and compares their signals and their readiness with those under systemd."""
-import concurrent.futures, dataclasses, pathlib, socket, sys
+import concurrent.futures, dataclasses, json, pathlib, socket, sys
 
 from supervisors import SUPERVISORS, LeasedPlugin, LeaseRun, Worker, run, wait
 
@@ -30,9 +30,9 @@ TABLE = [
     # systemd kills the remaining processes. Holdfast lets a server behind a wrapper script stop cleanly.
     Row("a child is left", {}, "first TERM, clean", at_signal="pass",
         differences=dict.fromkeys([Worker, LeasedPlugin, LeaseRun], "child TERM, first TERM, clean")),
-    # A worker has failed if it ends by itself. `lease run` waits for the child, which gets its signal at the stop.
-    Row("the first process exits", {}, "exit, clean", 'note("exit"); sys.exit()', ends_with="exit",
-        differences=dict.fromkeys([Worker, LeasedPlugin], "child TERM, exit, failed") | {LeaseRun: "child TERM, exit, clean"}),
+    # `lease run` waits for the child, which gets its signal at the stop.
+    Row("the first process exits", {}, "exit, failed", 'note("exit"); sys.exit(1)', ends_with="exit",
+        differences=dict.fromkeys([Worker, LeasedPlugin, LeaseRun], "child TERM, exit, failed")),
     Row("the stop time passes", {"stop-seconds": 2}, "first TERM, failed", at_signal='record("first again")'),
     Row("more time to stop", NOTIFY | {"stop-seconds": 3}, ORDERLY, "ready()", f"{MORE_TIME}; end_child()"),
     Row("more time to start", NOTIFY | {"ready-seconds": 10}, ORDERLY, f"{MORE_TIME}; {MORE_TIME}; ready()"),
@@ -76,6 +76,28 @@ def observe(row, supervisor):
     assert "free" in run("holdfast", "lease", "check", name), f"{name} has kept its lease"
     return ", ".join([*sorted(text("events").splitlines()), result])
 
+
+LINES = [b"text", b'{"json": [1, "\\n"]}', b"\x1b[31mred\x1b[0m", b"x" * 20_000, b"y" * 100_000, b"  indented\t \r", b"", b"a\0b", b"caf\xe9",
+         *[b"<%d>priority" % priority for priority in range(9)], b"<3>", b"last"]
+
+
+def journal(supervisor):
+    """Returns the entries of a program that writes `LINES`."""
+    name = f"{supervisor.__name__}-journal".lower()
+    pathlib.Path("/run/lines").write_bytes(b"\n".join(LINES) + b"\n")
+    program = supervisor(name, ["/bin/sh", "-c", "cat /run/lines; exec sleep 600"], {})
+    def entries(): return [json.loads(line) for line in run("journalctl", "--all", "--output=json", "--identifier", name).splitlines()]
+    wait(f"{name} logs", lambda: any(entry["MESSAGE"] == "last" for entry in entries()))
+    if issubclass(supervisor, Worker):
+        process = wait(f"{name} sleeps", lambda: run("pgrep", "--full", "^sleep 600"))
+        assert {entry["SYSLOG_PID"] for entry in entries()} == {process}
+    program.stop()
+    return [(entry["PRIORITY"], entry["SYSLOG_FACILITY"], entry["MESSAGE"]) for entry in entries()]
+
+
+reference, *others = map(journal, SUPERVISORS)
+for entries in others:
+    assert entries == reference, [[str(entry)[:40] for entry in each] for each in (entries, reference)]
 
 failures = 0
 with concurrent.futures.ThreadPoolExecutor() as pool:

@@ -7,7 +7,7 @@ import json, pathlib, shlex, socket, subprocess
 from local_cluster import wait_for
 
 
-def run(*command): return subprocess.run(command, capture_output=True, text=True).stdout.strip()
+def run(*command): return subprocess.run(command, capture_output=True, errors="replace").stdout.strip()
 def wait(description, condition): return wait_for(description, condition, seconds=60, interval=0.2)
 
 
@@ -16,7 +16,7 @@ class Unit:
 
     def __init__(self, name, command, options):
         self.name = name
-        settings = {"Type": "notify" if options.get("notify") else "exec", "KillMode": "mixed", "User": options.get("user", ""),
+        settings = {"Type": "notify" if options.get("notify") else "exec", "KillMode": "mixed", "SyslogIdentifier": name, "User": options.get("user", ""),
                     "TimeoutStartSec": options.get("ready-seconds", 60), "WatchdogSec": options.get("watchdog-seconds", 0)}
         lines = [f"{key}={value}" for key, value in (settings | self.settings(command, options)).items()]
         pathlib.Path(f"/etc/systemd/system/{name}.service").write_text("\n".join(["[Service]", *lines, ""]))

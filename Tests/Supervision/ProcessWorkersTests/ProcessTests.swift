@@ -111,14 +111,14 @@ import Testing
         }
     }
 
-    @Test("lines are split at 8 KiB, and run throws the exit status")
+    @Test("lines are split at 48 KiB, and run throws the exit status")
     func longLines() async throws {
         let error = await #expect(throws: ProgramError.self) {
             try await withLogger(self.logger) { _ in
-                try await Program("sh", ["-c", "printf '%8192s\\n%8193s'; exit 3"]).run()
+                try await Program("sh", ["-c", "printf '%49152s\\n%49153s'; exit 3"]).run()
             }
         }
-        #expect(error?.status == 3 && self.lines.map(\.count) == [8_192, 8_192, 1])
+        #expect(error?.status == 3 && self.lines.map(\.count) == [49_152, 49_152, 1])
     }
 
     @Test("the last lines are logged in order, even if the program has exceeded its rate")
