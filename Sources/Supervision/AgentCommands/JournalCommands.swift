@@ -34,7 +34,10 @@ public struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
 
     /// Prints the entries.
     @concurrent public func run() async throws {
-        try await self.journal.printEntries(of: self.worker) { "\($0.level): \($0.message)" }
+        try await self.journal.printEntries(of: self.worker, includingOutput: true) { entry in
+            let program = entry["SYSLOG_IDENTIFIER"] == entry["WORKER"] ? entry["WORKER"] : nil
+            return [entry.level, program, entry.message].compactMap(\.self).joined(separator: ": ")
+        }
     }
 }
 
@@ -53,7 +56,7 @@ struct EngineHistory<Unit: JournalUnit>: AsyncParsableCommand {
     @OptionGroup var journal: JournalOptions<Unit>
 
     @concurrent func run() async throws {
-        try await self.journal.printEntries(of: self.worker) { entry in
+        try await self.journal.printEntries(of: self.worker, includingOutput: false) { entry in
             guard entry["EVENT"] != nil else { return nil }
             guard let generation = entry["GENERATION"], let attempt = entry["ATTEMPT"] else { return entry.message }
             return "generation \(generation), attempt \(attempt): \(entry.message)"
@@ -76,47 +79,68 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
     )
     var since: Date?
 
+    @Option(name: [.customShort("n"), .long], help: "Begin with this many of the latest lines.")
+    var lines: UInt32?
+
     @OptionGroup var selection: Unit
     @OptionGroup var output: OutputOptions
 
     /// Prints the entries for which `text` returns a text.
-    func printEntries(of worker: String?, text: @escaping @Sendable (JournalEntry) -> String?) async throws {
-        var agent = ["SYSLOG_IDENTIFIER": Unit.program]
-        var systemd = ["_PID": "1"]
-        agent["WORKER"] = worker
-        agent["_SYSTEMD_UNIT"] = self.selection.unit
-        systemd["UNIT"] = agent["_SYSTEMD_UNIT"]
-        if try await !Self.hasEntries(agent) {
+    func printEntries(of worker: String?, includingOutput: Bool, text: @escaping @Sendable (JournalEntry) -> String?)
+        async throws
+    {
+        let unit = self.selection.unit.map { $0.hasSuffix(".service") || $0.hasSuffix(".scope") ? $0 : "\($0).service" }
+        var matches: [[String: String]] = []
+        for agentField in includingOutput ? ["SYSLOG_IDENTIFIER", "AGENT"] : ["SYSLOG_IDENTIFIER"] {
+            for unitField in ["_SYSTEMD_UNIT", "_SYSTEMD_USER_UNIT"] {
+                matches.append([agentField: Unit.program, "WORKER": worker, unitField: unit].compactMapValues(\.self))
+            }
+        }
+        if try await JournalQuery(matching: matches).last(1).isEmpty {
             Terminal.printError(
-                try await Self.hasEntries(["SYSLOG_IDENTIFIER": Unit.program])
+                try await !JournalQuery(matching: [["SYSLOG_IDENTIFIER": Unit.program]]).last(1).isEmpty
                     ? "the journal has no lines of this worker or unit: check the names, for example with the command 'engine report'"
                     : "the journal has no lines of \(Unit.program): run this on a host where it is a service of systemd, as root or in the group systemd-journal"
             )
             guard self.follow else { throw ExitCode.failure }
         }
         // Include the lines of systemd, because only they report that the agent was killed.
-        let query = JournalQuery(
-            matching: worker == nil ? [agent, systemd] : [agent],
-            from: self.since.map { .time($0) } ?? .beginning
-        )
-        try await query.read(follow: self.follow) { entry in
-            guard !entry.isFromSystemd || entry.unit.hasPrefix(self.selection.unit ?? Unit.program),
-                let text = text(entry)
-            else { return }
-            let source =
-                "\(entry.unit.replacing(".service", with: ""))[\(entry.isFromSystemd ? "systemd" : entry["_PID"] ?? "")]"
-            try self.output.print(
-                json: entry.json.description,
-                text: "\(entry.localTime) \(source) \(text)".replacingControlCharacters
-            )
+        let managers: [[String: String?]] = [
+            ["_PID": "1", "UNIT": unit], ["_SYSTEMD_USER_UNIT": "init.scope", "USER_UNIT": unit],
+        ]
+        if worker == nil { matches += managers.map { $0.compactMapValues(\.self) } }
+        try await self.printEntries(matching: matches) { entry in
+            entry.isFromSystemd && !entry.unit.hasPrefix(unit ?? Unit.program) ? nil : text(entry)
         }
     }
 
-    private struct Found: Error {}
+    private func printEntries(matching matches: [[String: String]], text: @escaping @Sendable (JournalEntry) -> String?)
+        async throws
+    {
+        var start: JournalQuery.Start = self.since.map { .time($0) } ?? .beginning
+        if let lines = self.lines {
+            let entries = try await JournalQuery(matching: matches, from: start).last(Int(lines)) { text($0) != nil }
+            for entry in entries { try self.print(entry, text: text(entry)) }
+            guard self.follow else { return }
+            start = entries.last.map { .after(cursor: $0.cursor) } ?? .end
+        }
+        try await JournalQuery(matching: matches, from: start).read(follow: self.follow) {
+            try self.print($0, text: text($0))
+        }
+    }
 
-    private static func hasEntries(_ fields: [String: String]) async throws -> Bool {
-        do { try await JournalQuery(matching: [fields]).read { _ in throw Found() } } catch is Found { return true }
-        return false
+    private func print(_ entry: JournalEntry, text: String?) throws {
+        guard var text else { return }
+        // Remove the codes for colours.
+        if text.utf8.contains(0x1B) { text.replace(/\e\[[0-9;]*m/, with: "") }
+        let source =
+            "\(entry.unit.replacing(".service", with: ""))[\(entry.isFromSystemd ? "systemd" : entry[entry.processField] ?? "")]"
+        let lines = "\(entry.localTime) \(source) \(text)".split(separator: "\n", omittingEmptySubsequences: false)
+        // Indent further lines, so that they cannot pass for entries.
+        try self.output.print(
+            json: entry.json.description,
+            text: lines.map { String($0).replacingControlCharacters }.joined(separator: "\n    ")
+        )
     }
 
     private static func time(_ argument: String) throws -> Date {
@@ -135,9 +159,13 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
 
 extension JournalEntry {
     fileprivate var message: String { self["MESSAGE"] ?? "" }
-    fileprivate var isFromSystemd: Bool { self["_PID"] == "1" }
+    fileprivate var isFromSystemd: Bool { self["_PID"] == "1" || self["_SYSTEMD_USER_UNIT"] == "init.scope" }
+    fileprivate var processField: String { self["SYSLOG_PID"] == nil ? "_PID" : "SYSLOG_PID" }
     /// The unit that the entry is about. Other programs can log under the agent's name, but cannot choose this value.
-    fileprivate var unit: String { self[self.isFromSystemd ? "UNIT" : "_SYSTEMD_UNIT"] ?? "unknown" }
+    fileprivate var unit: String {
+        let prefix = self.isFromSystemd ? "" : "_SYSTEMD_"
+        return self["\(prefix)USER_UNIT"] ?? self["\(prefix)UNIT"] ?? "unknown"
+    }
 
     fileprivate var level: String {
         ["3": "error", "4": "warning", "5": "notice", "6": "info", "7": "debug"][self["PRIORITY"] ?? "6"] ?? "critical"
@@ -155,7 +183,7 @@ extension JournalEntry {
         func number(_ field: String) -> JSONValue? { .number(self[field].flatMap { UInt64($0) }) }
         return .members([
             "time": .string(self.time.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))),
-            "unit": .string(self.unit), "pid": number("_PID"), "level": .string(self.level),
+            "unit": .string(self.unit), "pid": number(self.processField), "level": .string(self.level),
             "message": .string(self.message),
             "event": .text(self["EVENT"]), "message-id": .text(self["MESSAGE_ID"]), "worker": .text(self["WORKER"]),
             "generation": number("GENERATION"), "attempt": number("ATTEMPT"), "reason": .text(self["REASON"]),

@@ -2,6 +2,7 @@ internal import Dispatch
 public import FoundationEssentials
 import Glibc
 internal import HoldfastCSystemd
+import HoldfastUtilities
 import Synchronization
 
 /// One record of the journal.
@@ -17,7 +18,7 @@ public struct JournalEntry: Sendable, Hashable {
     public subscript(field: String) -> String? { self.fields[field]?.min() }
 }
 
-/// Selects entries from the journal of this machine.
+/// Selects entries from the journal of this machine, in all namespaces.
 ///
 /// Entries that the user may not read are omitted without an error. Members of the group `systemd-journal` can read all.
 public struct JournalQuery: Sendable, Hashable {
@@ -35,6 +36,7 @@ public struct JournalQuery: Sendable, Hashable {
 
     private let alternatives: [[String: String]]
     private let start: Start
+    private var isNewestFirst = false
 
     /// Creates a query for the entries that have all the fields of at least one alternative. No alternatives select all entries.
     public init(matching alternatives: [[String: String]] = [], from start: Start = .beginning) {
@@ -61,18 +63,45 @@ public struct JournalQuery: Sendable, Hashable {
         }
     }
 
+    /// Returns the last `count` entries that `isIncluded` accepts, oldest first. Does not read earlier entries.
+    package func last(_ count: Int, where isIncluded: @escaping @Sendable (JournalEntry) -> Bool = { _ in true })
+        async throws -> [JournalEntry]
+    {
+        struct Complete: Error {}
+        var query = JournalQuery(matching: self.alternatives)
+        query.isNewestFirst = true
+        let entries = Locked<[JournalEntry]>([])
+        do {
+            try await query.read { entry in
+                if case .time(let start) = self.start, entry.time < start { throw Complete() }
+                guard entries.withLock({ $0.count }) < count else { throw Complete() }
+                if isIncluded(entry) { entries.withLock { $0.append(entry) } }
+            }
+        } catch is Complete {}
+        return entries.withLock { $0.reversed() }
+    }
+
     private final class Reader: Sendable {
         let isCancelled = Atomic(false)
 
         func read(_ query: JournalQuery, follow: Bool, _ body: (JournalEntry) throws -> Void) throws {
             var journal: OpaquePointer?
-            try check(holdfast_sd_journal_open(&journal, Int32(SD_JOURNAL_LOCAL_ONLY)))
+            try check(
+                holdfast_sd_journal_open_namespace(
+                    &journal,
+                    nil,
+                    Int32(SD_JOURNAL_LOCAL_ONLY | SD_JOURNAL_ALL_NAMESPACES)
+                )
+            )
             defer { holdfast_sd_journal_close(journal) }
             // Watch the files before reading them, so that no rotation is missed.
             if follow { try check(holdfast_sd_journal_get_fd(journal)) }
             try query.seek(journal)
+            if query.isNewestFirst { try check(holdfast_sd_journal_seek_tail(journal)) }
             while !self.isCancelled.load(ordering: .relaxed) {
-                if try check(holdfast_sd_journal_next(journal)) > 0 {
+                if try check(
+                    query.isNewestFirst ? holdfast_sd_journal_previous(journal) : holdfast_sd_journal_next(journal)
+                ) > 0 {
                     if case .after(let cursor) = query.start, holdfast_sd_journal_test_cursor(journal, cursor) > 0 {
                         continue
                     }

@@ -37,7 +37,7 @@ ON_DEMAND(sd_is_socket_inet, (int fd, int family, int type, int listening, uint1
 ON_DEMAND(sd_pid_get_unit, (pid_t pid, char **unit), pid, unit)
 ON_DEMAND(sd_pid_get_user_unit, (pid_t pid, char **unit), pid, unit)
 ON_DEMAND(sd_journal_sendv, (const struct iovec *fields, int count), fields, count)
-ON_DEMAND(sd_journal_open, (sd_journal **journal, int flags), journal, flags)
+ON_DEMAND(sd_journal_open_namespace, (sd_journal **journal, const char *name, int flags), journal, name, flags)
 ON_DEMAND(sd_journal_stream_fd, (const char *identifier, int priority, int prefixes), identifier, priority, prefixes)
 ON_DEMAND(sd_journal_get_fd, (sd_journal *journal), journal)
 ON_DEMAND(sd_journal_next, (sd_journal *journal), journal)
