@@ -16,7 +16,8 @@ public struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {
                 ReportCommand<Address>.self, EngineWhy<Address>.self, EngineImpact<Address>.self,
                 EngineGraph<Address>.self, EngineTimeline<Address>.self,
                 EngineHistory<Address.Unit>.self, EngineBounce<Address>.self, EnginePark<Address>.self,
-                EngineResume<Address>.self, EngineFail<Address>.self, PluginsCommand<Address>.self,
+                EngineResume<Address>.self, EngineSignal<Address>.self, EngineFail<Address>.self,
+                PluginsCommand<Address>.self,
             ]
         )
     }
@@ -322,6 +323,29 @@ struct EngineResume<Address: EngineAddress>: WorkerCommand {
     static var method: EngineMethod { .resume }
     static var result: String? { "is resumed" }
     @OptionGroup var options: WorkerOptions<Address>
+}
+
+struct EngineSignal<Address: EngineAddress>: AsyncParsableCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "signal",
+            abstract: "Send a signal to the first process of a worker's external program."
+        )
+    }
+
+    @OptionGroup var options: WorkerOptions<Address>
+
+    @Argument(help: "The name of the signal, such as HUP or SIGUSR1.")
+    var signal: String
+
+    @concurrent func run() async throws {
+        try await self.options.engine.printResponse(
+            .signal,
+            EngineRequest(name: self.options.worker, signal: self.signal)
+        ) { (_: NoFields) in
+            "sent \(self.signal) to \(self.options.worker)"
+        }
+    }
 }
 
 /// Makes a worker fail. This command is hidden, because it is only for tests and drills. The agent must have fault

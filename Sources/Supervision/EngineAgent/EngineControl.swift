@@ -3,6 +3,7 @@ import DependencyEngineTools
 import FoundationEssentials
 import HoldfastAPIMessages
 import HoldfastJSON
+import HoldfastProcesses
 
 /// Executes the `engine` commands inside the agent. Thread-safe.
 public struct EngineControl: Sendable {
@@ -26,7 +27,7 @@ public struct EngineControl: Sendable {
     /// Creates the control for an engine.
     public init(_ engine: Engine) { self.engine = engine }
 
-    /// Runs `Report`, `Plugins`, `Why`, `Impact`, `Graph`, `Timeline`, `Fail`, `Bounce`, `Park` or `Resume`. The parameters and the result are JSON objects.
+    /// Runs `Report`, `Plugins`, `Why`, `Impact`, `Graph`, `Timeline`, `Fail`, `Bounce`, `Park`, `Resume` or `Signal`. The parameters and the result are JSON objects.
     public func call(_ method: String, parameters: [UInt8]) async throws(Failure) -> [UInt8] {
         do {
             guard let method = EngineMethod(rawValue: method) else {
@@ -98,6 +99,16 @@ public struct EngineControl: Sendable {
             }
             try await self.engine.fail(name, InjectedFault())
         case .bounce: try await self.engine.bounce(name)
+        case .signal:
+            guard let number = signalNumber(named: request.signal?.uppercased() ?? "") else {
+                throw Failure.notValid("the signal must be a name such as HUP or SIGUSR1, and not STOP")
+            }
+            guard try await self.engine.signalSender(of: name)?(number) == true else {
+                throw Failure(
+                    code: "not found",
+                    message: "\(try name) runs no external program now: the command 'engine why' shows its state"
+                )
+            }
         case .park:
             try await self.engine.park(name)
             guard try await self.save(name, { $0.park($1, at: Date()) }) else { throw Failure.notSaved }

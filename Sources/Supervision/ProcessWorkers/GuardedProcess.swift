@@ -99,7 +99,7 @@ final class GuardedProcess: Sendable {
         )
         self.supervision = Task(executorPreference: Engine.threads) {
             async let logging: Void = log.write(output, of: Self.firstProcess(in: state) ?? 0)
-            async let _: Void? = permit?.followDeadlines { requests.send(StopRules.Event.deadlines($0)) }
+            async let _: Void? = permit?.followDeadlines { requests.send(WorkerGuard.Request.event(.deadlines($0))) }
             await reports.forEachLine(splittingAt: .max) { line in
                 guard let report = try? JSONDecoder().decode(GuardReport.self, from: Data(line)) else { return }
                 setter.update { $0.apply(report, now: .sinceBoot()) }
@@ -177,7 +177,13 @@ final class GuardedProcess: Sendable {
     }
 
     /// Sends the program's stop signal, and kills all its processes after the stop time.
-    func requestStop() { self.requests.send(StopRules.Event.stop) }
+    func requestStop() { self.requests.send(WorkerGuard.Request.event(.stop)) }
+
+    /// Sends a signal to the first process. Returns false if the program has ended.
+    func send(signal: Int32) -> Bool {
+        self.requests.send(WorkerGuard.Request.signal(signal))
+        return self.state.current.outcome == nil
+    }
 
     /// Kills all processes of the program.
     func kill() { shutdown(self.requests.descriptor, Int32(SHUT_WR)) }
@@ -187,7 +193,8 @@ final class GuardedProcess: Sendable {
         let output = self.log.lastLine.map { "; its last output: \(KnownSecrets.hide(in: $0).prefix(300))" } ?? ""
         return ProgramError(
             status: status,
-            description: "\(self.executable) ended with status \(status)\(signal)\(output)"
+            description: "\(self.executable) ended with status \(status)\(signal)\(output)",
+            isEndOfBatch: status == 0 && self.state.current.outcome?.runTime ?? .zero >= .seconds(1)
         )
     }
 }

@@ -2,6 +2,8 @@ import DependencyEngine
 import HoldfastUtilities
 
 /// Runs one program, and passes its notifications on to the engine. It is a standby while it waits for the program's permit.
+///
+/// As a job, it becomes ready when the program has succeeded and its permit is released.
 struct ProcessWorker: ReportingWorker, StandbyWorker {
     /// The time for giving up a permit, which does not count as the program's stop time.
     private static let releaseTime = Duration.seconds(6)
@@ -9,14 +11,16 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
     private var program: Program
     private let stopTime: Duration
     private let waitsForReady: Bool
+    private let isJob: Bool
     private var hasWatchdog = false
     private let process = Locked<GuardedProcess?>(nil)
 
     /// Starts the program, unless it needs a permit.
     init(_ program: Program, as manifold: Manifold) async throws {
-        (self.program, self.stopTime, self.waitsForReady) = (
-            program, manifold.deadlines.graceful, manifold.readiness.isSignalled
-        )
+        self.program = program
+        self.stopTime = manifold.deadlines.graceful
+        self.isJob = manifold.releasesInputs
+        self.waitsForReady = manifold.readiness.isSignalled && !self.isJob
         if case .heartbeat(let limit) = manifold.liveness {
             self.program.environment["WATCHDOG_USEC"] = "\(limit.wholeMilliseconds)000"
             self.hasWatchdog = true
@@ -27,10 +31,19 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
     var beginsAsStandby: Bool { self.program.acquirePermit != nil }
 
     func run(_ context: WorkerContext) async throws {
+        try await self.runProgram(context)
+        if self.isJob, !context.stop.isDraining { context.ready() }
+        self.process.withLock { $0 = nil }
+        context.finishedDraining()
+        await context.stop.wait()
+    }
+
+    private func runProgram(_ context: WorkerContext) async throws {
         guard let acquire = self.program.acquirePermit else { return try await self.supervise(permit: nil, context) }
         let permit = try await context.untilDraining {
             try await withTaskCancellationHandler {
-                try await acquire { context.waits(for: $0, isActiveElsewhere: $1) }
+                // Each host must run a job itself, so a waiting job is no healthy standby.
+                try await acquire { context.waits(for: $0, isActiveElsewhere: $1 && !self.isJob) }
             } onCancel: {
                 context.extendTimeLimit(by: Self.releaseTime)
             }
@@ -42,8 +55,6 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
             context.endStandby()
             try await self.supervise(permit: permit, context)
         }
-        context.finishedDraining()
-        await context.stop.wait()
     }
 
     @concurrent func report() async -> [String: String] {
@@ -63,6 +74,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
 
     private func supervise(permit: (any Permit)?, _ context: WorkerContext) async throws {
         guard let process = self.process.withLock({ $0 }) else { return }
+        context.acceptSignals(process.send)
+        defer { context.acceptSignals(nil) }
         async let _: Void = self.forwardReports(of: process, permit, to: context)
         async let _: Void = {
             await context.stop.wait()
@@ -75,6 +88,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
         }
         // `forwardReports` requests a restart, for which the engine first stops the dependents.
         if process.state.current.isLate { await context.stop.wait() }
+        // A job cannot finish after a stop request, so any status is a clean stop then.
+        if self.isJob, status == 0 || context.stop.isRequested { return }
         guard context.stop.isRequested, [0, 128 + self.program.stopSignal.number].contains(status) else {
             throw process.error(status)
         }
@@ -89,7 +104,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
             if state.extendedUntil != previous.extendedUntil {
                 context.extendTimeLimit(by: state.extendedUntil - .sinceBoot())
             }
-            if state.isReady, !previous.isReady { context.ready() }
+            if self.waitsForReady, state.isReady, !previous.isReady { context.ready() }
             if state.hasTriggeredWatchdog, !previous.hasTriggeredWatchdog { context.fail("it sent WATCHDOG=trigger") }
             if self.waitsForReady, !state.isReady {
                 context.waits(for: "READY=1" + (state.status.map { "; its status: \($0)" } ?? ""))

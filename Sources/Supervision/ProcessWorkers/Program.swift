@@ -134,9 +134,10 @@ public struct ProgramError: Error, Hashable, CustomStringConvertible {
     public var status: Int32?
     /// What happened, with the program's last line of output.
     public var description: String
+    package var isEndOfBatch = false
 }
 
-extension ProgramError: ShutdownAwareError {
+extension ProgramError: ExitError {
     /// Some platforms send SIGTERM to all processes at once, so a program can end before the engine asks it to.
     package var isNormalInShutdown: Bool { self.status == 0 || self.status == 128 + SIGTERM }
 

@@ -7,6 +7,12 @@ import HoldfastProcesses
 ///
 /// The agent sends it events for the `StopRules`. If the agent is killed, the socket closes, and the guard kills the program.
 struct WorkerGuard: Codable {
+    enum Request: Codable {
+        case event(StopRules.Event)
+        /// A signal for the first process. Only its parent knows whether the id still refers to that process.
+        case signal(Int32)
+    }
+
     /// The name of the process.
     static let name = "worker-guard"
     /// The variables that systemd has set for the agent itself.
@@ -44,12 +50,20 @@ struct WorkerGuard: Codable {
             guard code == EPERM, let name = user else {
                 throw ProgramError("cannot run \(self.executable)", code)
             }
-            throw ProgramError(
-                description: "cannot run \(self.executable) as \(name): run the agent as root, or leave out the user"
-            )
+            let remedy =
+                geteuid() == 0
+                ? "the agent's sandbox forbids that; allow CAP_SETUID and CAP_SETGID, as the command 'unit --user root' does"
+                : "run the agent as root, or leave out the user"
+            throw ProgramError(description: "cannot run \(self.executable) as \(name): \(remedy)")
         }
-        while let events = program?.next(StopRules.Event.self) {
-            for event in events { program?.handle(event) }
+        while let requests = program?.next(Request.self) {
+            for request in requests {
+                switch request {
+                case .event(let event): program?.handle(event)
+                case .signal(let number):
+                    if let program, program.outcome.termination == nil { kill(program.firstProcess, number) }
+                }
+            }
             // Without the starter, the program could outlive a killed guard. The agent restarts it under a new one.
             if getppid() != starter { program?.handle(.stop) }
         }

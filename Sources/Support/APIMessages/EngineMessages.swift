@@ -10,8 +10,9 @@ package enum EngineMethod: String, CaseIterable, Sendable {
     case bounce = "Bounce"
     case park = "Park"
     case resume = "Resume"
+    case signal = "Signal"
 
-    package var changesWorker: Bool { [.fail, .bounce, .park, .resume].contains(self) }
+    package var changesWorker: Bool { [.fail, .bounce, .park, .resume, .signal].contains(self) }
 
     /// The fields of `EngineRequest` that the method accepts. If `name` is among them, it is required.
     package var fields: [EngineRequest.CodingKeys] {
@@ -19,6 +20,7 @@ package enum EngineMethod: String, CaseIterable, Sendable {
         case .report, .plugins: []
         case .graph: [.format, .focus, .edges, .nested]
         case .timeline: [.window, .format]
+        case .signal: [.name, .signal]
         case .why, .impact, .fail, .bounce, .park, .resume: [.name]
         }
     }
@@ -33,6 +35,8 @@ package struct EngineRequest: Codable, Sendable, Hashable {
     package var edges: String?
     package var nested: String?
     package var window: String?
+    /// The name of a signal.
+    package var signal: String?
 
     package init(
         name: String? = nil,
@@ -40,7 +44,8 @@ package struct EngineRequest: Codable, Sendable, Hashable {
         focus: String? = nil,
         edges: String? = nil,
         nested: String? = nil,
-        window: String? = nil
+        window: String? = nil,
+        signal: String? = nil
     ) {
         self.name = name
         self.format = format
@@ -48,10 +53,11 @@ package struct EngineRequest: Codable, Sendable, Hashable {
         self.edges = edges
         self.nested = nested
         self.window = window
+        self.signal = signal
     }
 
     package enum CodingKeys: String, CodingKey {
-        case name, format, focus, edges, nested, window
+        case name, format, focus, edges, nested, window, signal
     }
 }
 

@@ -17,6 +17,8 @@ package enum GuardReport: Codable, Sendable {
 package struct ProgramOutcome: Codable, Sendable {
     /// How the first process has ended. Nil if the program was not started.
     package var termination: Termination?
+    /// How long the first process has run.
+    package var runTime = Duration.zero
     /// Whether a deadline had passed before all processes had ended.
     package var isLate = false
     /// Why the program could not be started.

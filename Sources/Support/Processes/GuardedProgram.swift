@@ -39,6 +39,7 @@ package struct GuardedProgram {
     package var outcome = ProgramOutcome()
     package private(set) var rules: StopRules
     package private(set) var supervisor: MessageSocket
+    private let startTime = Uptime.sinceBoot()
     private var hasSupervisor = true
     private let notifications: NotifySocket?
     private let childEvents = holdfast_child_events()
@@ -177,6 +178,7 @@ package struct GuardedProgram {
         let (hasChildren, termination) = ProcessTree.reap(watching: self.firstProcess)
         if let termination, self.outcome.termination == nil {
             self.outcome.termination = termination
+            self.outcome.runTime = .sinceBoot() - self.startTime
             self.handle(.firstEnded(termination))
             self.known?.requestSearch()
         }

@@ -152,6 +152,11 @@ extension Engine {
         self.parkReason = reason
     }
 
+    /// Returns a function that sends a signal to a worker's external program. Nil if no such program runs.
+    package func signalSender(of path: String) throws(EngineError) -> (@Sendable (Int32) -> Bool)? {
+        try self.withManifold(path) { $0.slots[$1].handle }?.tasks.state.withLock { $0.sendSignal }
+    }
+
     package func isQuarantinable(_ path: String) throws(EngineError) -> Bool {
         try self.withManifold(path) { $0.machine.nodes[$1].manifold?.isQuarantinable == true }
     }

@@ -197,8 +197,10 @@ extension Input {
 package struct NamedInputs: Input {
     package let edges: [InputEdge]
 
-    package init(_ names: [String]) {
-        self.edges = names.map { InputEdge(name: $0, kind: .required, valueType: Self.self) }
+    /// - Parameter isOnlyOrder: whether the worker keeps running if an input stops. It still waits for its inputs at each start, and stops before
+    ///   them in a shutdown.
+    package init(_ names: [String], isOnlyOrder: Bool = false) {
+        self.edges = names.map { InputEdge(name: $0, kind: .required, valueType: Self.self, isLive: isOnlyOrder) }
     }
 
     package func received(from values: InputValues) {}

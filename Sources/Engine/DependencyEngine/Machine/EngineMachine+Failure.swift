@@ -33,6 +33,12 @@ extension EngineMachine {
         case .uninstall:
             self.nodes[id].isBeingRemoved = true
         case .fatal: self.endIfFatal(id, failure)
+        // With a budget of 1, as in `RestartPolicy.never`, the user wants no restart at all.
+        case .failed where failure.isEndOfBatch && readySince != nil && self.nodes[id].policy.budget != 1:
+            let delay = self.nodes[id].policy.delay(failures: 1, random: self.random.nextUnit())
+            self.nodes[id].failures.forgetLatest()
+            self.backOff(id, for: delay, isFixed: false)
+            self.report(.bounced, id, reason: message, retryIn: delay)
         case .failed:
             self.countFailure(id, failure, readySince: readySince)
         }

@@ -136,7 +136,8 @@ extension EngineMachine {
         switch self.nodes[id].state {
         case .running(.ready): return nil
         case .running(.starting): return "its start function runs" + self.earlierFailures(id)
-        case .running(.started) where self.nodes[id].manifold?.releasesInputs == true:
+        case .running(.started(let waitingFor)) where self.nodes[id].manifold?.releasesInputs == true:
+            if let waitingFor { return "waits for \(waitingFor)" + self.earlierFailures(id) }
             return "its work is not done yet" + self.earlierFailures(id)
         case .running(.started(let waitingFor)) where self.nodes[id].isStandby:
             return "is a standby; waits for \(waitingFor ?? "its turn")" + self.earlierFailures(id)
@@ -217,8 +218,10 @@ extension EngineMachine {
             let missing = self.reportedInputs(id).filter { !self.isAvailable($0) }
             for input in missing.filter({ $0.kind == .required }) + missing.filter({ $0.kind != .required })
             where listed.insert(input.provider).inserted {
+                // A running worker no longer requires the inputs that only determine the order.
+                let kind = input.isLive && self.nodes[id].isRunning ? .optional : input.kind
                 causes.append(
-                    self.explain(input.provider, kind: input.isAwaited ? .required : input.kind, now: now, seen: &seen)
+                    self.explain(input.provider, kind: input.isAwaited ? .required : kind, now: now, seen: &seen)
                 )
             }
         }

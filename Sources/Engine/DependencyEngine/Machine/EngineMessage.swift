@@ -79,8 +79,10 @@ package struct MachineFailure: Sendable {
     /// The original error. If it is fatal for the engine, `EngineError.fatal` contains it.
     var cause: (any Error)?
 
-    /// See `ShutdownAwareError`.
+    /// See `ExitError`.
     var isNormalInShutdown = false
+    /// See `ExitError`.
+    var isEndOfBatch = false
 
     /// False if the worker has only asked for something, for example a restart.
     var isError: Bool { [.failed, .fatal].contains(self.kind) || self.kind == .parked && self.cause != nil }
@@ -93,9 +95,12 @@ package struct MachineFailure: Sendable {
     }
 }
 
-/// An error that may count as a clean stop once the engine is shutting down.
-package protocol ShutdownAwareError: Error {
+/// The exit of an external program, which is not always a failure.
+package protocol ExitError: Error {
+    /// Whether it counts as a clean stop once the engine is shutting down.
     var isNormalInShutdown: Bool { get }
+    /// Whether the program has done some work and succeeded, so that it restarts after the shortest delay.
+    var isEndOfBatch: Bool { get }
 }
 
 extension MachineFailure {
@@ -117,7 +122,8 @@ extension MachineFailure {
         }
         self.cause = cause
         self.message = KnownSecrets.hide(in: self.message)
-        self.isNormalInShutdown = (error as? any ShutdownAwareError)?.isNormalInShutdown == true
+        self.isNormalInShutdown = (error as? any ExitError)?.isNormalInShutdown == true
+        self.isEndOfBatch = self.retryAfter == nil && (error as? any ExitError)?.isEndOfBatch == true
     }
 }
 

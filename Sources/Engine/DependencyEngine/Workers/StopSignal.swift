@@ -65,6 +65,8 @@ struct WorkerTasks: Sendable {
         var error: (any Error)?
         /// Asks the worker for details about itself. Nil if no worker is running, or if it is not a `ReportingWorker`.
         var report: (@Sendable @concurrent () async -> [String: String])?
+        /// See `WorkerContext.acceptSignals`.
+        var sendSignal: (@Sendable (Int32) -> Bool)?
         /// Whether `report` was called and has not returned yet.
         var isReporting = false
         /// Whether the worker has used a thread for some seconds without a pause.

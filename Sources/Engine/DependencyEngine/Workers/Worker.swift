@@ -209,6 +209,11 @@ extension WorkerContext {
     /// Replaces the time limit for heartbeats, or turns it off if `limit` is zero. Has no effect if the liveness is probed.
     package func expectHeartbeats(within limit: Duration) { self.send(.heartbeatLimit(limit)) }
 
+    /// Sets the function that `Engine.signalSender(of:)` returns. Its result says whether a program has got the signal.
+    package func acceptSignals(_ send: (@Sendable (Int32) -> Bool)?) {
+        self.stop.state.state.withLock { $0.sendSignal = send }
+    }
+
     /// Makes the engine stop the worker, and count a failure.
     package func fail(_ problem: String) { self.send(.isStuck(problem)) }
 
