@@ -1,6 +1,5 @@
 import ControllerServices
 import DependencyEngine
-import EngineAgent
 import HoldfastAPIServerManifold
 import HoldfastClient
 import HoldfastClusterIdentity

@@ -1,10 +1,10 @@
 import ControllerServices
 import CoreMetrics
 import DependencyEngine
-import EngineAgent
 import HoldfastClusterIdentity
 import HoldfastPeerLink
 import HoldfastResources
+import ProcessWorkers
 
 extension Manifold {
     /// Gives plugins access to the controller. The module `ControllerServices` declares the resources, because the plugin SDK does

@@ -11,6 +11,26 @@ public import Logging
 ///
 /// Thread-safe, but call `reload()` from only one task at a time. `docs/agents/plugins.md` is the guide.
 public struct AgentPlugins: Sendable {
+    /// One version of a plugin.
+    private struct Version {
+        var report: PluginReport.Loaded
+        let graph: Graph
+        /// Nil for a shared object.
+        var program: ProgramPlugin?
+
+        init(_ file: PluginFile, _ graph: Graph, program: ProgramPlugin? = nil) {
+            self.report = .init(name: file.name, manifolds: graph.names, checksum: String(file.checksum, radix: 16))
+            self.graph = graph
+            self.program = program
+        }
+    }
+
+    private struct State {
+        var installed: [String: Version] = [:]
+        var refused: [PluginReport.Refused] = []
+        var essentialWorkers: [String] = []
+    }
+
     private let directory: PluginDirectory
     private let engine: Engine
     private let faults: FaultHistory?
@@ -18,7 +38,7 @@ public struct AgentPlugins: Sendable {
     private let settings: Watched<PluginSettings>
     /// An agent that was not linked for shared objects can still run external programs.
     private let loader: Result<PluginLoader, PluginHostError>
-    private let state: Locked<PluginReport>
+    private let state = Locked(State())
 
     /// Installs the plugins next to the engine's own manifolds. Throws only if the directory cannot be used; see `rejections`.
     public init(
@@ -36,21 +56,29 @@ public struct AgentPlugins: Sendable {
         self.loader = Result(catching: PluginHost.current).map {
             PluginLoader(host: $0, logger: logger, settings: settings)
         }
-        self.state = Locked(PluginReport(directory: directory))
         do { try await self.update() } catch { throw ConfigurationError("\(error)") }
     }
 
     /// The problem and the remedy for each plugin that was rejected at the start or the latest reload.
-    public var rejections: [String] { self.report.refused.map(\.reason) }
+    public var rejections: [String] { self.state.withLock { $0.refused.map(\.reason) } }
 
     /// Throws an error with all `rejections`, if there are any.
     public func requireAll() throws(ConfigurationError) {
         if !self.rejections.isEmpty { throw ConfigurationError(self.rejections.joined(separator: "\n")) }
     }
 
-    var report: PluginReport { self.state.withLock { $0 } }
+    var report: PluginReport {
+        let state = self.state.withLock { $0 }
+        var report = PluginReport(directory: self.directory.path)
+        report.loaded = state.installed.values.map(\.report).sorted { $0.name < $1.name }
+        report.refused = state.refused
+        return report
+    }
 
-    /// Adds, replaces and removes workers, so that they match the directory. If a changed file is rejected, its workers stay.
+    /// The programs with the key `essential`, including rejected ones.
+    var essentialWorkers: [String] { self.state.withLock { $0.essentialWorkers } }
+
+    /// Adds, replaces and removes workers in one step, so that they match the directory. If a changed file is rejected, its workers stay.
     public func reload() async {
         do { try await self.update() } catch {
             let refused = self.reject(self.directory.path, error)
@@ -61,68 +89,83 @@ public struct AgentPlugins: Sendable {
     private func update() async throws(PluginDirectoryError) {
         let directory = try self.directory.resolved()
         let names = try directory.list(suffixes: [".so", ProgramPlugin.suffix])
-        let old = self.report.loaded
-        for plugin in old where !names.contains(plugin.name) {
-            for worker in plugin.manifolds { try? await self.engine.uninstall(worker) }
-            self.logger.notice("plugin \(plugin.name) was removed")
-        }
-        var report = PluginReport(directory: self.directory.path)
+        let old = self.state.withLock { $0.installed }
+        var new = State(installed: old.filter { names.contains($0.key) })
+        let builtIn = await self.engine.report().manifolds.filter { $0.parent == nil && $0.origin == "built in" }
         // Programs come last, because they can need the workers of shared objects.
         for name in names.filter({ $0.hasSuffix(".so") }) + names.filter({ !$0.hasSuffix(".so") }) {
-            var loaded = old.first { $0.name == name }
-            loaded?.needsRestart = false
-            do { loaded = try await self.install(name, in: directory, replacing: loaded, files: names) } catch let error
-                as PluginRejection where error.reason == .needsRestart && loaded != nil
-            {
-                loaded?.needsRestart = true
-                self.logger.warning("\(error)")
-            } catch { report.refused.append(self.reject(name, error)) }
-            if let loaded { report.loaded.append(loaded) }
+            var owners = Dictionary(builtIn.map { ($0.name, "this program") }) { first, _ in first }
+            for (other, version) in new.installed where other != name {
+                for worker in version.report.manifolds { owners[worker] = "plugin \(other)" }
+            }
+            do {
+                if let worker = ProgramPlugin.worker(ofFile: name) {
+                    let file = try PluginFile(name, in: directory, largest: ProgramPlugin.largestFile)
+                    if ProgramPlugin.isEssential(file) { new.essentialWorkers.append(worker) }
+                    let program = try ProgramPlugin.read(
+                        file,
+                        in: self.directory,
+                        workers: Set(owners.keys + names.compactMap(ProgramPlugin.worker))
+                    )
+                    new.installed[name] = Version(
+                        file,
+                        Graph([program.manifold(worker).origin(name).quarantinable()]),
+                        program: program
+                    )
+                } else {
+                    new.installed[name]?.report.needsRestart = false
+                    new.installed[name] = try self.sharedObject(
+                        PluginFile(name, in: directory),
+                        replacing: new.installed[name],
+                        owners: owners
+                    )
+                }
+            } catch { new.refused.append(self.reject(name, error)) }
         }
-        self.state.withLock { $0 = report }
+        await self.install(&new, replacing: old)
+        // A version that stays installed also keeps its value of `essential`.
+        new.essentialWorkers.removeAll { new.installed[$0 + ProgramPlugin.suffix] != nil }
+        new.essentialWorkers += new.installed.values.filter { $0.program?.essential == true }.flatMap(\.graph.names)
+            .sorted()
+        self.state.withLock { $0 = new }
         for name in self.settings.current.plugins.keys.sorted() where !names.contains("\(name).so") {
             self.logger.warning("the configuration contains settings for a plugin that does not exist: \(name)")
         }
     }
 
-    private func install(
-        _ name: String,
-        in directory: PluginDirectory,
-        replacing old: PluginReport.Loaded?,
-        files: [String]
-    )
-        async throws -> PluginReport.Loaded
-    {
-        let isProgram = name.hasSuffix(ProgramPlugin.suffix)
-        let file = try PluginFile(
-            name,
-            in: directory,
-            largest: isProgram ? ProgramPlugin.largestFile : PluginLoader.largestFile
-        )
-        let checksum = String(file.checksum, radix: 16)
-        if let old, old.checksum == checksum, !isProgram { return old }
-        // Leave out the workers of removed plugins, which may still be stopping.
-        var owners: [String: String] = [:]
-        for worker in await self.engine.report().manifolds where worker.parent == nil && worker.origin != name {
-            if worker.origin == "built in" { owners[worker.name] = "this program" }
-            if let origin = worker.origin, files.contains(origin) { owners[worker.name] = "plugin \(origin)" }
+    /// Changes the engine's graph. If the engine rejects a plugin, restores its old version in `new`.
+    private func install(_ new: inout State, replacing old: [String: Version]) async {
+        var changes = old.mapValues { GraphChange(removing: $0.graph.names) }
+        for (name, version) in new.installed {
+            let isUnchanged = old[name].map { $0.program?.behaviour == version.program?.behaviour } ?? false
+            changes[name] =
+                isUnchanged
+                ? nil : GraphChange(removing: old[name]?.graph.names ?? [], installing: version.graph.manifolds)
         }
-        let graph =
-            try isProgram
-            ? Graph([
-                ProgramPlugin.manifold(
-                    file,
-                    in: self.directory,
-                    workers: Set(owners.keys + files.compactMap(ProgramPlugin.worker)).sorted()
-                )
-            ]) : self.load(file, names: owners)
-        // An unchanged program was still checked, because the permissions of its files may have changed.
-        if let old, old.checksum == checksum { return old }
-        do { try await self.engine.update(removing: old?.manifolds ?? [], installing: graph) } catch {
-            throw PluginRejection(plugin: name, reason: .notInstalled(error))
+        let errors = await self.engine.applyValid(changes)
+        for name in changes.keys.sorted() {
+            if let error = errors[name] {
+                new.installed[name] = old[name]
+                new.refused.append(self.reject(name, PluginRejection(plugin: name, reason: .notInstalled(error))))
+            } else if let version = new.installed[name] {
+                self.logger.notice("plugin \(name) was loaded, with \(version.graph.names.abbreviated())")
+            } else {
+                self.logger.notice("plugin \(name) was removed")
+            }
         }
-        self.logger.notice("plugin \(name) was loaded, with \(graph.names.abbreviated())")
-        return PluginReport.Loaded(name: name, manifolds: graph.names, checksum: checksum)
+    }
+
+    /// Returns the old version if there is one, because Swift code cannot be unloaded.
+    private func sharedObject(_ file: PluginFile, replacing old: Version?, owners: [String: String]) throws -> Version {
+        if let old, old.report.checksum == String(file.checksum, radix: 16) { return old }
+        do {
+            return Version(file, try self.load(file, names: owners))
+        } catch let error as PluginRejection where error.reason == .needsRestart {
+            guard var old else { throw error }
+            self.logger.warning("\(error)")
+            old.report.needsRestart = true
+            return old
+        }
     }
 
     private func load(_ file: PluginFile, names: [String: String]) throws -> Graph {

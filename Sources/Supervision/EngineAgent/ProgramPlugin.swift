@@ -1,47 +1,43 @@
-package import DependencyEngine
+import DependencyEngine
 import EnginePlugins
 import FoundationEssentials
 import Glibc
 import HoldfastCommandLineSupport
+import HoldfastJSON
 import HoldfastProcesses
 import HoldfastUtilities
 import Logging
-package import ProcessWorkers
-
-/// Implements the key `lease` of program plugins. An agent that has leases provides it.
-package protocol ProgramLeases: Sendable {
-    /// Returns a copy of `program` that runs only while it holds this lease.
-    func program(_ program: Program, holding lease: String, for duration: Duration) -> Program
-}
-
-extension Input where Self == Resource<any ProgramLeases> {
-    package static var programLeases: Self { .init("program-leases") }
-}
+import ProcessWorkers
 
 /// The content of a file `NAME.program.json`, which declares an external program as the worker `NAME`.
 struct ProgramPlugin: AgentSettings {
     static let suffix = ".program.json"
     static let largestFile = 32 << 10
+    private static let defaultLeaseSeconds = 30
 
     var command: [String] = []
     var needs: [String] = []
+    var after: [String] = []
+    var job = false
+    var essential = false
     var environment: [String: String] = [:]
     var directory = "."
     var notify = false
     var probe: [String] = []
     @InRange(1...86_400) var probeSeconds = 2
-    @InRange(1...86_400) var readySeconds = 30
+    var readySeconds: Int?
     @InRange(0...86_400) var watchdogSeconds = 0
     var stopSignal = "SIGTERM"
     @InRange(1...86_400) var stopSeconds = 10
     var signalAll = false
     var user: String?
     @InRange(Program.logRates) var logLinesPerSecond = 100
+    var rawOutput = false
     var lease: String?
     var leaseSeconds: Int?
 
     private enum CodingKeys: String, CodingKey {
-        case command, needs, environment, directory, notify, probe, user, lease
+        case command, needs, after, job, essential, environment, directory, notify, probe, user, lease
         case probeSeconds = "probe-seconds"
         case readySeconds = "ready-seconds"
         case watchdogSeconds = "watchdog-seconds"
@@ -49,6 +45,7 @@ struct ProgramPlugin: AgentSettings {
         case stopSeconds = "stop-seconds"
         case signalAll = "signal-all"
         case logLinesPerSecond = "log-lines-per-second"
+        case rawOutput = "raw-output"
         case leaseSeconds = "lease-seconds"
     }
 
@@ -56,9 +53,29 @@ struct ProgramPlugin: AgentSettings {
         name.hasSuffix(Self.suffix) ? String(name.dropLast(Self.suffix.count)) : nil
     }
 
+    /// Whether a file has the key `essential`, even if other keys are invalid.
+    static func isEssential(_ file: PluginFile) -> Bool {
+        (try? JSONValue.parse(file.bytes))?[CodingKeys.essential.rawValue]?.bool == true
+    }
+
+    /// In seconds. By default, a job may take any time.
+    private var readyLimit: Int? { self.readySeconds ?? (self.job ? nil : 30) }
+
+    /// A copy without the differences that need no restart.
+    var behaviour: Self {
+        var copy = self
+        copy.essential = false
+        copy.readySeconds = self.readyLimit
+        copy.needs.sort()
+        copy.after.sort()
+        copy.stopSignal = String(self.stopSignal.trimmingPrefix("SIG"))
+        copy.leaseSeconds = self.leaseSeconds ?? Self.defaultLeaseSeconds
+        return copy
+    }
+
     /// Reads and checks a file. `workers` are the names that it may need.
-    static func manifold(_ file: PluginFile, in directory: PluginDirectory, workers: [String])
-        throws(ConfigurationError) -> Manifold
+    static func read(_ file: PluginFile, in directory: PluginDirectory, workers: Set<String>) throws(ConfigurationError)
+        -> Self
     {
         do {
             var plugin = try SettingsDecoder(SettingsSources(file: file.bytes)).decode(Self.self)
@@ -66,20 +83,20 @@ struct ProgramPlugin: AgentSettings {
                 // Keep the links in the path, so that each start follows them.
                 plugin.directory = "\(directory.path)/\(plugin.directory)"
             }
-            for name in plugin.needs {
+            for name in plugin.needs + plugin.after {
                 try Self.require(
                     workers.contains(name),
-                    .needs,
+                    plugin.needs.contains(name) ? .needs : .after,
                     "contains the unknown worker \(name): use \(workers.sorted().abbreviated(to: 40))"
                 )
             }
             try Self.require(
                 plugin.lease == nil || workers.contains(Resource<any ProgramLeases>.programLeases.name),
                 .lease,
-                "works only in holdfastd: declare the program in Swift, with Program.holding"
+                "needs a cluster: give the agent a client configuration in /etc/holdfast/client.json or HOLDFAST_CONFIG. An agent of your own also needs Graph.programLeases"
             )
             try plugin.checkFiles()
-            return plugin.manifold(Self.worker(ofFile: file.name) ?? file.name).origin(file.name).quarantinable()
+            return plugin
         } catch { throw ConfigurationError("\(file.path): \(error)") }
     }
 
@@ -89,6 +106,16 @@ struct ProgramPlugin: AgentSettings {
             !self.notify || self.probe.isEmpty,
             .probe,
             "cannot be combined with \"notify\": remove one of them"
+        )
+        try Self.require(
+            !self.job || !self.notify && self.probe.isEmpty,
+            .job,
+            "is ready when it has ended: remove \"notify\" and \"probe\""
+        )
+        try Self.require(
+            !self.after.contains(where: self.needs.contains),
+            .after,
+            "repeats a worker of \"needs\": name it only once"
         )
         try Self.require(
             !self.environment.keys.contains { $0.isEmpty || $0.contains("=") },
@@ -101,6 +128,7 @@ struct ProgramPlugin: AgentSettings {
             "must be the name of a signal, such as SIGINT or SIGRTMIN+3"
         )
         try Self.require((2...86_400).contains(self.leaseSeconds ?? 2), .leaseSeconds, "must be from 2 to 86400")
+        try Self.require((1...86_400).contains(self.readySeconds ?? 1), .readySeconds, "must be from 1 to 86400")
         guard let lease = self.lease else {
             return try Self.require(self.leaseSeconds == nil, .leaseSeconds, "needs \"lease\": add it")
         }
@@ -185,29 +213,38 @@ struct ProgramPlugin: AgentSettings {
             stopSignal: .init(number: signalNumber(named: self.stopSignal) ?? SIGTERM),
             signalsAll: self.signalAll,
             user: self.user,
-            logLinesPerSecond: self.logLinesPerSecond
+            logLinesPerSecond: self.logLinesPerSecond,
+            hasRawOutput: self.rawOutput
         )
         // A link may lead to other files than when the plugin was loaded.
         program.checkBeforeStart = { try self.checkFiles() }
         return program
     }
 
-    private func manifold(_ name: String) -> Manifold {
-        let (ready, watchdog) = (Duration.seconds(self.readySeconds), Duration.seconds(self.watchdogSeconds))
+    private var readiness: Readiness {
+        let limit = self.readyLimit.map { Duration.seconds($0) }
+        if let limit, !self.probe.isEmpty { return .probed(every: .seconds(self.probeSeconds), within: limit) }
+        return self.notify || self.job ? .signalled(within: limit) : .started
+    }
+
+    func manifold(_ name: String) -> Manifold {
+        let watchdog = Duration.seconds(self.watchdogSeconds)
         let leases: [Resource<any ProgramLeases>] = self.lease == nil ? [] : [.programLeases]
-        let manifold = Manifold.process(name, needs: NamedInputs(self.needs), .all(of: leases)) { _, leases in
+        let order = NamedInputs(self.after, isOnlyOrder: true)
+        var manifold = Manifold.process(name, needs: NamedInputs(self.needs), order, .all(of: leases)) { _, _, leases in
             let program = self.program(self.command)
             guard let lease = self.lease else { return program }
-            return leases[0].program(program, holding: lease, for: .seconds(self.leaseSeconds ?? 30))
-        } ready: { _, _ in
+            return leases[0].program(
+                program,
+                holding: lease,
+                for: .seconds(self.leaseSeconds ?? Self.defaultLeaseSeconds)
+            )
+        } ready: { _, _, _ in
             try await self.program(self.probe).run(logLevel: .debug, stopTime: .zero)
         }
-        .readiness(
-            self.notify
-                ? .signalled(within: ready)
-                : self.probe.isEmpty ? .started : .probed(every: .seconds(self.probeSeconds), within: ready)
-        )
+        .readiness(self.readiness)
         .stopping(graceful: .seconds(self.stopSeconds))
+        manifold.releasesInputs = self.job
         guard watchdog > .zero else { return manifold }
         return manifold.liveness(
             self.probe.isEmpty ? .heartbeat(within: watchdog) : .probed(every: watchdog / 3, failures: 3)

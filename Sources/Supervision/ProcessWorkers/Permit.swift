@@ -1,3 +1,4 @@
+package import DependencyEngine
 package import HoldfastUtilities
 
 /// The right to run a program until a deadline that can move. A held lease is such a right.
@@ -25,4 +26,14 @@ extension Permit {
         await self.release()
         return value
     }
+}
+
+/// Implements the key `lease` of program plugins. An agent that has leases provides it.
+package protocol ProgramLeases: Sendable {
+    /// Returns a copy of `program` that runs only while it holds this lease.
+    func program(_ program: Program, holding lease: String, for duration: Duration) -> Program
+}
+
+extension Input where Self == Resource<any ProgramLeases> {
+    package static var programLeases: Self { .init("program-leases") }
 }

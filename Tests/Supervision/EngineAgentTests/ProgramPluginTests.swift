@@ -40,6 +40,8 @@ import Testing
     func changes() async throws {
         #expect(try await self.reload(with: Self.valid).generation == 1)
         #expect(try await self.reload(with: Self.valid.replacing("999", with: "998")).generation == 2)
+        let equivalent = #"{"needs":["port"], "command":["sleep","999"], "ready-seconds":30, "essential":true}"#
+        #expect(try await self.reload(with: equivalent).generation == 1)
         #expect(try await self.reload(with: nil).generation == nil)
     }
 
@@ -47,13 +49,17 @@ import Testing
         "an invalid file is reported with its key, and the running worker stays",
         arguments: [
             (#"{"command": ["true"], "directory": "/tmp"}"#, #""directory" uses /tmp"#),
-            (#"{"command": ["true"], "lease": "db"}"#, #""lease" works only in holdfastd"#),
+            (#"{"command": ["true"], "lease": "db"}"#, #""lease" needs a cluster"#),
             (#"{"command": ["true"], "lease": "\#(String(repeating: "x", count: 513))"}"#, "1 to 512 bytes"),
             (#"{"command": ["true"], "lease": "db", "lease-seconds": 1}"#, "from 2 to 86400"),
             (#"{"command": ["true"], "lease-seconds": 5}"#, #"needs "lease""#),
             (#"{"command": ["true"], "user": "no such user"}"#, "an existing user"),
             (#"{"command": ["true"], "stop-signal": "SIGNAL"}"#, "the name of a signal"),
             (#"{"command": ["true"], "log-lines-per-second": 10001}"#, "from 1 to 10000"),
+            (#"{"command": ["true"], "job": true, "notify": true}"#, #""job" is ready when it has ended"#),
+            (#"{"command": ["true"], "after": ["prot"]}"#, #""after" contains the unknown worker prot"#),
+            (#"{"command": ["true"], "after": ["job"]}"#, "cannot be installed"),
+            (#"{"command": ["true"], "ready-seconds": 86401}"#, "from 1 to 86400"),
             ("{}", #""command" must be a list"#),
             (#"{"command": "true"}"#, #""command" must be a list"#),
             (#"{"command": ["missing"]}"#, #""command" begins with missing"#),

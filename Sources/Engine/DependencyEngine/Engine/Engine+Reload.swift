@@ -180,3 +180,46 @@ extension Engine {
         return !self.machine.nodes[id].isReady && nesting.awaited != old.nesting?.awaited
     }
 }
+
+/// Manifolds that must be removed and installed together, such as those of one plugin.
+package struct GraphChange: Sendable {
+    let removed: [String]
+    let installed: [Manifold]
+
+    package init(removing removed: [String], installing installed: [Manifold] = []) {
+        self.removed = removed
+        self.installed = installed
+    }
+}
+
+extension Engine {
+    /// Applies all changes in one step, except those that would make the graph invalid. Returns the errors of those.
+    package func applyValid(_ changes: [String: GraphChange]) -> [String: InstallError] {
+        func problem(of keys: [String], applying: Bool) -> InstallError? {
+            let selected = keys.compactMap { changes[$0] }
+            // A worker may have uninstalled itself.
+            let removed = selected.flatMap(\.removed).compactMap { self.machine.ids[$0] }.filter {
+                self.machine.futureManifold($0, without: []) != nil
+            }
+            let installed = selected.flatMap(\.installed)
+            do throws(InstallError) {
+                if applying {
+                    try self.change(removing: removed.map { self.machine.nodes[$0].name }, installing: installed)
+                } else {
+                    try self.machine.check(installed.map(SharedManifold.init), without: Set(removed))
+                }
+            } catch { return error }
+            return nil
+        }
+        var remaining = changes.keys.sorted()
+        guard problem(of: remaining, applying: true) != nil else { return [:] }
+        // One change can make another one valid, so search from the beginning each time.
+        var valid: [String] = []
+        while let index = remaining.firstIndex(where: { problem(of: valid + [$0], applying: false) == nil }) {
+            valid.append(remaining.remove(at: index))
+        }
+        var errors: [String: InstallError] = [:]
+        for key in remaining { errors[key] = problem(of: valid + [key], applying: false) }
+        return problem(of: valid, applying: true).map { error in changes.mapValues { _ in error } } ?? errors
+    }
+}
