@@ -58,7 +58,9 @@ private struct ControllerProcess: Supervised {
         let role =
             raft.role == .leader
             ? "leader of term \(raft.term)" : raft.leader.map { "following controller \($0.id) in term \(raft.term)" }
-        return (true, "serving on \(address); \(role ?? "no leader yet")")
+        var health = await self.control.engine.health(report, essential: [], plugins: self.control.plugins)
+        health.summary = "serving on \(address); \(role ?? "no leader yet")"
+        return (health.isReady, health.text)
     }
 
     func reload() async throws -> String { try await self.agent.reload(in: self.process) }

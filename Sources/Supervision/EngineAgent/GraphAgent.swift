@@ -57,7 +57,8 @@ struct GraphAgent<Program: Agent>: Supervised {
             name: Program.name,
             essentialWorkers: Program.essentialWorkers,
             engine: self.control.engine,
-            metrics: metrics
+            metrics: metrics,
+            plugins: self.control.plugins
         )
         pages.recordEvents()
         try await Monitor(pages: pages, address: address, logger: process.logger).start()
@@ -66,50 +67,15 @@ struct GraphAgent<Program: Agent>: Supervised {
     func socketPath() async throws -> String? { try await self.address.lock() }
 
     func status(_ report: EngineReport) async -> (isReady: Bool, text: String) {
-        await self.control.engine.health(report, essential: Program.essentialWorkers)
+        let health = await self.control.engine.health(
+            report,
+            essential: Program.essentialWorkers,
+            plugins: self.control.plugins
+        )
+        return (health.isReady, health.text)
     }
 
     func reload() async throws -> String {
         try await self.configured.reload(in: self.process, path: self.options.settings.path)
-    }
-}
-
-extension Engine {
-    /// Whether the essential workers are ready or on standby, and a summary with the first root cause.
-    func health(_ report: EngineReport, essential: [String]?) -> (isReady: Bool, text: String) {
-        guard report.state == .running else { return (false, "the engine is \(report.state.rawValue)") }
-        let installed = report.manifolds.filter { $0.state != .unknown }
-        let ready = Set(installed.filter { $0.state == .ready }.map(\.name))
-        let standby = report.standbyNames
-        let missing =
-            (essential
-            ?? installed.filter { $0.parent == nil && (try? self.isQuarantinable($0.name)) != true }.map(\.name)).first
-        { !ready.contains($0) && !standby.contains($0) }
-        var text = "\(ready.count) of \(installed.count) workers are ready"
-        if !standby.isEmpty { text += ", \(standby.count) on standby" }
-        if let name = missing
-            ?? installed.first(where: {
-                $0.isFailing && !standby.contains($0.name) || $0.abandoned > 0 || $0.state == .parked
-            })?.name
-        {
-            let cause = try? self.why(name).rootCauses.first
-            text += "; \(cause?.name ?? name): \(cause?.reason ?? "not installed")"
-        }
-        return (missing == nil, text)
-    }
-}
-
-extension EngineReport {
-    /// The standbys, and the workers that wait only for them.
-    fileprivate var standbyNames: Set<String> {
-        var names = Set(self.manifolds.filter { $0.standby == true }.map(\.name))
-        var previousCount = 0
-        while exchange(&previousCount, with: names.count) < names.count {
-            for worker in self.manifolds where worker.state == .waiting {
-                let missing = worker.inputs.filter { $0.kind == .required && !$0.available }.map(\.name)
-                if !missing.isEmpty, names.isSuperset(of: missing) { names.insert(worker.name) }
-            }
-        }
-        return names
     }
 }

@@ -13,6 +13,7 @@ struct MonitorPages: Sendable {
     let essentialWorkers: [String]?
     let engine: Engine
     let metrics: MetricRegistry
+    var plugins: AgentPlugins?
     private let recentEvents = Locked<[String: [String]]>([:])
 
     /// Keeps the last events of each worker, from now until the engine ends.
@@ -43,7 +44,11 @@ struct MonitorPages: Sendable {
             let format = MetricsFormat(accept: request.headers["accept"].joined(separator: ","))
             return (.ok, format.rawValue, self.metrics.text(format: format))
         case "/health":
-            let health = await self.engine.health(self.engine.report(), essential: self.essentialWorkers)
+            let health = await self.engine.health(
+                self.engine.report(),
+                essential: self.essentialWorkers,
+                plugins: self.plugins
+            )
             return text(health.isReady ? .ok : .serviceUnavailable, health.text)
         case "/":
             do {
@@ -56,7 +61,7 @@ struct MonitorPages: Sendable {
 
     private func workers(focus: String?) async throws -> String {
         let all = await focus == nil ? self.engine.report() : self.engine.detailedReport(within: .seconds(1))
-        let health = await self.engine.health(all, essential: self.essentialWorkers)
+        let health = await self.engine.health(all, essential: self.essentialWorkers, plugins: self.plugins)
         var (report, explanation) = (all.foldingNested(except: focus), "")
         if let focus {
             explanation =
