@@ -28,6 +28,7 @@ struct Holdfastd: AsyncParsableCommand {
         if CommandLine.arguments.dropFirst().first == "run" {
             AgentProcess.prepareSignals()
         }
+        AgentProcess.silenceDispatch()
         holdfast_handle_crashes()
         await Self.main(nil)
     }

@@ -39,6 +39,8 @@ __attribute__((constructor)) static void before_main(void) {
     struct sigaction hangup;
     ignored_hangups = sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler == SIG_IGN;
     if (getpid() != 1) return;
+    /* With PrivatePIDs=yes, systemd accepts messages only from process 1. Guards still reap the orphans of external programs. */
+    if (getenv("SYSTEMD_EXEC_PID") && getenv("NOTIFY_SOCKET")) return;
     sigset_t all, previous;
     sigfillset(&all);
     sigprocmask(SIG_SETMASK, &all, &previous);

@@ -56,6 +56,7 @@ public struct AgentProcess: Sendable {
             },
             metadataProvider: metadataProvider
         )
+        sink.separateStandardOutput()
         self.sink = sink
         self.logger = Logger(label: name)
     }
@@ -73,7 +74,7 @@ public struct AgentProcess: Sendable {
     }
 
     /// libdispatch logs with `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
-    static func silenceDispatch() { setenv("LIBDISPATCH_LOG", "NO", 0) }
+    package static func silenceDispatch() { setenv("LIBDISPATCH_LOG", "NO", 0) }
 
     /// Reads the settings for the start, sets the log level, and removes the secrets from the environment.
     package func start<Settings>(version: String, path: String?) throws -> LoadedSettings<Settings> {

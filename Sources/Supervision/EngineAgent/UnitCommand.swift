@@ -10,8 +10,16 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
 
     @OptionGroup var options: RunOptions<Program>
 
-    @Option(help: "An existing user for the service. (default: a temporary one)")
+    @Option(
+        help: "An existing user for the service. Use root if programs have their own users. (default: a temporary one)"
+    )
     var user: String?
+
+    @Flag(help: "Leave out the sandbox, so that programs can do everything that their user may. Requires --user.")
+    var noSandbox = false
+
+    @Flag(help: "Print a unit for 'systemctl --user', which has no sandbox.")
+    var userUnit = false
 
     @Option(
         name: .customLong("credential"),
@@ -28,6 +36,16 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
     )
     var credentials: [String] = []
 
+    func validate() throws {
+        if self.userUnit, self.user != nil { throw ValidationError("use either --user or --user-unit") }
+        if self.noSandbox, !self.userUnit, self.user == nil { throw ValidationError("--no-sandbox requires --user") }
+    }
+
+    private var sandbox: ServiceUnit.Sandbox {
+        if self.noSandbox || self.userUnit { return .off }
+        return ["root", "0"].contains(self.user) ? .keepingPrivileges : .full
+    }
+
     func run() throws {
         let program = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
         let config = [("--config", self.options.settings.config), ("--plugins", self.options.settings.plugins)].flatMap
@@ -35,79 +53,28 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
             path.map { [option, URL(filePath: $0).absoluteURL.path] } ?? []
         }
         let listen = self.options.listen.map { ["--listen", "\($0)"] } ?? []
-        for path in [program] + config where ["/home/", "/root/", "/tmp/", "/var/tmp/"].contains(where: path.hasPrefix)
-        {
+        for path in [program] + config
+        where self.sandbox != .off && ["/home/", "/root/", "/tmp/", "/var/tmp/"].contains(where: path.hasPrefix) {
             Terminal.printError(
                 "warning: the service cannot read \(path): install the program in /usr/local/bin, and the settings in /etc"
             )
         }
-        Terminal.write(
-            """
-            [Unit]
-            Description=\(Program.name)
-            After=network.target
-            StartLimitIntervalSec=0
-
-            [Service]
-            Type=notify
-            ExecStart=\(Self.commandLine([program, "run"] + config + listen))
-            ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
-            # A signal has no result, so this command makes `systemctl reload` fail if the settings are invalid.
-            ExecReload=\(Self.commandLine([program, "check"] + config))
-            \(self.user.map { "User=\($0)" } ?? "DynamicUser=yes")\(self.credentials.map { "\nLoadCredential=\($0)" }.joined())
-            RuntimeDirectory=\(Program.name)
-            RuntimeDirectoryMode=0700
-            StateDirectory=\(Program.name)
-            StateDirectoryMode=0700
-            WorkingDirectory=%S/\(Program.name)
-            SyslogIdentifier=\(Program.name)
-            WatchdogSec=30
-            Restart=always
-            RestartSec=1
-            RestartPreventExitStatus=CONFIG
-            # Only the agent receives SIGTERM. It asks for more time while its workers stop.
-            KillMode=mixed
-            # Keep running if an external program runs out of memory.
-            OOMPolicy=continue
-            TimeoutStopSec=30
-
-            CapabilityBoundingSet=
-            LockPersonality=yes
-            MemoryDenyWriteExecute=yes
-            NoNewPrivileges=yes
-            PrivateDevices=yes
-            PrivateTmp=yes
-            ProtectClock=yes
-            ProtectControlGroups=yes
-            ProtectHome=yes
-            ProtectHostname=yes
-            ProtectKernelLogs=yes
-            ProtectKernelModules=yes
-            ProtectKernelTunables=yes
-            ProtectProc=invisible
-            ProtectSystem=strict
-            RemoveIPC=yes
-            # Programs need AF_NETLINK to list the network interfaces.
-            RestrictAddressFamilies=AF_INET AF_INET6 AF_NETLINK AF_UNIX
-            RestrictNamespaces=yes
-            RestrictRealtime=yes
-            RestrictSUIDSGID=yes
-            PrivateUsers=yes
-            SystemCallArchitectures=native
-            SystemCallErrorNumber=EPERM
-            SystemCallFilter=@system-service
-            SystemCallFilter=~@privileged @resources
-            # libdispatch sets the priorities of its threads.
-            SystemCallFilter=setpriority
-            # Programs such as ip exit if they cannot give up their capabilities, even if they have none.
-            SystemCallFilter=capset
-            UMask=0077
-
-            [Install]
-            WantedBy=multi-user.target
-
-            """
+        var settings = self.userUnit ? [] : [self.user.map { "User=\($0)" } ?? "DynamicUser=yes"]
+        settings += self.credentials.map { "LoadCredential=\($0)" }
+        settings += [
+            "SyslogIdentifier=\(Program.name)", "WorkingDirectory=%S/\(Program.name)",
+            "RuntimeDirectory=\(Program.name)",
+            "RuntimeDirectoryMode=0700", "StateDirectory=\(Program.name)",
+        ]
+        var unit = ServiceUnit(
+            heading: ["Description=\(Program.name)"],
+            runCommand: Self.commandLine([program, "run"] + config + listen),
+            checkCommand: Self.commandLine([program, "check"] + config),
+            settings: settings,
+            sandbox: self.sandbox
         )
+        if self.userUnit { unit.target = "default.target" }
+        Terminal.write(unit.text)
     }
 
     /// Quotes arguments as systemd.service(5) describes.

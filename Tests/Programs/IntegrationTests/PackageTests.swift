@@ -49,6 +49,7 @@ import Testing
             sed -i s/warning/info/ 1/holdfastd.json
             systemctl reload holdfastd@1
             logged 'reloaded the configuration' EVENT=reloaded
+            [ -z "$(journalctl -q _SYSTEMD_UNIT=holdfastd@1.service _TRANSPORT=syslog _TRANSPORT=stdout)" ]
             cp 1/holdfastd.json valid
             sed -i s/info/critical/ 1/holdfastd.json
             setting '"colour": 1'

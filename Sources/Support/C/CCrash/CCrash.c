@@ -67,6 +67,8 @@ static void handle_crash(int number, siginfo_t *info, void *context) {
         else next->sa_handler(number);
     }
     raise(number);
+    /* Process 1 ignores its own signals. */
+    _exit(128 + number);
 }
 
 /* A worker that calls exit also ends all others. */

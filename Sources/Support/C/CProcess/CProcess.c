@@ -82,6 +82,9 @@ static void write_other_backtraces(void) {
     }
 }
 
+/* Process 1 needs this, because it ignores signals without a handler. */
+static void exit_after_signal(int number) { _exit(128 + number); }
+
 static void report_crash(int number, siginfo_t *info, void *context) {
     (void)context;
     /* Standard error can block. SIGALRM then ends the process. */
@@ -89,7 +92,7 @@ static void report_crash(int number, siginfo_t *info, void *context) {
     sigemptyset(&signals);
     sigaddset(&signals, SIGALRM);
     pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
-    signal(SIGALRM, SIG_DFL);
+    signal(SIGALRM, getpid() == 1 ? exit_after_signal : SIG_DFL);
     alarm(1);
     write_error("ended by SIG");
     write_error(sigabbrev_np(number));
@@ -98,6 +101,7 @@ static void report_crash(int number, siginfo_t *info, void *context) {
     /* A signal from another process, such as the watchdog, usually arrives in an idle thread. */
     if (info->si_code <= 0 && info->si_pid != getpid()) write_other_backtraces();
     raise(number);
+    exit_after_signal(number);
 }
 
 void holdfast_handle_crashes(void) {
