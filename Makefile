@@ -1,7 +1,7 @@
 # The commands for users and developers. Each command first installs the system packages that it needs. See CONTRIBUTING.md.
 
 SWIFT_RELEASE := swift build -c release
-# SwiftPM can build only one target in a call. This target depends on the two programs that a cluster needs.
+# SwiftPM can build only one target in a call. This target depends on the three programs that we ship.
 PROGRAMS := --target HoldfastClusterPrograms
 # Builds the tests in some folders of Tests/, and only the modules that they need.
 build_tests = HOLDFAST_TESTS='$(1)' swift build --product holdfastPackageTests
@@ -23,7 +23,7 @@ PROCESSES := ^IntegrationTests[.]
 CLUSTER := $(PROCESSES)(BusyHolderTests|CommandTests|ElectionTests|FailoverTests|PluginServicesTests|ReadmeTests|SessionTests|TransportTests)
 # The suites that run systemd in every test. They run separately, because Linux can give each of their services as much processor
 # time as all other tests get together (see "The autogroup feature" in sched(7)). The other tests would then lose leases.
-SYSTEMD := $(PROCESSES)(AgentTests|ServiceComparisonTests|ServiceRecipeTests|SystemdLibraryTests)
+SYSTEMD := $(PROCESSES)(AgentTests|ServiceComparisonTests|ServiceRecipeTests|SupervisorTests|SystemdLibraryTests)
 PACKAGES := $(PROCESSES)(PackageTests|PackagedPluginTests)
 # Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
@@ -191,9 +191,10 @@ bench-peers: setup
 	$(SWIFT_RELEASE) --product holdfast-benchmarks
 	Benchmarks/Scripts/bench-peers $(RUNS)
 
-# Measures the cost of 100 external programs, and the time in which a service moves after a revoke.
+# Measures the cost of 100 external programs, and the time in which a service moves after a revoke. Compares holdfast-agent with supervisord.
 bench-programs: build
 	Benchmarks/Scripts/bench-programs .build/release
+	Benchmarks/Scripts/bench-agent .build/release
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.
 screenshots: build

@@ -142,6 +142,7 @@ let package = Package(
         .library(name: "HoldfastLeadership", targets: ["HoldfastLeadership", "ProcessWorkers"]),
         .executable(name: "holdfastd", targets: ["holdfastd"]),
         .executable(name: "holdfast", targets: ["holdfast"]),
+        .executable(name: "holdfast-agent", targets: ["holdfast-agent"]),
         .executable(name: "leaseclaimer", targets: ["leaseclaimer"]),
     ],
     traits: [
@@ -377,7 +378,12 @@ let package = Package(
             ],
             linking: forQuickStart
         ),
-        library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast"]),
+        executable(
+            "Sources/Programs/holdfast-agent",
+            ["DependencyEngine", "EngineAgent", "HoldfastLeadership"],
+            linking: forPlugins
+        ),
+        library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast", "holdfast-agent"]),
 
         // Tools
         library(
@@ -580,7 +586,6 @@ if let examples = Context.environment["HOLDFAST_EXAMPLES"] {
     }
     addExample("LeaderWorker", in: "LeaderWorker", ["HoldfastClient", "HoldfastLeadership"])
     addExample("Quotes", in: "Tutorial", [nioCore, nioPosix])
-    addExample("stack", in: "Stack", hasTests: false, ["EngineAgent", "ProcessWorkers"])
     addExample("Tides", in: "FirstSteps", hasTests: false, [])
     if examples == "all" {
         package.dependencies += [

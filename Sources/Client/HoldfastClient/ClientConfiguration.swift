@@ -201,3 +201,13 @@ package func rewriteText(_ text: [UInt8], at path: String, newMode: Int) throws 
         ftruncate(file, off_t(text.count)) == 0, fsync(file) == 0
     else { throw CocoaError(.fileWriteUnknown) }
 }
+
+extension LeaseClient {
+    /// Reads the default configuration file every two seconds until the task is cancelled, and uses its new addresses and tokens.
+    package func followConfigurationFile(clock: some Clock<Duration>) async throws {
+        while true {
+            try await clock.sleep(for: .seconds(2))
+            try? await self.update(.loadFromEnvironment())
+        }
+    }
+}

@@ -1,3 +1,5 @@
+public import DependencyEngine
+import Glibc
 public import HoldfastClient
 import HoldfastUtilities
 import Logging
@@ -29,6 +31,32 @@ extension Program {
             return LeasePermit(held: held)
         }
         return program
+    }
+}
+
+extension Graph {
+    /// Lets the program plugins of an agent use the key `lease`, with the file that `ClientConfiguration.loadFromEnvironment()` reads.
+    ///
+    /// The graph is empty if there is no such file for this user. Changes of the file apply within two seconds.
+    public static var programLeases: Graph {
+        guard let path = ClientConfiguration.defaultPath, access(path, R_OK) == 0 || getenv("HOLDFAST_CONFIG") != nil
+        else { return Graph() }
+        return Graph {
+            Manifold.scoped(.programLeases) { provide in
+                let client = try LeaseClient(.loadFromEnvironment())
+                async let _: Void = client.followConfigurationFile(clock: EngineClock.real)
+                await provide(ClientLeases(client: client))
+                await client.close()
+            }
+        }
+    }
+}
+
+private struct ClientLeases: ProgramLeases {
+    let client: LeaseClient
+
+    func program(_ program: Program, holding lease: String, for duration: Duration) -> Program {
+        program.holding(Election(Lease(lease), client: self.client, as: Contender(for: duration)))
     }
 }
 

@@ -1,1 +1,1 @@
-// This target only combines two programs. See Package.swift.
+// This target only combines three programs. See Package.swift.

@@ -99,12 +99,7 @@ func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) as
     let client = try LeaseClient(.loadFromEnvironment())
     // Slow DNS must not use up the time limit of the first call.
     await client.waitForNames()
-    let updates = Task {
-        while true {
-            try await Task.sleep(for: .seconds(2), clock: .continuous)
-            try? await client.update(.loadFromEnvironment())
-        }
-    }
+    let updates = Task { try await client.followConfigurationFile(clock: .continuous) }
     defer { updates.cancel() }
     let result: Result<Value, any Error>
     do { result = .success(try await body(client)) } catch { result = .failure(error) }

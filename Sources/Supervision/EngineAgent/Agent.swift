@@ -17,6 +17,8 @@ public protocol Agent: SendableMetatype {
     static var version: String { get }
     /// The workers that must be ready before the agent is ready and healthy. Nil means all except nested and quarantinable ones.
     static var essentialWorkers: [String]? { get }
+    /// The directory of plugins if there is no option `--plugins`.
+    static var pluginDirectory: String? { get }
     /// The time limits of the engine.
     static var engineConfiguration: EngineConfiguration { get }
     /// Adds metadata to all log lines, such as the id of the current trace.
@@ -43,6 +45,8 @@ extension Agent {
     public static var version: String { "0.0.0" }
     /// Nil.
     public static var essentialWorkers: [String]? { nil }
+    /// Nil.
+    public static var pluginDirectory: String? { nil }
     /// The default configuration.
     public static var engineConfiguration: EngineConfiguration { EngineConfiguration() }
     /// Adds nothing.

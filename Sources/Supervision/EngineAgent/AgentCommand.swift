@@ -97,7 +97,12 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         )
     )
     var config: String?
-    @Option(help: ArgumentHelp("Load plugins from this directory.", valueName: "directory"))
+    @Option(
+        help: ArgumentHelp(
+            "Load plugins from this directory. (default: \(Program.pluginDirectory ?? "none"))",
+            valueName: "directory"
+        )
+    )
     var plugins: String?
 
     var path: String? { self.config ?? ["/etc/\(Program.name).json"].first { access($0, F_OK) == 0 } }
@@ -116,7 +121,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
             engine,
             settings: settings,
             stateDirectory: state,
-            pluginDirectory: self.plugins,
+            pluginDirectory: self.plugins ?? Program.pluginDirectory,
             logger: logger
         ) {
             try Program.graph($0)

@@ -71,7 +71,7 @@ enum Container {
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: false)
         defer { try? FileManager.default.removeItem(at: directory) }
         let package = try await self.package.value.deletingPathExtension().path
-        for suffix in [".deb", "-client.deb", "-sdk.deb"] {
+        for suffix in [".deb", "-client.deb", "-agent.deb", "-sdk.deb"] {
             try FileManager.default.copyItem(atPath: package + suffix, toPath: "\(directory.path)/holdfast\(suffix)")
         }
         for name in programs {
