@@ -26,8 +26,9 @@ struct Holdfast: AsyncParsableCommand {
 
     static func main() async {
         let arguments = CommandLine.arguments
-        if arguments.first == CommandGuard.name, let socket = arguments.last.flatMap({ Int32($0) }) {
-            CommandGuard.main(socket: socket)
+        if let socket = arguments.last.flatMap({ Int32($0) }) {
+            if arguments.first == CommandGuard.name { CommandGuard.main(socket: socket) }
+            if arguments.first == CommandProbe.guardName { CommandProbe.runGuard(socket: socket) }
         }
         await Self.main(nil)
     }
@@ -45,6 +46,8 @@ enum ExitStatus {
     static let unknown: Int32 = 5
     /// The arguments are invalid (`EX_USAGE`).
     static let usage: Int32 = 64
+    /// The command of `lease run` has failed its probe (`EX_UNAVAILABLE`).
+    static let unhealthy: Int32 = 69
     /// The command `lease run` lost its lease (`EX_TEMPFAIL`).
     static let lost: Int32 = 75
 

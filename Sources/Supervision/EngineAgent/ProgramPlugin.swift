@@ -24,11 +24,11 @@ struct ProgramPlugin: AgentSettings {
     var directory = "."
     var notify = false
     var probe: [String] = []
-    @InRange(1...86_400) var probeSeconds = 2
+    @InRange(1...86_400) var probeSeconds = ProbeRules.intervalSeconds
     var readySeconds: Int?
-    @InRange(0...86_400) var watchdogSeconds = 0
+    var watchdogSeconds: Int?
     var stopSignal = "SIGTERM"
-    @InRange(1...86_400) var stopSeconds = 10
+    @InRange(1...86_400) var stopSeconds = ProbeRules.stopSeconds
     var signalAll = false
     var user: String?
     @InRange(Program.logRates) var logLinesPerSecond = 100
@@ -59,13 +59,20 @@ struct ProgramPlugin: AgentSettings {
     }
 
     /// In seconds. By default, a job may take any time.
-    private var readyLimit: Int? { self.readySeconds ?? (self.job ? nil : 30) }
+    private var readyLimit: Int? { self.readySeconds ?? (self.job ? nil : ProbeRules.readySeconds) }
+
+    /// In seconds, or 0 for none. By default, a program that keeps failing its probe gives up its lease.
+    private var watchdogLimit: Int {
+        self.watchdogSeconds
+            ?? (self.lease == nil || self.probe.isEmpty ? 0 : self.probeSeconds * ProbeRules.failureLimit)
+    }
 
     /// A copy without the differences that need no restart.
     var behaviour: Self {
         var copy = self
         copy.essential = false
         copy.readySeconds = self.readyLimit
+        copy.watchdogSeconds = self.watchdogLimit
         copy.needs.sort()
         copy.after.sort()
         copy.stopSignal = String(self.stopSignal.trimmingPrefix("SIG"))
@@ -129,6 +136,7 @@ struct ProgramPlugin: AgentSettings {
         )
         try Self.require((2...86_400).contains(self.leaseSeconds ?? 2), .leaseSeconds, "must be from 2 to 86400")
         try Self.require((1...86_400).contains(self.readySeconds ?? 1), .readySeconds, "must be from 1 to 86400")
+        try Self.require((0...86_400).contains(self.watchdogSeconds ?? 0), .watchdogSeconds, "must be from 0 to 86400")
         guard let lease = self.lease else {
             return try Self.require(self.leaseSeconds == nil, .leaseSeconds, "needs \"lease\": add it")
         }
@@ -228,7 +236,7 @@ struct ProgramPlugin: AgentSettings {
     }
 
     func manifold(_ name: String) -> Manifold {
-        let watchdog = Duration.seconds(self.watchdogSeconds)
+        let watchdog = Duration.seconds(self.watchdogLimit)
         let leases: [Resource<any ProgramLeases>] = self.lease == nil ? [] : [.programLeases]
         let order = NamedInputs(self.after, isOnlyOrder: true)
         var manifold = Manifold.process(name, needs: NamedInputs(self.needs), order, .all(of: leases)) { _, _, leases in
@@ -247,7 +255,9 @@ struct ProgramPlugin: AgentSettings {
         manifold.releasesInputs = self.job
         guard watchdog > .zero else { return manifold }
         return manifold.liveness(
-            self.probe.isEmpty ? .heartbeat(within: watchdog) : .probed(every: watchdog / 3, failures: 3)
+            self.probe.isEmpty
+                ? .heartbeat(within: watchdog)
+                : .probed(every: watchdog / ProbeRules.failureLimit, failures: ProbeRules.failureLimit)
         )
     }
 }

@@ -37,19 +37,11 @@ struct GuardStarter {
         for number in Int32(1)...64 { signal(number, SIG_DFL) }
         let null = open("/dev/null", O_RDWR)
         for stream in STDIN_FILENO...STDERR_FILENO { dup2(null, stream) }
-        self.requests = Self.closeAll(except: socket)
+        self.requests = closeDescriptors(except: socket)
         // The first use of a type fills caches of Swift's runtime. The guards share them if that happens before the fork.
         _ = try? JSONEncoder().encode([
             GuardReport.started(0, notifySocket: ""), .notification("\(ServiceMessage.parse("READY=1").count)"),
         ])
-    }
-
-    /// Closes all descriptors except the standard streams and `descriptor`. Returns the new number of `descriptor`.
-    static func closeAll(except descriptor: Int32) -> Int32 {
-        dup2(descriptor, 3)
-        _ = fcntl(3, F_SETFD, FD_CLOEXEC)
-        closefrom(4)
-        return 3
     }
 
     /// Returns when the agent has closed its socket, and all programs have ended.

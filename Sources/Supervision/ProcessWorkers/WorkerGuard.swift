@@ -15,11 +15,6 @@ struct WorkerGuard: Codable {
 
     /// The name of the process.
     static let name = "worker-guard"
-    /// The variables that systemd has set for the agent itself.
-    private static let agentVariables = [
-        "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES",
-        "JOURNAL_STREAM",
-    ]
 
     let launch: GuardedProgram.Launch
     let executable: String
@@ -36,7 +31,7 @@ struct WorkerGuard: Codable {
         holdfast_adopt_orphans()
         dup2(output, STDOUT_FILENO)
         dup2(errors, STDERR_FILENO)
-        let agent = MessageSocket(GuardStarter.closeAll(except: socket))
+        let agent = MessageSocket(closeDescriptors(except: socket))
         let user: String?
         do { user = try self.prepareEnvironment() } catch {
             return agent.send(GuardReport.ended(ProgramOutcome(error: error.description)))
@@ -75,7 +70,7 @@ struct WorkerGuard: Codable {
         if let directory = self.directory, chdir(directory) != 0 {
             throw ProgramError("cannot use the directory \(directory)", errno)
         }
-        for name in Self.agentVariables { unsetenv(name) }
+        for name in GuardedProgram.supervisorVariables { unsetenv(name) }
         // A `lease run` in the program must not act as the main process of a unit, which reports a standby as ready.
         setenv("SYSTEMD_EXEC_PID", "\(getpid())", 1)
         umask(self.fileMask)

@@ -32,6 +32,11 @@ package struct GuardedProgram {
         }
     }
 
+    /// The variables that systemd has set for the supervisor itself.
+    package static let supervisorVariables = [
+        "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES",
+        "JOURNAL_STREAM",
+    ]
     /// `poll` does not count the time while the machine is suspended, so it must not wait longer than this for a deadline.
     private static let longestPause = Duration.milliseconds(500)
 
@@ -234,4 +239,12 @@ package func socketPair(keepsMessagesApart: Bool = false) -> (own: Int32, other:
     let moved = ends.map { $0 > STDERR_FILENO ? $0 : fcntl($0, F_DUPFD_CLOEXEC, 3) }
     for end in ends where end <= STDERR_FILENO { close(end) }
     return (moved[0], moved[1])
+}
+
+/// Closes all descriptors except the standard streams and `descriptor`. Returns the new number of `descriptor`.
+package func closeDescriptors(except descriptor: Int32) -> Int32 {
+    dup2(descriptor, 3)
+    _ = fcntl(3, F_SETFD, FD_CLOEXEC)
+    closefrom(4)
+    return 3
 }

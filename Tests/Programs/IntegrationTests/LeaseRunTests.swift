@@ -411,6 +411,28 @@ import Testing
             }
         }
     }
+
+    @Test(
+        "a command whose probe fails or hangs is stopped, and its lease is released",
+        arguments: ["false", "work probe"]
+    )
+    func probe(failure: String) async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                \(self.run) --probe 'if [ -e sick ]; then \(failure); else echo $HOLDFAST_LEASE >>probed; fi' --stop-timeout 1s -- \(self.daemon) &
+                await '[ -s daemon -a "$(grep -c db probed)" -ge 2 ]'
+                touch sick
+                wait $! || [ $? = 69 ]
+                grep 'liveness probe fails.*unhealthy' status
+                await '! kill -0 $(cat daemon probe)'
+                holdfast lease check db | grep free
+                fails \(self.run) --probe false --start-timeout 1s -- work main
+                grep 'not ready within' status
+                """
+            )
+        }
+    }
 }
 
 /// Whether this process may create PID and mount namespaces. This is usually false in a container, even for root.

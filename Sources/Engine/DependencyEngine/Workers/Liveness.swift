@@ -83,7 +83,7 @@ extension WorkerHandle {
     private func failedProbe(of started: Manifold.StartedWorker, every interval: Duration, failures: Int) async throws
         -> String
     {
-        var failuresInARow = 0
+        var rules = ProbeRules(failureLimit: failures)
         while true {
             let isChecked = await self.engine.livenessStart(of: self) != nil
             // Never wait for the probe, because it may be stuck together with its worker.
@@ -96,9 +96,8 @@ extension WorkerHandle {
             }
             defer { self.cancelLater(call) }
             try await self.engine.clock.sleep(for: interval)
-            let failure = error.withLock { $0 }
-            failuresInARow = isChecked && failure != nil ? failuresInARow + 1 : 0
-            if let failure, failuresInARow >= failures { return "its liveness probe fails: \(failure)" }
+            let failure = isChecked ? error.withLock { $0 } : nil
+            if let problem = rules.record(failure: failure.map { "\($0)" }) { return problem }
         }
     }
 }

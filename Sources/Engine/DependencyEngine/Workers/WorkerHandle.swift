@@ -195,9 +195,6 @@ struct ProbeTimeout: Error, CustomStringConvertible {
 }
 
 extension WorkerHandle {
-    /// The shortest time limit for one call of a probe. If the manifold declares a longer time between two calls, that
-    /// time is the limit.
-    private static let shortestTimeout = Duration.seconds(1)
     /// The minimum time between two calls of a probe, even if the manifold declares a shorter time. Otherwise, a probe
     /// that throws immediately could keep a CPU core busy.
     private static let shortestPause = Duration.milliseconds(1)
@@ -238,7 +235,7 @@ extension WorkerHandle {
         while !Task.isCancelled {
             let begin = clock.elapsed
             do {
-                try await self.call(probe, within: max(pause, Self.shortestTimeout))
+                try await self.call(probe, within: ProbeRules.timeLimitAtStart(interval: pause))
                 if !Task.isCancelled { self.sendUnlessEnded(.ready(output: output())) }
                 return
             } catch {

@@ -19,7 +19,7 @@ struct LeaseRun: ClusterCommand {
             or cannot be extended, the command gets the stop signal, and all its processes are killed before another holder can get \
             the lease. They also end if holdfast is killed.
 
-            Exit status: that of the command, 128 + the signal that ended it, 75 if the lease was lost, 3 if another holder \
+            Exit status: that of the command, 128 + the signal that ended it, 75 if the lease was lost, 69 if the probe failed, 3 if another holder \
             still has the lease after --timeout or with --no-wait, 1 if the cluster is not available then, 4 if the \
             account has reached its quota. The command can \
             return the same numbers. Use --status-file to tell them apart.
@@ -69,14 +69,26 @@ struct LeaseRun: ClusterCommand {
 
     @Option(
         help:
-            "The longest time from the stop signal until SIGKILL, for example 1m. (default: as long as the lease is held)"
+            "The longest time from the stop signal until SIGKILL, for example 1m. (default: 10s with --probe, otherwise as long as the lease is held)"
     )
     var stopTimeout: DurationArgument?
 
     @Option(
-        help: "In a unit with Type=notify: the time in which the command must send READY=1 after it has got the lease."
+        help:
+            "The time in which the command must pass --probe (default: 30s), or else send READY=1 in a unit with Type=notify."
     )
     var startTimeout: DurationArgument?
+
+    @Option(
+        help: ArgumentHelp(
+            "A shell command that succeeds while the command works. After three failures in a row, the command is stopped and the lease passes on.",
+            valueName: "command"
+        )
+    )
+    var probe: String?
+
+    @Option(help: "The interval and the time limit of --probe, at least 100ms. (default: 2s)")
+    var probeInterval: DurationArgument?
 
     @Option(help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"))
     var statusFile: String?
@@ -96,7 +108,7 @@ struct LeaseRun: ClusterCommand {
         .init(
             signal: signalNumber(named: self.stopSignal) ?? SIGTERM,
             signalsAll: self.signalAll,
-            timeLimit: self.stopTimeout?.duration,
+            timeLimit: self.stopTimeout?.duration ?? (self.probe == nil ? nil : .seconds(ProbeRules.stopSeconds)),
             waitsForJobs: true
         )
     }
@@ -115,9 +127,12 @@ struct LeaseRun: ClusterCommand {
             "--stop-signal must be the name of a signal, such as SIGINT or SIGRTMIN+3"
         )
         try require(
-            self.startTimeout == nil || UnitReporter(startTime: nil) != nil,
-            "--start-timeout works only in the main process of a unit with Type=notify"
+            self.startTimeout == nil || self.probe != nil || UnitReporter(startTime: nil) != nil,
+            "--start-timeout works only with --probe, or in the main process of a unit with Type=notify"
         )
+        try require(self.probe?.allSatisfy(\.isWhitespace) != true, "--probe needs a command")
+        try require(self.probeInterval == nil || self.probe != nil, "--probe-interval requires --probe")
+        try require(self.probeInterval?.milliseconds ?? .max >= 100, "--probe-interval must be at least 100ms")
         try require(!self.noWait || self.timeout == nil, "use either --no-wait or --timeout")
         try require(!self.handOver || self.priority > 0, "--hand-over requires a --priority of at least 1")
         try require(
@@ -163,7 +178,7 @@ struct LeaseRun: ClusterCommand {
         do {
             let commandGuard = try GuardConnection()
             let signals = try self.signals()
-            let unit = UnitReporter(startTime: self.startTimeout?.duration)
+            let unit = UnitReporter(startTime: self.startTimeout?.duration, isProbed: self.probe != nil)
             Task { try await unit?.run() }
             let run = Task { try await withClient { try await self.run($0, commandGuard, unit, stage) } }
             Task {
@@ -289,7 +304,11 @@ struct LeaseRun: ClusterCommand {
             throw CancellationError()
         }
         let warning = Task { [status] in try await self.reportSurvivors(of: held, status) }
+        let probing = Task {
+            try await self.stopIfUnhealthy(Self.environment(held, slot: slot), commandGuard, unit, stage)
+        }
         let outcome = await Self.sendDeadlines(of: held, to: commandGuard, unit)
+        probing.cancel()
         let lastStage = stage.withLock { exchange(&$0, with: .waiting) }
         warning.cancel()
         _ = await warning.result
@@ -300,6 +319,9 @@ struct LeaseRun: ClusterCommand {
             let lost = held.min { $0.programDeadlines.stop < $1.programDeadlines.stop } ?? held[0]
             (status.state, termination) = (.lost, .exited(ExitStatus.lost))
             status.reason = "\(lost.lossDescription); the command has ended"
+        } else if let problem = try? await probing.value {
+            (status.state, termination) = (.unhealthy, .exited(ExitStatus.unhealthy))
+            status.reason = "the command was stopped, because \(problem)"
         } else if outcome?.termination == nil {
             status.state = .failed
             status.reason = outcome?.error ?? "the process \(CommandGuard.name) was killed; the command was ended"
@@ -312,6 +334,27 @@ struct LeaseRun: ClusterCommand {
             await held.release()
         }
         return termination
+    }
+
+    /// Stops the command if it fails its probe, and returns the reason. Returns nil without a probe, or if the user has stopped it first.
+    private func stopIfUnhealthy(
+        _ environment: [String: String],
+        _ commandGuard: GuardConnection,
+        _ unit: UnitReporter?,
+        _ stage: Locked<Stage>
+    ) async throws -> String? {
+        guard let script = self.probe else { return nil }
+        let probe = CommandProbe(
+            script: script,
+            environment: environment,
+            interval: self.probeInterval?.duration ?? .seconds(ProbeRules.intervalSeconds),
+            startTime: self.startTimeout?.duration ?? .seconds(ProbeRules.readySeconds)
+        )
+        let problem = try await probe.watch { unit?.probeSucceeded() }
+        defer { commandGuard.send(.signal(SIGTERM, isForGroup: false)) }
+        guard case .running(isStopping: false) = stage.withLock({ $0 }) else { return nil }
+        unit?.handle(.late)
+        return problem
     }
 
     /// Warns if the command still runs a second after the loss of a lease, because a process cannot be killed.

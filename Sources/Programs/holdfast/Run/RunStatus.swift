@@ -7,7 +7,7 @@ import HoldfastCommandLineSupport
 /// The contents of the file for `lease run --status-file`. `docs/leases/lease-run.md` describes it.
 struct RunStatus: Encodable {
     enum State: String, Encodable {
-        case waiting, held, released, lost, busy, interrupted, failed, killed
+        case waiting, held, released, lost, unhealthy, busy, interrupted, failed, killed
     }
 
     /// One lease that the run has got.

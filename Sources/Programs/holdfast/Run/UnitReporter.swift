@@ -28,13 +28,16 @@ struct UnitReporter: Sendable {
 
     private let notifier = ServiceNotifier()
     private let startTime: Duration?
+    private let isProbed: Bool
+    private let awaitsProbe: Locked<Bool>
     private let phase = Locked(Phase.waiting)
     private let watchdogTime: Locked<Duration?>
 
     /// Returns nil if no service manager expects messages from this process.
     ///
     /// - Parameter startTime: the unit fails if the command sends nothing for this long. By default, only its watchdog notices that.
-    init?(startTime: Duration?) {
+    /// - Parameter isProbed: whether a probe decides when the command is ready, and enforces `startTime`.
+    init?(startTime: Duration?, isProbed: Bool = false) {
         guard getenv("NOTIFY_SOCKET") != nil, Self.isMainProcess != false else { return nil }
         guard ServiceNotifier.isAvailable else {
             Notices.print(
@@ -43,6 +46,8 @@ struct UnitReporter: Sendable {
             return nil
         }
         self.startTime = startTime
+        self.isProbed = isProbed
+        self.awaitsProbe = Locked(isProbed)
         self.watchdogTime = Locked(self.notifier.watchdogTimeout)
     }
 
@@ -53,7 +58,7 @@ struct UnitReporter: Sendable {
             switch self.phase.withLock({ $0 }) {
             case .running: break
             case .starting(let limit) where limit < .sinceBoot():
-                if self.startTime != nil {
+                if self.startTime != nil, !self.isProbed {
                     Notices.print("the command was not ready within --start-timeout")
                     return self.notifier.forward("WATCHDOG=trigger")
                 }
@@ -68,6 +73,11 @@ struct UnitReporter: Sendable {
         if reason.hasHolder { self.notifier.notify(.ready) }
     }
 
+    func probeSucceeded() {
+        self.awaitsProbe.withLock { $0 = false }
+        self.handle(.notification("READY=1"))
+    }
+
     func handle(_ report: GuardReport) {
         switch report {
         case .started:
@@ -78,7 +88,8 @@ struct UnitReporter: Sendable {
             self.notifier.notify(.watchdog, .status("giving up the lease"))
         case .notification(let text):
             for message in ServiceMessage.parse(text) { self.handle(message) }
-            let lines = text.split(separator: "\n").filter { line in !Self.droppedKeys.contains { line.hasPrefix($0) } }
+            let dropped = Self.droppedKeys + (self.awaitsProbe.withLock { $0 } ? ["READY"] : [])
+            let lines = text.split(separator: "\n").filter { line in !dropped.contains { line.hasPrefix($0) } }
             if !lines.isEmpty { self.notifier.forward(lines.joined(separator: "\n")) }
         }
     }

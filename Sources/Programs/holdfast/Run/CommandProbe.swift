@@ -1,0 +1,103 @@
+import Dispatch
+import Glibc
+import HoldfastCProcess
+import HoldfastCommandLineSupport
+import HoldfastProcesses
+import HoldfastUtilities
+
+/// Checks the command of `lease run` with a shell script. Each check has its own guard, so it leaves no process behind.
+struct CommandProbe: Sendable {
+    static let guardName = "probe-guard"
+
+    let script: String
+    let environment: [String: String]
+    let interval: Duration
+    let startTime: Duration
+
+    /// Keeps probing, and returns why the command must stop. Throws only `CancellationError`.
+    func watch(onReady: () -> Void) async throws -> String {
+        let start = ContinuousClock.now
+        var (rules, isReady) = (ProbeRules(), false)
+        while true {
+            let begin = ContinuousClock.now
+            let failure = await self.failure(
+                within: isReady ? self.interval : ProbeRules.timeLimitAtStart(interval: self.interval)
+            )
+            try Task.checkCancellation()
+            if isReady {
+                if let problem = rules.record(failure: failure) { return problem }
+            } else if let failure {
+                if .now - start >= self.startTime {
+                    return "it was not ready within \(seconds(self.startTime)); its probe fails: \(failure)"
+                }
+            } else {
+                isReady = true
+                onReady()
+            }
+            try await Task.sleep(until: begin + self.interval, clock: .continuous)
+        }
+    }
+
+    /// Runs the script once. Returns nil if it succeeds.
+    private func failure(within limit: Duration) async -> String? {
+        guard let (own, other) = socketPair() else { return "\(CommandError("cannot create a socket", errno: errno))" }
+        // This makes the guard kill the remaining processes. `GuardConnection` reaps the guard.
+        defer { close(own) }
+        _ = startOwnProgram(as: Self.guardName, passing: other)
+        close(other)
+        let deadline = Uptime.sinceBoot() + limit
+        let launch = GuardedProgram.Launch(
+            arguments: ["/bin/sh", "-c", self.script].map { Array($0.utf8) },
+            environment: self.environment,
+            stopping: .init(signal: SIGKILL, signalsAll: true, timeLimit: .zero, waitsForJobs: false),
+            deadlines: ProgramDeadlines(stop: deadline, kill: deadline),
+            usesNotifications: false
+        )
+        return await withTaskCancellationHandler {
+            await withCheckedContinuation { continuation in
+                DispatchQueue(label: "probe").async {
+                    continuation.resume(returning: Self.failure(of: launch, socket: own, limit: limit))
+                }
+            }
+        } onCancel: {
+            shutdown(own, Int32(SHUT_RDWR))
+        }
+    }
+
+    private static func failure(of launch: GuardedProgram.Launch, socket: Int32, limit: Duration) -> String? {
+        var socket = MessageSocket(socket)
+        socket.send(launch)
+        while let reports = socket.receive(GuardReport.self) {
+            for report in reports {
+                switch report {
+                case .started, .notification: break
+                case .ended(let outcome) where !outcome.isLate:
+                    guard let status = outcome.termination?.exitStatus else { return outcome.error }
+                    return status == 0 ? nil : "exit status \(status)"
+                case .late, .ended: return "no answer within \(seconds(limit))"
+                }
+            }
+        }
+        return "the process \(Self.guardName) was killed or could not start"
+    }
+
+    /// The main function of a probe's guard. The probe keeps only standard error.
+    static func runGuard(socket: Int32) -> Never {
+        holdfast_set_name(Self.guardName)
+        holdfast_adopt_orphans()
+        let null = open("/dev/null", O_RDWR)
+        for stream in [STDIN_FILENO, STDOUT_FILENO] { dup2(null, stream) }
+        for name in GuardedProgram.supervisorVariables { unsetenv(name) }
+        var socket = MessageSocket(closeDescriptors(except: socket))
+        while let messages = socket.receive(GuardedProgram.Launch.self) {
+            guard let launch = messages.first else { continue }
+            var program = GuardedProgram(launch, supervisor: socket) { arguments in
+                let first = holdfast_start_command(arguments, false, nil, nil)
+                guard first > 0 else { throw CommandError("cannot start the probe", errno: errno) }
+                return first
+            }
+            while program?.next(StopRules.Event.self) != nil {}
+        }
+        _exit(0)
+    }
+}
