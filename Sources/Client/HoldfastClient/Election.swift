@@ -24,10 +24,12 @@ public struct Election: Sendable {
     package let hold: @Sendable (_ onWait: @escaping @Sendable (WaitReason) -> Void) async throws -> HeldLease
 
     /// Creates an election in which this program takes part as `contender`.
+    ///
+    /// After tenures of less than two minutes, the contender waits longer and longer before it requests a hand-over again.
     public init(_ lease: Lease, client: LeaseClient, as contender: Contender = Contender()) {
         self.lease = lease
         self.client = client
-        self.hold = { try await client.hold(lease, as: contender, onWait: $0) }
+        self.hold = { try await client.holdForService(lease, as: contender, onWait: $0) }
     }
 
     /// Creates an election that lasts as long as a session.

@@ -180,9 +180,9 @@ struct ProgramPlugin: AgentSettings {
             .directory,
             "must be a directory that the agent can access"
         )
-        let searchPath = self.environment["PATH"] ?? ProcessInfo.processInfo.environment["PATH"] ?? "/bin:/usr/bin"
-        let candidates = name.contains("/") ? [name] : searchPath.split(separator: ":").map { "\($0)/\(name)" }
-        let executable = candidates.map(absolute).first { access($0, X_OK) == 0 }
+        let executable = possiblePaths(ofProgram: name, searchPath: self.environment["PATH"]).map(absolute).first(
+            where: isExecutableFile
+        )
         try Self.require(
             executable != nil,
             key,

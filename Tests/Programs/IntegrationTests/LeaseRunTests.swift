@@ -433,6 +433,24 @@ import Testing
             )
         }
     }
+
+    @Test("a preferred host leaves the holder alone if its program is missing, or its last tenures were short")
+    func brokenPreferredHost() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                for _ in 1 2 3 4; do fails holdfast lease run db --holder broken -- false; done
+                \(self.run) -- work main &
+                await '[ -s main ]'
+                preferred='holdfast lease run db --priority 1 --hand-over --holder'
+                [ $($preferred new -- missing || echo $?) = 127 ]
+                [ $($preferred broken --timeout 5s -- true || echo $?) = 3 ]
+                grep '"state":"held"' status
+                $preferred new -- true
+                """
+            )
+        }
+    }
 }
 
 /// Whether this process may create PID and mount namespaces. This is usually false in a container, even for root.

@@ -172,8 +172,24 @@ struct LeaseRun: ClusterCommand {
         do { try status.write(to: self.statusFile) } catch { Notices.print("\(error)") }
     }
 
+    /// Returns the exit status of a shell if the program cannot run. Such a host must not take the lease from another one.
+    private func reportMissingProgram() -> Int32? {
+        guard let name = String(validating: self.command[0], as: UTF8.self) else { return nil }
+        let paths = possiblePaths(ofProgram: name)
+        guard !paths.contains(where: isExecutableFile) else { return nil }
+        let exists = paths.contains { access($0, F_OK) == 0 }
+        self.report(
+            RunStatus(
+                state: .failed,
+                reason: exists ? "cannot execute \(name): check its permissions" : "command not found: \(name)"
+            )
+        )
+        return exists ? 126 : 127
+    }
+
     /// Claims the leases and runs the command. Returns how this process must end.
     private func outcome() async -> Termination {
+        if let status = self.reportMissingProgram() { return .exited(status) }
         let stage = Locked(Stage.waiting)
         do {
             let commandGuard = try GuardConnection()
@@ -271,6 +287,7 @@ struct LeaseRun: ClusterCommand {
             client: client,
             contender: contender,
             deadline: deadline,
+            startTime: self.startTimeout?.duration ?? .zero,
             isQuiet: self.quiet,
             unit: unit
         )

@@ -9,6 +9,8 @@ struct RunClaims: Sendable {
     let contender: Contender
     /// When to stop waiting. Nil if there is no limit.
     let deadline: ContinuousClock.Instant?
+    /// How long the command may take to become ready.
+    let startTime: Duration
     let isQuiet: Bool
     let unit: UnitReporter?
     private let lastReason = Locked<WaitReason?>(nil)
@@ -38,10 +40,18 @@ struct RunClaims: Sendable {
                 // All runs claim their leases in the same order, so two runs never wait for each other.
                 for lease in leases.sorted(by: { $0.name < $1.name }) {
                     held.append(
-                        try await self.client.hold(
+                        try await self.client.holdForService(
                             lease,
                             as: self.contender,
                             waiting: self.waiting,
+                            startTime: self.startTime,
+                            onDelay: {
+                                if !self.isQuiet {
+                                    Notices.print(
+                                        "asking for a hand-over only in \(seconds($0)), because this holder's last tenure was short"
+                                    )
+                                }
+                            },
                             onWait: self.reporter(lease, "the lease \(lease)")
                         )
                     )
