@@ -118,4 +118,20 @@ import Testing
             """#
         )
     }
+
+    @Test("a command gets the sockets of its unit, and a run stops cleanly as process 1")
+    func sockets() async throws {
+        try await Container.run(
+            #"""
+            cluster 1
+            systemctl start holdfastd@1
+            echo 'import ctypes, socket
+            assert ctypes.CDLL("libsystemd.so.0").sd_listen_fds(0) == 1
+            socket.socket(fileno=3).accept()[0].sendall(b"served")' >/serve.py
+            systemd-run --socket-property ListenStream=127.0.0.1:80 holdfast lease run web -- /usr/bin/python3 /serve.py
+            timeout 60 grep served </dev/tcp/127.0.0.1/80
+            SYSTEMD_EXEC_PID=1 unshare --fork --pid --mount-proc holdfast lease run db -- sh -c 'kill 1; exec sleep 99'
+            """#
+        )
+    }
 }

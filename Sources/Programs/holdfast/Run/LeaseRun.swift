@@ -156,6 +156,8 @@ struct LeaseRun: ClusterCommand {
         Notices.flush()
         // End by the same signal. Only then does a shell stop its loop after Ctrl-C, and systemd report a clean stop.
         if case .signalled(let number) = termination, [SIGINT, SIGTERM, SIGHUP].contains(number) {
+            // Process 1 cannot end by its own signal, and systemd would count the status 143 as a failure.
+            if getpid() == 1, UnitReporter.isMainProcess == true { return ExitStatus.success }
             signal(number, SIG_DFL)
             // Signal this thread. Another thread could handle the signal too late, after the process has begun to exit.
             var none = sigset_t()

@@ -24,7 +24,9 @@ struct UnitReporter: Sendable {
     private static let droppedKeys = ["MAINPID", "BARRIER", "FD", "NOTIFYACCESS"]
 
     /// Whether this is the main process of a unit. Nil if that is not known.
-    static let isMainProcess = ProcessInfo.processInfo.environment["SYSTEMD_EXEC_PID"].map { $0 == "\(getpid())" }
+    static let isMainProcess = ProcessInfo.processInfo.environment["SYSTEMD_EXEC_PID"].map {
+        $0 == "\(getpid())" || getpid() == 1
+    }
 
     private let notifier = ServiceNotifier()
     private let startTime: Duration?

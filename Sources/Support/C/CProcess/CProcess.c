@@ -119,6 +119,23 @@ static bool become(const char *name) {
     return user && initgroups(user->pw_name, user->pw_gid) == 0 && setgid(user->pw_gid) == 0 && setuid(user->pw_uid) == 0;
 }
 
+/* The variable that addresses activated sockets to a process; see sd_listen_fds(3). The child fills in its own id. */
+static char listen_variable[32] = "LISTEN_PID=";
+
+/* Puts that variable into the environment if the sockets are addressed to the caller's parent. */
+static void pass_sockets_on(void) {
+    const char *owner = getenv("LISTEN_PID");
+    if (!owner || atoi(owner) != getppid()) return;
+    putenv(listen_variable);
+    unsetenv("LISTEN_PIDFDID");
+}
+
+static void fill_in_listen_variable(void) {
+    char *end = listen_variable + strlen("LISTEN_PID=");
+    for (pid_t rest = getpid(); rest > 0; rest /= 10) end++;
+    for (pid_t rest = getpid(); rest > 0; rest /= 10) *--end = '0' + rest % 10;
+}
+
 /* Runs in the child. If the parent has several threads, only async-signal-safe functions are allowed. */
 static void execute(char *const arguments[], const char *user, pid_t parent, int ready[2], int returns_error) {
     /* A change of the user clears the parent-death signal, so it must come first. */
@@ -132,6 +149,7 @@ static void execute(char *const arguments[], const char *user, pid_t parent, int
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
+    fill_in_listen_variable();
     errno = user_error;
     if (!user_error) execvp(arguments[0], arguments);
     if (returns_error && write(ready[0], &errno, sizeof errno) > 0) _exit(126);
@@ -145,6 +163,7 @@ static void execute(char *const arguments[], const char *user, pid_t parent, int
 pid_t holdfast_start_command(char *const arguments[], bool shares_group, const char *user, int *error) {
     int ready[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ready) != 0) return -1;
+    pass_sockets_on();
     pid_t parent = getpid(), child = fork();
     if (child == 0 && !shares_group) setsid();
     if (child == 0) execute(arguments, user, parent, ready, error != NULL);
