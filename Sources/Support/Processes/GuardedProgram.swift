@@ -13,7 +13,7 @@ package struct GuardedProgram {
         /// Variables in addition to those of the guard.
         let environment: [String: String]
         package let stopping: StopRules.Options
-        let deadlines: ProgramDeadlines?
+        package let deadlines: ProgramDeadlines?
         /// Whether the program gets a `NOTIFY_SOCKET` from the guard.
         let usesNotifications: Bool
 

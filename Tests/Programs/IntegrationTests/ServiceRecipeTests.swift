@@ -1,23 +1,29 @@
 import Testing
 
-/// Runs services under `lease run` on the hosts `a` and `b`, which are network namespaces on one bridge.
+/// Runs services under `lease run` on the hosts `a`, `b` and `c`, which are network namespaces. They serve on `eth0`, and reach
+/// the controller through `eth1`.
 @Suite(.serialized, .enabled { await canCreateNamespaces() }) struct ServiceRecipeTests {
-    /// Installs `unit` for both hosts, and runs the script.
+    /// Installs `unit` for all hosts, and runs the script.
     private func run(unit: String, _ script: String) async throws {
         try await Container.run(
             #"""
-            ip link add lan up type bridge
+            for bridge in lan back; do ip link add $bridge up type bridge; done
+            ip address add 198.51.100.1/24 dev back
+            ip address add 2001:db8::1/64 dev lan nodad
             ip address add 192.0.2.1/24 dev lan
             dpkg -i holdfast.deb
-            holdfastd bootstrap --directory /var/lib/holdfast --controller 1=192.0.2.1:17070
+            holdfastd bootstrap --directory /var/lib/holdfast --controller 1=198.51.100.1:17070
             systemctl start holdfastd@1
             mkdir -p /etc/holdfast
             holdfast account add app --role user --save /etc/holdfast/app.json
-            for host in a b; do
+            for host in a b c; do
                 ip netns add $host
-                ip link add to-$host up master lan type veth peer name eth0 netns $host
+                ip link add lan-$host up master lan type veth peer name eth0 netns $host
+                ip link add to-$host up master back type veth peer name eth1 netns $host
+                ip -n $host address add 198.51.100.$((0x$host))/24 dev eth1
+                ip -n $host address add 2001:db8::$host/64 dev eth0 nodad
                 ip -n $host address add 192.0.2.$((0x$host))/24 dev eth0
-                for device in lo eth0; do ip -n $host link set $device up; done
+                for device in lo eth0 eth1; do ip -n $host link set $device up; done
                 override $host NetworkNamespacePath=/run/netns/$host
                 sed s/%H/$host/g >/etc/systemd/system/$host.service <<'END'
             \#(unit)
@@ -77,14 +83,24 @@ import Testing
         )
     }
 
-    @Test("a floating address moves after a shutdown, SIGKILL and a partition")
-    func floatingAddress() async throws {
+    @Test(
+        "an address and its service return on a healthy host after each fault, and no two hosts ever have the address",
+        arguments: [
+            ("192.0.2.100", "stop kill_run kill_guard partition failed_link deleted hung"),
+            ("192.0.2.100", "freeze partition_and_freeze broken_preferred"), ("2001:db8::100", "stop deleted freeze"),
+        ]
+    )
+    func floatingAddress(address: String, faults: String) async throws {
+        // The script must work without the unit's own clean-up.
+        let unit = try Project.codeBlock("A floating address", in: "leases/recipes").replacing(
+            "ExecStopPost",
+            with: "#"
+        )
         try await self.run(
-            unit: Project.codeBlock("A floating address", in: "leases/recipes"),
+            unit: unit.replacing("192.0.2.100", with: address),
             """
-            has_address() { ip -n $1 address | grep -q 192.0.2.100; }
-            failovers address has_address
-            arping -f -w 20 -I lan 192.0.2.100
+            address=\(address) faults='\(faults)' preference='\(Project.codeBlock("A preferred host", in: "leases/recipes"))'
+            \(Project.text("Tests/Programs/Services/address-faults.sh"))
             """
         )
     }

@@ -22,6 +22,7 @@ struct CommandGuard {
     private var program: GuardedProgram
     /// Extends the leases while the command has processes that the guard cannot kill.
     private var extensions: Task<Void, any Error>?
+    private var deadlineFile: DeadlineFile?
     private var hasReportedJobs = false
     private var hasReportedProtected = false
 
@@ -52,13 +53,19 @@ struct CommandGuard {
         // A shell starts background jobs with SIGINT and SIGQUIT ignored.
         signal(job.launch.stopping.signal, SIG_DFL)
         let hasTerminal = close(open("/dev/tty", O_RDONLY | O_NONBLOCK)) == 0
+        var deadlineFile: DeadlineFile?
         let program = GuardedProgram(job.launch, supervisor: socket) { arguments in
+            if let path = job.deadlineFile, let deadlines = job.launch.deadlines {
+                deadlineFile = try DeadlineFile(path: path, deadline: deadlines.kill)
+                setenv("HOLDFAST_DEADLINE_FILE", realpath(path, nil).map { String(cString: $0) } ?? path, 1)
+            }
             let first = holdfast_start_command(arguments, hasTerminal, nil, nil)
             guard first > 0 else { throw CommandError("cannot start the command", errno: errno) }
             return first
         }
         guard let program else { return nil }
         self.program = program
+        self.deadlineFile = deadlineFile
     }
 
     /// Returns when the last process of the command has ended.
@@ -66,6 +73,7 @@ struct CommandGuard {
         for message in earlier { self.handle(message) }
         while let messages = self.program.next(GuardMessage.self) {
             for message in messages { self.handle(message) }
+            if let time = self.program.rules.killTime { self.deadlineFile?.update(time) }
             if let processes = self.program.searchResult { self.check(processes) }
         }
         self.extensions?.cancel()
@@ -148,6 +156,7 @@ struct CommandGuard {
     private static func finish(_ job: GuardMessage.Job, _ socket: inout MessageSocket) {
         while let messages = socket.receive(GuardMessage.self) { for case .end in messages { return } }
         try? RunStatus(state: .killed, leases: job.leases).write(to: job.statusFile)
+        guard !DeadlineFile.exists(job.deadlineFile) else { return }
         let requests = job.leases.map {
             RevokeRequest($0.key, holder: $0.holder, instance: $0.instance, token: $0.token)
         }

@@ -13,6 +13,7 @@ enum GuardMessage: Codable {
         var leases: [RunStatus.Grant]
         var duration: Duration
         var statusFile: String?
+        var deadlineFile: String?
     }
 
     case start(Job)

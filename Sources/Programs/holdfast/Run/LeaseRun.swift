@@ -93,6 +93,14 @@ struct LeaseRun: ClusterCommand {
     @Option(help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"))
     var statusFile: String?
 
+    @Option(
+        help: ArgumentHelp(
+            "Keep the command's deadline in this file, as holdfast-address needs. The lease is released early only if the command deletes it.",
+            valueName: "file"
+        )
+    )
+    var deadlineFile: String?
+
     @OptionGroup(visibility: .private) var output: OutputOptions
 
     /// The arguments after `--`, with their original bytes.
@@ -151,6 +159,7 @@ struct LeaseRun: ClusterCommand {
     }
 
     func execute() async throws -> Int32 {
+        try self.deadlineFile.map(checkWritable)
         try RunStatus(state: .waiting).write(to: self.statusFile)
         let termination = await self.outcome()
         Notices.flush()
@@ -309,7 +318,8 @@ struct LeaseRun: ClusterCommand {
             ),
             leases: status.leases,
             duration: contender.duration,
-            statusFile: self.statusFile
+            statusFile: self.statusFile,
+            deadlineFile: self.deadlineFile
         )
         let terminal = TerminalState()
         let hasStarted = stage.withLock { stage in
@@ -347,6 +357,7 @@ struct LeaseRun: ClusterCommand {
         }
         terminal?.restore(includingModes: status.state != .released)
         self.report(status)
+        await self.waitForCleanUp(until: held.map(\.safeUntil).min() ?? .now)
         if status.state == .lost, case .running(isStopping: false) = lastStage {
             await held.releaseAfterLoss(within: contender.longestRelease)
         } else {
@@ -374,6 +385,15 @@ struct LeaseRun: ClusterCommand {
         guard case .running(isStopping: false) = stage.withLock({ $0 }) else { return nil }
         unit?.handle(.late)
         return problem
+    }
+
+    /// If the command has left its deadline file behind, waits until everything that it has set up has expired. Ignores a cancellation.
+    private func waitForCleanUp(until deadline: ContinuousClock.Instant) async {
+        guard DeadlineFile.exists(self.deadlineFile), .now < deadline else { return }
+        Notices.print(
+            "keeping the lease for \(seconds(deadline - .now)), because the command has not deleted its deadline file"
+        )
+        _ = await Task { try await Task.sleep(until: deadline, clock: .continuous) }.result
     }
 
     /// Warns if the command still runs a second after the loss of a lease, because a process cannot be killed.
