@@ -81,7 +81,8 @@ tests:
       - {series: 'holdfast_lease_slack_seconds_bucket{job="holdfast-bad",le="2"}', values: '0+5x60'}
       - {series: 'holdfast_lease_slack_seconds_bucket{job="holdfast-bad",le="60"}', values: '0+100x60'}
       - {series: 'holdfast_lease_slack_seconds_bucket{job="holdfast-bad",le="+Inf"}', values: '0+100x60'}
-      - {series: 'holdfast_lease_slack_seconds_bucket{job="holdfast-good",le="5"}', values: '0x60'}
+      - {series: 'holdfast_lease_slack_seconds_bucket{job="holdfast-good",le="2.5"}', values: '0x60'}
+      - {series: 'holdfast_lease_slack_seconds_bucket{job="holdfast-good",le="5"}', values: '0+100x60'}
       - {series: 'holdfast_lease_slack_seconds_bucket{job="holdfast-good",le="60"}', values: '0+100x60'}
       - {series: 'holdfast_lease_slack_seconds_bucket{job="holdfast-good",le="+Inf"}', values: '0+100x60'}
     promql_expr_test:

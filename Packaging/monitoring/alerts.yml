@@ -45,10 +45,10 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "Revokes or pins are rejected."}
       - alert: HoldfastLateExtensions
-        expr: histogram_quantile(0.01, sum by (job, le) (rate(holdfast_lease_slack_seconds_bucket[5m]))) < 3
+        expr: histogram_quantile(0.01, sum by (job, le) (rate(holdfast_lease_slack_seconds_bucket[5m]))) < 2.5
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "1 % of the leases have less than 3 s left when they are extended."}
+        annotations: {summary: "1 % of the leases have less than 2.5 s left when they are extended."}
       - alert: HoldfastUnknownOutcomes
         expr: sum by (job) (rate(holdfast_operations_total{result="unknown"}[5m])) > 0.1
         for: 5m

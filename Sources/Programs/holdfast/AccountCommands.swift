@@ -50,6 +50,7 @@ struct NewTokenOptions: ParsableArguments {
             }
         }
         try self.save.map(checkWritable)
+        if declaration == nil, let saved { try await self.checkModel(of: saved, as: own) }
         let keptModel =
             if let declaration { try await self.keptModel(of: saved, declaration: declaration, as: own) } else {
                 saved?.model
@@ -171,6 +172,19 @@ struct NewTokenOptions: ParsableArguments {
             )
         }
         return saved.model
+    }
+
+    /// Throws if the file belongs to an agent with the same name in another model.
+    private func checkModel(of saved: ClientConfiguration, as own: ClientConfiguration) async throws {
+        guard !saved.account.hasPrefix("user-") else { return }
+        let models = try await call(API.listModels, NoFields(), as: own).models
+        let old = saved.model.isEmpty ? "controller" : models.first { $0.uuid == saved.model }?.name ?? saved.model
+        let new = self.name.split(separator: ":").dropFirst().first.map(String.init) ?? "controller"
+        guard old == new else {
+            throw CommandError(
+                "\(self.save ?? "") belongs to an account in the model \(old), not \(new): choose another file"
+            )
+        }
     }
 
     private static func isEmptyAndPrivate(_ path: String) -> Bool {

@@ -30,6 +30,7 @@ struct Holdfast: AsyncParsableCommand {
             if arguments.first == CommandGuard.name { CommandGuard.main(socket: socket) }
             if arguments.first == CommandProbe.guardName { CommandProbe.runGuard(socket: socket) }
         }
+        Self.exitIfSubcommandIsUnknown()
         await Self.main(nil)
     }
 }
@@ -86,7 +87,8 @@ extension ClusterCommand {
 }
 
 extension OutputOptions {
-    func print(_ json: JSONValue, text: @autoclosure () -> String) throws {
+    func print(_ json: JSONValue, text: @autoclosure () -> String, isFailure: Bool = false) throws {
+        if isFailure { return try self.printFailure(json: json.description, text: text()) }
         try self.print(json: json.description, text: text())
     }
 

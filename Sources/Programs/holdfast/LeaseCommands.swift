@@ -87,7 +87,11 @@ struct LeaseOptions: ParsableArguments {
                 result.error != nil
                 ? ExitStatus.usage : result.reason == "not-held" ? ExitStatus.held : ExitStatus.failure
         }
-        try self.output.print(json, text: "\(result.lease): \(text)")
+        try self.output.print(
+            json,
+            text: "\(result.lease): \(text)",
+            isFailure: ![.applied, .held].contains(result.outcome)
+        )
         return status
     }
 }
@@ -110,7 +114,11 @@ struct ClaimOptions: ParsableArguments {
 }
 
 struct DurationOption: ParsableArguments {
-    @Option(name: .customLong("for"), help: "The duration, from 2s to 24h.")
+    @Option(
+        name: .customLong("for"),
+        help: "The duration, from 2s to 24h. (default: 30s)",
+        transform: DurationArgument.parse
+    )
     var duration = DurationArgument(milliseconds: 30_000)
 
     func validate() throws {
@@ -176,8 +184,14 @@ struct Claim: ClusterCommand {
     @OptionGroup var slots: SlotsOption
     @OptionGroup var retry: RetryOptions
 
-    @Option(help: "If the lease is held, wait up to this long for your turn. (default: do not wait)")
+    @Option(
+        help: "If the lease is held or the cluster is not available, keep trying for this long. (default: do not wait)",
+        transform: DurationArgument.parse
+    )
     var timeout: DurationArgument?
+
+    @Flag(name: .shortAndLong, help: "Print nothing while waiting.")
+    var quiet = false
 
     func validate() throws {
         guard self.retry.text == nil || self.timeout == nil else {
@@ -202,11 +216,17 @@ struct Claim: ClusterCommand {
         request.value = self.claim.value
         return try await withClient { client in
             request.holder = client.configuration.resolving(holder: request.holder)
-            let result = try await self.attempt(request, client)
-            guard result.outcome == .held, let timeout = self.timeout else {
-                return try self.options.print(result, done: "granted to")
+            guard let timeout = self.timeout else {
+                return try await self.options.print(self.attempt(request, client), done: "granted to")
             }
-            guard let held = try await self.waitForTurn(request, timeout: timeout.duration, client) else {
+            let deadline = ContinuousClock.now + timeout.duration
+            do {
+                let result = try await self.attempt(request, client)
+                if result.outcome == .applied || result.error != nil || .now >= deadline {
+                    return try self.options.print(result, done: "granted to")
+                }
+            } catch let error as LeaseClientError where error.isTransient && .now < deadline {}
+            guard let held = try await self.waitForTurn(request, timeout: max(deadline - .now, .zero), client) else {
                 // A last attempt finds the current holder.
                 request.operation = OperationID()
                 return try await self.options.print(self.attempt(request, client), done: "granted to")
@@ -239,7 +259,7 @@ struct Claim: ClusterCommand {
         contender.instance = .fixed(request.instance)
         do {
             return try await client.hold(request.lease, slots: self.slots.slots, as: contender, waiting: timeout) {
-                Terminal.printError("waiting for \(request.lease): \($0)")
+                if !self.quiet { Terminal.printError("waiting for \(request.lease): \($0)") }
             }
         } catch let error as LeaseClientError where error.code == .leaseHeld { return nil }
     }
@@ -324,7 +344,7 @@ struct Revoke: ClusterCommand {
         return try self.options.print(result, done: "revoked")
     }
 
-    /// Revokes the lease as an operator, if its holder has the given name and any instance. Returns `nil` for other accounts.
+    /// Revokes the lease as an operator, if its holder has the given name and any instance. Other accounts must name the instance.
     private func revokeByName(_ client: LeaseClient) async throws -> LeaseResult? {
         guard self.holder != nil, self.instance == nil else { return nil }
         let requests = try self.options.lease.slots(self.slots.slots).map {
@@ -335,7 +355,12 @@ struct Revoke: ClusterCommand {
         }
         do {
             return try await client.revoke(status.lease, token: status.token, force: self.force)
-        } catch let error as LeaseClientError where error.message.contains("permission denied") { return nil }
+        } catch let error as LeaseClientError where error.message.contains("permission denied") {
+            Terminal.printError(
+                "\(status.lease): its holder has an instance. Stop that program, or add --instance \(status.instance ?? "") if it has ended"
+            )
+            return nil
+        }
     }
 }
 
@@ -551,7 +576,7 @@ struct Wait: ClusterCommand {
 
     @OptionGroup var options: LeaseOptions
 
-    @Option(help: "The longest time to wait.")
+    @Option(help: "The longest time to wait. (default: 1h)", transform: DurationArgument.parse)
     var timeout = DurationArgument(milliseconds: 3_600_000)
 
     func execute() async throws -> Int32 {

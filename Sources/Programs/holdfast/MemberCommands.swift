@@ -200,8 +200,12 @@ struct TransferCommand: ClusterCommand {
             }
             return leader
         }
-        try self.output.print(.members(["leader": .number(leader)]), text: "controller \(leader ?? 0) is the leader")
-        return self.id == nil || self.id == leader ? ExitStatus.success : ExitStatus.failure
+        let isDone = self.id == nil || self.id == leader
+        let text =
+            "controller \(leader ?? 0) is the leader"
+            + (isDone ? "" : " instead: check 'holdfast status', and try again")
+        try self.output.print(.members(["leader": .number(leader)]), text: text, isFailure: !isDone)
+        return isDone ? ExitStatus.success : ExitStatus.failure
     }
 }
 
@@ -221,7 +225,11 @@ struct CanStop: ClusterCommand {
     @Argument(help: "The id of the controller.")
     var id: UInt64
 
-    @Option(help: "The longest time to wait until the others are healthy. Checking that they stay so takes extra time.")
+    @Option(
+        help:
+            "The longest time to wait until the others are healthy. Checking that they stay so takes extra time. (default: 90s)",
+        transform: DurationArgument.parse
+    )
     var timeout = DurationArgument(milliseconds: 90_000)
 
     @OptionGroup var output: OutputOptions
@@ -230,7 +238,8 @@ struct CanStop: ClusterCommand {
         let (status, reason) = try await withClient(self.wait)
         try self.output.print(
             .members(["id": .number(self.id), "can-stop": .bool(reason == nil), "reason": .text(reason)]),
-            text: "controller \(self.id) " + (reason.map { "cannot stop: \($0)" } ?? "can stop")
+            text: "controller \(self.id) " + (reason.map { "cannot stop: \($0)" } ?? "can stop"),
+            isFailure: reason != nil
         )
         return status
     }

@@ -52,6 +52,9 @@ struct StatusCommand: ClusterCommand {
             )
         }
         // A leader without a majority gives up its role within a second. Members that have not joined yet do not count.
-        return roles.contains("leader") ? ExitStatus.success : ExitStatus.failure
+        guard roles.contains("leader") else {
+            throw CommandError("no leader answers: start a majority of the controllers, and check the network")
+        }
+        return ExitStatus.success
     }
 }

@@ -30,6 +30,7 @@ struct Holdfastd: AsyncParsableCommand {
         }
         AgentProcess.silenceDispatch()
         holdfast_handle_crashes()
+        Self.exitIfSubcommandIsUnknown()
         await Self.main(nil)
     }
 }

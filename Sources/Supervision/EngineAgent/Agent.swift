@@ -1,6 +1,7 @@
 import ArgumentParser
 public import CoreMetrics
 public import DependencyEngine
+import HoldfastCommandLineSupport
 public import Logging
 
 /// A program that runs a graph of workers as a service, with the commands `run`, `check`, `unit`, `catalog`, `logs` and `engine`.
@@ -59,6 +60,7 @@ extension Agent {
     /// Runs the command in the program's arguments.
     @MainActor public static func main() async {
         AgentProcess.silenceDispatch()
+        AgentCommand<Self>.exitIfSubcommandIsUnknown()
         await AgentCommand<Self>.main(nil)
     }
 }

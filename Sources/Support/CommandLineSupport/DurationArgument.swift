@@ -23,6 +23,14 @@ package struct DurationArgument: ExpressibleByArgument, Sendable, Hashable {
         self.milliseconds = total
     }
 
+    /// Reads the value of an option, and explains the format if it is invalid.
+    package static func parse(_ argument: String) throws -> Self {
+        guard let duration = Self(argument: argument) else {
+            throw ValidationError("a duration needs a unit, as in 500ms, 30s, 10m or 1h, and can be at most a year")
+        }
+        return duration
+    }
+
     /// Converts a number with a unit to milliseconds. `scale` is the length of the unit in milliseconds, for example
     /// 1,000 for `s`. Returns `nil` if the number is invalid, is too large or has more than six decimals, or if the
     /// result is not a whole number of milliseconds.

@@ -26,6 +26,12 @@ package struct OutputOptions: ParsableArguments, Sendable {
         // Writing fails if the program that reads the output has ended.
         guard Terminal.write((self.format == .json ? json() : text()) + "\n") else { throw ExitCode.failure }
     }
+
+    /// Prints a failure on standard error. Programs still get the JSON on standard output.
+    package func printFailure(json: @autoclosure () -> String, text: String) throws {
+        Terminal.printError(text)
+        if self.format == .json { try self.print(json: json(), text: text) }
+    }
 }
 
 /// Formats a duration in seconds with one decimal, for example `4.2s`. It is rounded down, so that a remaining time is never too long.

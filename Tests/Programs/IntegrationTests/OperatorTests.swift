@@ -124,4 +124,38 @@ import Testing
             )
         }
     }
+
+    @Test("mistakes get a remedy on standard error, and change nothing")
+    func mistakes() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                says() { fails holdfast "${@:2}" >printed 2>errors; [ ! -s printed ]; grep -- "$1" errors; }
+                says "'release'.*revoke" lease release db
+                says 'needs a unit' lease claim db --for 30
+                says 'not applied' lease extend db --holder a
+                for team in red blue; do holdfast model add $team; holdfast account add mysql/0 --role agent --model $team --save $team.json; done
+                says 'model red, not blue' account rotate mysql/0:blue --save red.json
+                holdfast account rotate mysql/0:red --save red.json
+                holdfast account add app --role user --save app.json
+                export HOLDFAST_CONFIG=app.json
+                holdfast lease claim db --holder app --instance one --for 1h
+                says '--instance one' lease revoke db --holder app
+                """
+            )
+        }
+    }
+
+    @Test("a claim with a time-out keeps trying through an outage", .enabled { await canCreateNamespaces() })
+    func claimInOutage() async throws {
+        try await Container.run(
+            """
+            cluster 1
+            holdfast lease claim db --timeout 2m 2>errors &
+            await grep waiting errors
+            systemctl start holdfastd@1
+            wait $!
+            """
+        )
+    }
 }

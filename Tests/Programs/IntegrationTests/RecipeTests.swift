@@ -26,7 +26,10 @@ func runScheduler(client: LeaseClient, address: String) async throws {
         try await Shell.with { shell in
             _ = try await shell.run("holdfast account add app --role user --save app.json >/dev/null")
             try shell.addProgram("send-report", "echo sent")
-            let crontab = try shell.codeBlock("A cron job on three hosts", in: "leases/recipes")
+            let crontab = try shell.codeBlock("A cron job on three hosts", in: "leases/recipes").replacing(
+                "--timeout 1m",
+                with: "--timeout 10s"
+            )
             try shell.addProgram("host", "set -a\n" + crontab.replacingOccurrences(of: "0 * * * * ", with: ""))
             _ = try await shell.run("env -i ./host & env -i ./host; wait; env -i ./host")
             #expect(shell.text("output") == "sent\n")

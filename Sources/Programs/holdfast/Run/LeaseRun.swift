@@ -37,7 +37,10 @@ struct LeaseRun: ClusterCommand {
     @OptionGroup var claim: ClaimOptions
     @OptionGroup var holding: DurationOption
 
-    @Option(help: "The longest time to wait for the lease, for example 10m. (default: no limit)")
+    @Option(
+        help: "The longest time to wait for the lease, for example 10m. (default: no limit)",
+        transform: DurationArgument.parse
+    )
     var timeout: DurationArgument?
 
     @Flag(help: "Do not wait if another holder has the lease, but exit with status 3.")
@@ -57,7 +60,8 @@ struct LeaseRun: ClusterCommand {
 
     @Option(
         help:
-            "The time between the stop signal and the end of a lease that cannot be extended, from 200ms to a quarter of --for. (default: a tenth, at most 5s)"
+            "The time between the stop signal and the end of a lease that cannot be extended, from 200ms to a quarter of --for. (default: a tenth, at most 5s)",
+        transform: DurationArgument.parse
     )
     var grace: DurationArgument?
 
@@ -69,13 +73,15 @@ struct LeaseRun: ClusterCommand {
 
     @Option(
         help:
-            "The longest time from the stop signal until SIGKILL, for example 1m. (default: 10s with --probe, otherwise as long as the lease is held)"
+            "The longest time from the stop signal until SIGKILL, for example 1m. (default: 10s with --probe, otherwise as long as the lease is held)",
+        transform: DurationArgument.parse
     )
     var stopTimeout: DurationArgument?
 
     @Option(
         help:
-            "The time in which the command must pass --probe (default: 30s), or else send READY=1 in a unit with Type=notify."
+            "The time in which the command must pass --probe (default: 30s), or else send READY=1 in a unit with Type=notify.",
+        transform: DurationArgument.parse
     )
     var startTimeout: DurationArgument?
 
@@ -87,7 +93,10 @@ struct LeaseRun: ClusterCommand {
     )
     var probe: String?
 
-    @Option(help: "The interval and the time limit of --probe, at least 100ms. (default: 2s)")
+    @Option(
+        help: "The interval and the time limit of --probe, at least 100ms. (default: 2s)",
+        transform: DurationArgument.parse
+    )
     var probeInterval: DurationArgument?
 
     @Option(help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"))

@@ -1,0 +1,18 @@
+package import ArgumentParser
+import Glibc
+
+extension ParsableCommand {
+    /// Names an unknown subcommand and lists the known ones. ArgumentParser would only report "unexpected arguments".
+    package static func exitIfSubcommandIsUnknown() {
+        var subcommands = Self.configuration.subcommands
+        for word in CommandLine.arguments.dropFirst() {
+            guard !subcommands.isEmpty, !word.hasPrefix("-"), word != "help" else { return }
+            guard let known = subcommands.first(where: { $0.configuration.commandName == word }) else {
+                let names = subcommands.map { $0.configuration }.filter(\.shouldDisplay).compactMap(\.commandName)
+                Terminal.printError("unknown command '\(word)': use one of \(names.joined(separator: ", "))")
+                Glibc.exit(EX_USAGE)
+            }
+            subcommands = known.configuration.subcommands
+        }
+    }
+}
