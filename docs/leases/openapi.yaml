@@ -635,6 +635,7 @@ components:
                   start-ms: {$ref: "#/components/schemas/Number"}
                   end-ms: {$ref: "#/components/schemas/Number"}
                   reason: {type: string, enum: [expired, revoked]}
+                  released: {type: boolean, description: The holder gave the lease up by itself.}
         incomplete: {type: boolean, description: Earlier tenures may be missing.}
     Controller:
       type: object

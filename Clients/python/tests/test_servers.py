@@ -69,7 +69,7 @@ def test_one_worker_leads_and_releases_the_lease_when_it_ends(cluster, client, s
     second = next(token for token in tokens if token > first)
     os.kill(int(client.status("scheduler").holder.split("-")[-1]), signal.SIGTERM)
     next(token for token in tokens if token > second)
-    assert re.search(f"{second}.*revoked", cluster.admin("lease", "history", "scheduler"))
+    assert re.search(f"{second}.*released", cluster.admin("lease", "history", "scheduler"))
 
 
 def test_a_periodic_job_runs_once_even_if_its_first_host_has_finished(client):

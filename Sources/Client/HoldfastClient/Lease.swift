@@ -239,6 +239,8 @@ public struct Tenure: Sendable, Hashable {
     public var end: Date?
     /// Why the tenure ended. `nil` if it has not ended.
     public var reason: End?
+    /// Whether the holder gave the lease up by itself. False after an expiry, a hand-over or the revoke of an operator.
+    public var isReleased: Bool
 
     init(_ json: JSONValue) throws(LeaseClientError) {
         guard let holder = json["holder"]?.string, let token = json["token"]?.int.flatMap({ UInt64(exactly: $0) })
@@ -252,6 +254,7 @@ public struct Tenure: Sendable, Hashable {
         self.start = date("start-ms")
         self.end = date("end-ms")
         self.reason = json["reason"]?.string.flatMap(End.init)
+        self.isReleased = json["released"] == true
     }
 }
 

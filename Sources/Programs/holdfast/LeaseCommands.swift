@@ -552,11 +552,14 @@ struct History: ClusterCommand {
             JSONValue.members([
                 "holder": .string(tenure.holder), "instance": .text(tenure.instance), "token": .number(tenure.token),
                 "start": .text(tenure.start.map { text($0) }), "end": .text(tenure.end.map { text($0) }),
-                "reason": .text(tenure.reason?.rawValue),
+                "reason": .text(tenure.reason?.rawValue), "released": .bool(tenure.isReleased),
             ])
         }
         let rows = tenures.map { tenure in
-            [tenure.holder, "\(tenure.token)", text(tenure.start), text(tenure.end), tenure.reason?.rawValue ?? "held"]
+            [
+                tenure.holder, "\(tenure.token)", text(tenure.start), text(tenure.end),
+                tenure.isReleased ? "released" : tenure.reason?.rawValue ?? "held",
+            ]
         }
         try self.options.output.print(
             ["lease": .string(self.options.name), "tenures": .array(json), "incomplete": .bool(isIncomplete)],

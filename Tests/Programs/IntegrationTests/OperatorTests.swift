@@ -158,4 +158,19 @@ import Testing
             """
         )
     }
+
+    @Test("the history tells a release from an operator's revoke")
+    func releases() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                holdfast lease run db -- true
+                fails holdfast lease run db -- sh -c 'holdfast lease revoke db; sleep 99'
+                holdfast lease claim db
+                holdfast lease revoke db --force
+                [ "$(holdfast lease history db | awk '{ print $NF }' | xargs)" = 'STATE released revoked revoked' ]
+                """
+            )
+        }
+    }
 }

@@ -160,6 +160,7 @@ enum LeaseReads {
                 if let start = tenure.start { text.writeMember(",\"start-ms\":", start) }
                 if let end = tenure.end { text.writeMember(",\"end-ms\":", end) }
                 if let reason = tenure.reason { text.writeMember(",\"reason\":", reason.rawValue) }
+                if tenure.isReleased { text.writeMember(",\"released\":", true) }
                 text.writeStaticString("}")
             }
             text.writeStaticString(isIncomplete ? "],\"incomplete\":true}" : "]}")

@@ -106,7 +106,7 @@ export function leasesView(connection, signal, parameters) {
       h('h3', {}, 'History'), failure(error), selected.incomplete && quiet('Earlier tenures may be missing.'),
       !tenures?.length ? quiet(tenures ? 'No tenure is stored.' : 'Loading…') : table(tenures.toReversed(), {
         Holder: tenure => tenure.holder, Token: tenure => String(tenure.token), Start: tenure => dateAndTime(tenure['start-ms']),
-        End: tenure => tenure.reason ? `${dateAndTime(tenure['end-ms'])} (${tenure.reason})` : '–',
+        End: tenure => tenure.reason ? `${dateAndTime(tenure['end-ms'])} (${tenure.released ? 'released' : tenure.reason})` : '–',
       }))
   }
 

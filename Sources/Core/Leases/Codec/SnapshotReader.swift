@@ -240,10 +240,10 @@ private struct SnapshotReader {
             switch kind {
             case 1: event = .claimed(key, holder: holder, token: token)
             case 2: event = .expired(key, holder: holder, token: token)
-            case 3: event = .revoked(key, holder: holder, token: token)
+            case 3, 4: event = .revoked(key, holder: holder, token: token)
             default: throw self.bytes.error(.unknownTag, "event")
             }
-            state.history.append(event, date: try self.bytes.varint("date"))
+            state.history.append(event, date: try self.bytes.varint("date"), isRelease: kind == 4)
         }
     }
 

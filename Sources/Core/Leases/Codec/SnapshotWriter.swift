@@ -175,7 +175,7 @@ extension LeaseHistory {
                 switch entry.event {
                 case .claimed(let key, let holder, let token): (1, key, holder, token)
                 case .expired(let key, let holder, let token): (2, key, holder, token)
-                case .revoked(let key, let holder, let token): (3, key, holder, token)
+                case .revoked(let key, let holder, let token): (entry.isRelease ? 4 : 3, key, holder, token)
                 }
             bytes.append(kind)
             bytes.append(key)

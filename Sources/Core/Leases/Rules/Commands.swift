@@ -102,6 +102,8 @@ extension LeaseState {
             return StoredOutcome(.revoking)
         }
         self.changeSessionVersion(afterLossOf: slot)
+        // The history tells this from a release by the mark.
+        self.table.markRevoking(slot)
         self.endTenure(slot, isRevoked: true)
         return StoredOutcome(.revoked)
     }

@@ -22,7 +22,10 @@ extension LeaseState {
             let decision = self.applyOnce(operation)
             if answering { results.append(self.result(of: operation, decision)) }
         }
-        for event in self.events { self.history.append(event, date: batch.date) }
+        let releases = exchange(&self.releases, with: [])
+        for (index, event) in self.events.enumerated() {
+            self.history.append(event, date: batch.date, isRelease: releases.contains(index))
+        }
         return (results, exchange(&self.events, with: []))
     }
 

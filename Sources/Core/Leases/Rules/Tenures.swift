@@ -32,6 +32,8 @@ extension LeaseState {
         guard self.table.sessions[slot] == nil else { return self.endSession(slot, isRevoked: isRevoked) }
         let (key, holder) = (self.table.key(slot), self.table.holder(slot))
         let token = FencingToken(self.table.leases[slot].token)
+        let wasAsked = self.table.leases[self.table.leases[slot].session ?? slot].isRevoking
+        if isRevoked, !wasAsked { self.releases.insert(self.events.count) }
         self.table.remove(slot, key)
         self.events.append(
             isRevoked ? .revoked(key, holder: holder, token: token) : .expired(key, holder: holder, token: token)

@@ -11,19 +11,23 @@ package struct Tenure: Hashable, Sendable {
     /// When the tenure ended, in milliseconds since 1970. Nil if the lease is still held.
     package var end: UInt64?
     package var reason: End?
+    /// Whether the holder gave the lease up without being asked to. The reason is then `revoked`.
+    package var isReleased: Bool
 
     package init(
         holder: Holder,
         token: FencingToken,
         start: UInt64? = nil,
         end: UInt64? = nil,
-        reason: End? = nil
+        reason: End? = nil,
+        isReleased: Bool = false
     ) {
         self.holder = holder
         self.token = token
         self.start = start
         self.end = end
         self.reason = reason
+        self.isReleased = isReleased
     }
 }
 
@@ -33,6 +37,8 @@ package struct LeaseHistory: Sendable {
         var event: LeaseEvent
         /// In milliseconds since 1970.
         var date: UInt64
+        /// See `Tenure.isReleased`.
+        var isRelease = false
     }
 
     private(set) var entries = [Entry]()
@@ -46,9 +52,9 @@ package struct LeaseHistory: Sendable {
         return counts[model] ?? 0 >= (Self.keptEntries - 1) / counts.count
     }
 
-    mutating func append(_ event: LeaseEvent, date: UInt64) {
+    mutating func append(_ event: LeaseEvent, date: UInt64, isRelease: Bool = false) {
         if self.entries.count == LeaseLimits.historyEntries { self.makeSpace() }
-        self.entries.append(Entry(event: event, date: date))
+        self.entries.append(Entry(event: event, date: date, isRelease: isRelease))
     }
 
     /// Removes entries. Models get equal shares. Within a model, the last tenure of each lease is kept first, then the one before it, and so on.
@@ -81,6 +87,7 @@ package struct LeaseHistory: Sendable {
             case .expired(_, let holder, let token), .revoked(_, let holder, let token):
                 if tenures.last?.token != token { tenures.append(Tenure(holder: holder, token: token)) }
                 tenures[tenures.count - 1].end = entry.date
+                tenures[tenures.count - 1].isReleased = entry.isRelease
                 if case .expired = entry.event {
                     tenures[tenures.count - 1].reason = .expired
                 } else {

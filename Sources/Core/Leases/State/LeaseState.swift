@@ -22,6 +22,8 @@ package struct LeaseState: Sendable {
     var salt: UInt64 = 0
     /// The events of the log entry that is being applied. Empty between entries.
     var events: [LeaseEvent] = []
+    /// The indexes of the `events` in which a holder has given up its lease without being asked to.
+    var releases: Set<Int> = []
     /// Statistics about extensions: how much time was left when a lease was extended, in seconds. Each controller
     /// collects its own values, and snapshots do not contain them.
     package internal(set) var extensionSlack = Distribution(bounds: Distribution.leaseSeconds)
