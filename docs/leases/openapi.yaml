@@ -569,6 +569,7 @@ components:
             outcome: {type: string, enum: [held, free]}
             matches: {type: boolean}
             candidates: {$ref: "#/components/schemas/Number"}
+            start-ms: {$ref: "#/components/schemas/Number"}
             first-candidates:
               type: array
               description: Up to ten candidates, in the order in which they would get the lease.

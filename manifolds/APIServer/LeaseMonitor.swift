@@ -22,7 +22,7 @@ final class LeaseMonitor: Sendable {
                 let key = LeaseKey(namespace: setting.namespace, model: model.uuid, name: setting.lease)
                 let (lease, candidates) = raft.read { ($0.lease(key), $0.candidateCount(key)) }
                 guard let token = lease?.token else { return status }
-                let start = known[token] ?? Self.start(of: token, key, in: raft.read { $0.history }) ?? now
+                let start = known[token] ?? Self.start(of: token, in: raft.read { $0.history }) ?? now
                 starts[token] = start
                 (status.tenureSeconds, status.candidates) = (max(now.timeIntervalSince(start), 0), candidates)
                 return status
@@ -30,8 +30,8 @@ final class LeaseMonitor: Sendable {
         }
     }
 
-    private static func start(of token: FencingToken, _ key: LeaseKey, in history: LeaseHistory) -> Date? {
-        history.tenures(of: key, current: nil).last { $0.token == token }?.start.map {
+    private static func start(of token: FencingToken, in history: LeaseHistory) -> Date? {
+        history.start(of: token).map {
             Date(timeIntervalSince1970: Double($0) / 1_000)
         }
     }

@@ -15,7 +15,10 @@ extension LeaseManagerWorker {
                 }
                 var record = LeaseRecord(key, lease)
                 record.candidates = state.candidateCount(key)
-                if keys.count <= 64 { record.firstCandidates = state.firstCandidates(key, limit: 10) }
+                if keys.count <= 64 {
+                    record.firstCandidates = state.firstCandidates(key, limit: 10)
+                    record.start = state.history.start(of: lease.token)
+                }
                 return record
             }
         }

@@ -12,6 +12,8 @@ struct Alarm: Sendable {
     var alert: String
     var controller: UInt64?
     var worker: String?
+    /// Only accounts with the model of this lease may see the alarm.
+    var lease: MonitoredLease?
     var isCritical = false
     var text: String
     /// An error message. Only operators may see it.
@@ -19,7 +21,9 @@ struct Alarm: Sendable {
     var remedy: String
     var since = Uptime.zero
 
-    var key: String { "\(self.alert) \(self.controller ?? 0) \(self.worker ?? "")" }
+    var key: String {
+        "\(self.alert) \(self.controller ?? 0) \(self.worker ?? "") \(self.lease.map { [$0.model, $0.namespace, $0.lease] } ?? [])"
+    }
 }
 
 extension ClusterView {
@@ -32,6 +36,8 @@ extension ClusterView {
         // With two clocks, assume that this controller's is the correct one.
         let median = offsets.count > 2 ? offsets[offsets.count / 2] : 0
         var alarms = self.clusterAlarms
+        // Without a leader, this controller's leases may be outdated.
+        if self.report(of: self.id)?.leader != nil { alarms += self.monitoredLeases.compactMap(self.alarm) }
         for controller in self.controllers {
             let report = self.report(of: controller)
             let found = report.map { self.alarms(of: controller.id, $0, clockError: controller.clockOffset - median) }
@@ -42,6 +48,29 @@ extension ClusterView {
         }
         for index in alarms.indices where alarms[index].since == .zero { alarms[index].since = self.now }
         return alarms.filter(\.isCritical) + alarms.filter { !$0.isCritical }
+    }
+
+    /// Has the same rules as the alerts for Prometheus.
+    private func alarm(of status: MonitoredLease.Status) -> Alarm? {
+        let lease = status.setting
+        let subject = "The lease \(lease.lease) in the model \(lease.model)"
+        if lease.needsHolder, let since = self.freeSince[lease], self.now - since >= .seconds(60) {
+            return Alarm(
+                alert: "HoldfastLeaseWithoutHolder",
+                lease: lease,
+                isCritical: true,
+                text: "\(subject) has no holder.",
+                remedy: "Start its programs. Its history shows the last holder.",
+                since: since
+            )
+        }
+        guard let limit = lease.longestTenure, status.tenureSeconds ?? 0 > limit.inSeconds else { return nil }
+        return Alarm(
+            alert: "HoldfastLeaseHeldTooLong",
+            lease: lease,
+            text: "\(subject) has had the same holder for more than \(limit.roughText).",
+            remedy: "If the holder is stuck, revoke the lease."
+        )
     }
 
     private var clusterAlarms: [Alarm] {

@@ -9,11 +9,14 @@ extension ClusterView {
     var cursor: Int64 { self.now.wholeMilliseconds }
 
     /// Contains the activity of the last hour only if that has changed since `cursor`.
-    func json(after cursor: Int64?, showsErrors: Bool) -> JSONValue {
+    func json(after cursor: Int64?, showsErrors: Bool, showsModel: (String) -> Bool = { _ in true }) -> JSONValue {
+        let alarms = self.alarms.filter { $0.lease.map { showsModel($0.model) } ?? true }
+        let monitored = self.monitoredLeases.map(\.setting).filter { showsModel($0.model) }
         var json: JSONObject = [
             "cursor": .int(self.cursor), "id": .number(self.id), "leader": .number(self.leader?.id),
             "workers-version": .int(Int64(self.workersVersion)), "controllers": .array(self.controllers.map(self.json)),
-            "alarms": .array(self.alarms.map { self.json($0, showsErrors: showsErrors) }),
+            "alarms": .array(alarms.map { self.json($0, showsErrors: showsErrors) }),
+            "monitored": .array(monitored.map(\.json)),
             "leaders": .array(
                 self.history.leaders.map {
                     ["leader": .number($0.leader), "term": .number($0.term), "age-ms": self.age($0.time)]
@@ -45,10 +48,16 @@ extension ClusterView {
     private func json(_ alarm: Alarm, showsErrors: Bool) -> JSONValue {
         [
             "alert": .string(alarm.alert), "critical": .bool(alarm.isCritical), "controller": .number(alarm.controller),
-            "worker": .text(alarm.worker), "text": .string(alarm.text),
+            "worker": .text(alarm.worker), "lease": alarm.lease?.json ?? .null, "text": .string(alarm.text),
             "detail": .text(showsErrors ? alarm.detail : nil),
             "remedy": .string(alarm.remedy), "age-ms": self.age(alarm.since),
         ]
+    }
+}
+
+extension MonitoredLease {
+    fileprivate var json: JSONValue {
+        ["model": .string(self.model), "namespace": .string(self.namespace), "lease": .string(self.lease)]
     }
 }
 

@@ -74,6 +74,9 @@ struct ClusterView: Sendable {
     private(set) var alarms: [Alarm] = []
     /// Changes whenever a worker of this controller changes its state.
     var workersVersion = 0
+    var monitoredLeases: [MonitoredLease.Status] = []
+    /// Since when each monitored lease has had no holder.
+    private(set) var freeSince: [MonitoredLease: Uptime] = [:]
 
     init(id: UInt64, now: Uptime) {
         self.id = id
@@ -181,6 +184,8 @@ struct ClusterView: Sendable {
         self.now = now
         if now >= self.history.currentStart + History.period { self.historyChanged = now }
         self.history.advance(to: now)
+        let free = self.monitoredLeases.filter { $0.tenureSeconds == nil }.map(\.setting)
+        self.freeSince = Dictionary(free.map { ($0, self.freeSince[$0] ?? now) }) { first, _ in first }
         let starts = Dictionary(self.alarms.map { ($0.key, $0.since) }) { first, _ in first }
         self.alarms = self.findAlarms().map { alarm in
             var alarm = alarm

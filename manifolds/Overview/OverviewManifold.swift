@@ -27,11 +27,12 @@ extension Manifold {
                 var report = ControllerReport(version: programVersion, date: Date().timeIntervalSince1970)
                 if let raft = raft.current { report.add(raft.statistics) }
                 if let leases = leases.current { report.totals.add(leases.statistics) }
-                if let api = api.current { report.totals.add(api.statistics) }
+                let calls = api.current?.statistics
+                if let calls { report.totals.add(calls) }
                 report.rejectedPlugin = health.current?.current.rejectedPlugins.first.map { String($0.prefix(500)) }
                 report.availableBytes = health.current?.current.availableBytes
                 report.certificateExpiry = health.current?.current.certificateExpiry?.timeIntervalSince1970
-                return report
+                return (report, calls?.monitoredLeases ?? [])
             }
         } provides: {
             $0
@@ -56,7 +57,7 @@ struct OverviewWorker: Worker, ClusterOverview {
     let identity: ControllerIdentity
     let links: Deferred<PeerLinks>
     let workers: @Sendable () async -> EngineReport
-    let measure: @Sendable () -> ControllerReport
+    let measure: @Sendable () -> (ControllerReport, [MonitoredLease.Status])
     /// `nil` before the first report, and after the worker has stopped.
     private let view = Watched<ClusterView?>.make(nil)
     /// The messages that `update` has not handled yet. They arrive on Raft's event loop, so they are decoded later.
@@ -66,7 +67,7 @@ struct OverviewWorker: Worker, ClusterOverview {
         identity: ControllerIdentity,
         links: Deferred<PeerLinks>,
         workers: @escaping @Sendable () async -> EngineReport,
-        measure: @escaping @Sendable () -> ControllerReport
+        measure: @escaping @Sendable () -> (ControllerReport, [MonitoredLease.Status])
     ) {
         (self.identity, self.links, self.workers, self.measure) = (identity, links, workers, measure)
     }
@@ -91,10 +92,12 @@ struct OverviewWorker: Worker, ClusterOverview {
         return view.linkProblem
     }
 
-    func next(after cursor: Int64?, showsErrors: Bool) async -> [UInt8]? {
+    func next(after cursor: Int64?, showsErrors: Bool, showsModel: (String) -> Bool) async -> [UInt8]? {
         for await view in self.view.watched.changes() {
             guard let view else { break }
-            if view.cursor != cursor { return view.json(after: cursor, showsErrors: showsErrors).serialized }
+            if view.cursor != cursor {
+                return view.json(after: cursor, showsErrors: showsErrors, showsModel: showsModel).serialized
+            }
         }
         return nil
     }
@@ -135,7 +138,9 @@ struct OverviewWorker: Worker, ClusterOverview {
     private func update(_ view: inout ClusterView) async {
         let workers = await self.workers()
         let (now, links) = (Uptime.sinceBoot(), self.links.current)
-        var own = Message(report: self.measure(), now: now, needsHistory: !view.hasReceivedHistory)
+        let (report, monitoredLeases) = self.measure()
+        view.monitoredLeases = monitoredLeases
+        var own = Message(report: report, now: now, needsHistory: !view.hasReceivedHistory)
         own.report.add(workers)
         own.report.links = self.linkStatuses
         view.workersVersion =

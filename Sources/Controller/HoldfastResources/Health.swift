@@ -24,7 +24,8 @@ package protocol ClusterOverview: Sendable {
     /// if the worker is not running.
     ///
     /// - Parameter showsErrors: whether alarms contain error messages.
-    func next(after cursor: Int64?, showsErrors: Bool) async -> [UInt8]?
+    /// - Parameter showsModel: whether to include the monitored leases of the model with this name.
+    func next(after cursor: Int64?, showsErrors: Bool, showsModel: (String) -> Bool) async -> [UInt8]?
 
     /// What each controller has last reported.
     var reports: [MemberReport] { get }

@@ -14,6 +14,8 @@ package struct LeaseRecord: Sendable, Hashable {
     package var candidates: Int
     /// The first ten candidates. Only a check of at most 64 leases lists them, so that responses stay small.
     package var firstCandidates: [RankedCandidate] = []
+    /// When the tenure began, in milliseconds since 1970. Only small checks report this, and only while the history has it.
+    package var start: UInt64?
 
     package init(key: LeaseKey, grant: Grant?, isPinned: Bool, candidates: Int = 0) {
         self.key = key

@@ -1,5 +1,5 @@
 """Tests the dashboard in Chromium, with three real controllers. Each test fails if the browser's console has a message."""
-import base64, ssl, subprocess, unittest, urllib.request
+import base64, json, signal, ssl, subprocess, unittest, urllib.request
 
 from selenium.webdriver import Keys
 
@@ -114,6 +114,23 @@ class DashboardTests(unittest.TestCase):
         self.page.expect("db")
         self.page.click("db")
         self.page.expect("next-one")
+
+    def test_a_monitored_lease_is_always_listed_and_any_free_one_has_a_history(self):
+        file = self.cluster.folder / "2/holdfastd.json"
+        monitored = [{"lease": "idle", "needs-holder": False}, {"lease": "stuck", "longest-tenure": "1s", "needs-holder": False}]
+        file.write_text(json.dumps(json.loads(file.read_text()) | {"monitored-leases": monitored}))
+        self.log_in()
+        self.cluster.controllers[1].send_signal(signal.SIGHUP)
+        for lease in "stuck", "ended": self.claim(lease)
+        self.cluster.holdfast("lease", "revoke", "ended", "--holder", "a")
+        self.page.click("Show the lease")
+        self.page.expect("Holder\na", "#details")
+        self.page.click("Close")
+        self.page.expect("idle", "#view")
+        self.page.expect(":", "#view > .card td[data-label='Held since']")
+        self.page.type("search", "ended\n")
+        self.page.click("Show the history of this name")
+        self.page.expect("(released)", "#details")
 
     def test_a_user_can_choose_only_among_its_own_models(self):
         for model in "red", "blue", "green":

@@ -145,4 +145,24 @@ import Testing
         #expect(cluster.view.alarms.map(\.alert) == [isRunning ? "HoldfastLinkBroken" : "HoldfastControllerDown"])
         #expect(cluster.view.linkProblem == (isRunning ? "no link to controller 3 at host-3:2" : nil))
     }
+
+    @Test(
+        "a monitored lease raises an alarm after a minute without a holder or a long tenure, for the accounts of its model"
+    )
+    func monitoredLease() {
+        var (cluster, lease) = (Cluster(), MonitoredLease())
+        lease.longestTenure = .seconds(10)
+        cluster.view.monitoredLeases = [.init(lease)]
+        cluster.run(seconds: 60)
+        #expect(cluster.view.alarms.isEmpty)
+        cluster.run(seconds: 1)
+        #expect(cluster.view.alarms.map(\.alert) == ["HoldfastLeaseWithoutHolder"])
+        let hidden = cluster.view.json(after: nil, showsErrors: true) { _ in false }
+        #expect(hidden["alarms"] == [] && hidden["monitored"] == [])
+        for (seconds, alerts) in [(10.0, []), (11, ["HoldfastLeaseHeldTooLong"])] {
+            cluster.view.monitoredLeases[0].tenureSeconds = seconds
+            cluster.run(seconds: 1)
+            #expect(cluster.view.alarms.map(\.alert) == alerts)
+        }
+    }
 }

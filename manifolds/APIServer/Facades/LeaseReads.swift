@@ -57,6 +57,7 @@ enum LeaseReads {
                     text.writeMember(",\"pinned\":", record.isPinned)
                     if record.isRevoking { text.writeMember(",\"revoking\":", true) }
                     text.writeMember(",\"candidates\":", UInt64(record.candidates))
+                    if let start = record.start { text.writeMember(",\"start-ms\":", start) }
                     for (index, candidate) in record.firstCandidates.enumerated() {
                         text.writeStaticString(index == 0 ? ",\"first-candidates\":[" : ",")
                         text.writeMember("{\"priority\":", UInt64(candidate.priority))

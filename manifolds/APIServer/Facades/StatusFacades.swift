@@ -43,9 +43,11 @@ extension Facade {
                 let cursor = try Fields(call.parameters, knowing: ["after"])
                     .whole("after", in: 0...LeaseCallLimits.largestInteger, unit: "milliseconds")
                 try await call.waitForScanBudget(call.client.quota.scans)
-                let showsErrors = call.client.operatesCluster
-                guard let json = await call.services.overview?.current?.next(after: cursor, showsErrors: showsErrors)
-                else {
+                let json = await call.services.overview?.current?.next(
+                    after: cursor,
+                    showsErrors: call.client.operatesCluster
+                ) { call.client.models.find($0) != nil }
+                guard let json else {
                     throw .tryAgain("the worker overview does not run", retryAfter: 1_000)
                 }
                 _ = call.client.quota.scans?.charge(json.count)

@@ -45,6 +45,7 @@ function alarmCard(alarm) {
     h('p', {}, alarm.remedy),
     quiet(`Since ${dateAndTime(overview.date - alarm['age-ms'])} (${duration(alarm['age-ms'])}) · `,
       isControllable && [h('a', { href: addressOf(alarm.controller, `#workers/${new URLSearchParams({ name: alarm.worker })}`) }, 'Show the worker'), ' · '],
+      alarm.lease && [h('a', { href: `#leases/${new URLSearchParams(alarm.lease)}` }, 'Show the lease'), ' · '],
       h('a', { href: `/operations.txt#:~:text=${alarm.alert}`, target: '_blank' }, 'Read the guide')))
 }
 

@@ -14,8 +14,10 @@ export function leasesView(connection, signal, parameters) {
   // Without a model, the calls use the account's default model.
   const model = parameters.get('model') ?? undefined
   const keyOf = ({ namespace, lease }) => ({ model, namespace, lease })
-  const open = changes => { location.hash = `#leases/${new URLSearchParams({ ...Object.fromEntries(parameters), ...changes })}` }
+  const open = changes => { location.hash = `#leases/${new URLSearchParams({ ...model && { model }, search, ...changes })}` }
   let models = []
+  // The keys of the monitored leases in this model, and their latest states.
+  let [monitoredKeys, monitored] = [[], []]
   // The last lease of each page before the current one.
   let previous = []
   let page, error, selected, total, readAt
@@ -40,8 +42,10 @@ export function leasesView(connection, signal, parameters) {
         page = { ...page, ...await check(page.leases) }
       } else {
         const list = await connection.call('Lease', 'List', { model, search, after: (requested ?? previous).at(-1), limit: pageSize })
-        ;[page, previous] = [{ ...list, leases: list.leases.map(withEnd) }, requested ?? previous]
+        ;[page, previous] = [{ ...list, leases: (await check(list.leases)).leases }, requested ?? previous]
       }
+      // Only checks of up to 64 leases report when a tenure began.
+      if (!search) monitored = (await Promise.all([monitoredKeys.slice(0, 64), monitoredKeys.slice(64)].map(check))).flatMap(part => part.leases)
       const shown = selected
       if (shown) {
         const [{ leases: [lease] }, { tenures, incomplete }] = await Promise.all([check([shown]), connection.call('Lease', 'History', keyOf(shown))])
@@ -91,7 +95,7 @@ export function leasesView(connection, signal, parameters) {
 
   function showSelected() {
     const { tenures, token } = selected
-    const start = tenures?.find(tenure => tenure.token === token)?.['start-ms']
+    const start = selected['start-ms']
     showDetails(selected.lease,
       facts({
         Namespace: selected.namespace, Holder: selected.holder, Remaining: remaining(selected), Token: token && String(token),
@@ -123,9 +127,19 @@ export function leasesView(connection, signal, parameters) {
     else open({ search: text })
   }
 
+  const leaseTable = leases => table(leases, {
+    Lease: lease => button(lease.lease, () => select(lease), { class: 'link', 'data-key': JSON.stringify(keyOf(lease)) }),
+    Namespace: lease => lease.namespace,
+    Holder: lease => lease.holder ?? '–',
+    'Held since': lease => dateAndTime(lease['start-ms']),
+    Standbys: lease => number(lease.candidates),
+    Remaining: remaining,
+    Session: lease => session(lease) ?? '–',
+  })
+
   function show() {
     if (signal.aborted) return
-    update($('#view'), card(total == null || models.some(({ name }) => name !== 'controller') ? 'Leases' : `Leases (${number(total)} held)`,
+    update($('#view'), h('div', { hidden: monitored.length === 0 }, monitored.length > 0 && card('Monitored leases', leaseTable(monitored))), card(total == null || models.some(({ name }) => name !== 'controller') ? 'Leases' : `Leases (${number(total)} held)`,
       h('form', { class: 'row', role: 'search', onsubmit: submit },
         // The key makes `update` replace the element. If it moved the options, the browser would select the last one.
         h('select', { 'data-key': models.length, hidden: models.length < 2, 'aria-label': 'Model', onchange: event => open({ model: event.target.value }) },
@@ -133,14 +147,9 @@ export function leasesView(connection, signal, parameters) {
         h('input', { name: 'search', type: 'search', value: search, maxlength: 64, autocapitalize: 'none', 'aria-label': 'Part of a name or holder', placeholder: 'Name or holder' }),
         h('button', { class: 'primary' }, 'Search')),
       failure(error),
-      !page ? !error && quiet('Loading…') : page.leases.length === 0 ? quiet(search ? `No name or holder contains "${search}". Case matters.` : 'No lease is held.') : table(page.leases, {
-        Lease: lease => button(lease.lease, () => select(lease), { class: 'link', 'data-key': JSON.stringify(keyOf(lease)) }),
-        Namespace: lease => lease.namespace,
-        Holder: lease => lease.holder ?? '–',
-        Remaining: remaining,
-        Token: lease => String(lease.token ?? '–'),
-        Session: lease => session(lease) ?? '–',
-      }),
+      !page ? !error && quiet('Loading…') : page.leases.length === 0 ? quiet(search ? `No name or holder contains "${search}". Case matters.` : 'No lease is held.') : leaseTable(page.leases),
+      search && page && !page.leases.some(({ lease }) => lease === search) &&
+        h('p', {}, button('Show the history of this name', () => select({ namespace: 'lease', lease: search }))),
       (page?.more || previous.length > 0) && h('div', { class: 'row' },
         button('Previous', () => refresh(previous.slice(0, -1)), { disabled: previous.length === 0 }),
         button('Next', () => refresh([...previous, keyOf(page.leases.at(-1))]), { disabled: !page.more }))))
@@ -150,9 +159,12 @@ export function leasesView(connection, signal, parameters) {
 
   show()
   watch()
+  if (parameters.has('lease')) select({ namespace: parameters.get('namespace') ?? 'lease', lease: parameters.get('lease') })
   let isRefreshing = false
   return overview => {
     total = overview.controllers.find(controller => controller.id === overview.id)?.leases
+    monitoredKeys = overview.monitored.filter(lease => lease.model === (model ?? models[0]?.name))
+    isChanged ||= !search && monitoredKeys.length !== monitored.length
     // Each read makes the leader write a log entry, so read rarely. Pins cause no event, so read at least every ten seconds.
     const age = Date.now() - readAt
     if (!isRefreshing && age > 3000 && (isChanged || age > 10000 || page?.leases.some(isDue) || selected && isDue(selected))) {

@@ -75,6 +75,23 @@ package struct LeaseHistory: Sendable {
         self.entries = kept.map(\.index).sorted().map { self.entries[$0] }
     }
 
+    /// When the tenure with this token began, in milliseconds since 1970. Uses a binary search, because the claims are sorted by their tokens.
+    package func start(of token: FencingToken) -> UInt64? {
+        var range = self.entries.indices
+        search: while !range.isEmpty {
+            let middle = range.lowerBound + range.count / 2
+            for index in middle..<range.upperBound {
+                guard case .claimed(_, _, let found) = self.entries[index].event else { continue }
+                if found == token { return self.entries[index].date }
+                if found > token { break }
+                range = index + 1..<range.upperBound
+                continue search
+            }
+            range = range.lowerBound..<middle
+        }
+        return nil
+    }
+
     /// The tenures of a lease that began or ended within the history, oldest first.
     ///
     /// - Parameter current: the lease if it is held. It is always part of the result.
