@@ -1,5 +1,5 @@
 # Alerts for Prometheus. Use one job for each cluster, with a name that begins with "holdfast".
-# /usr/share/doc/holdfast/docs/cluster/operations.md says what to do for each alert.
+# /usr/share/doc/holdfast/docs/cluster/monitoring.md says what to do for each alert.
 groups:
   - name: holdfast
     rules:

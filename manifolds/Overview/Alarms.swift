@@ -8,7 +8,7 @@ import HoldfastUtilities
 struct Alarm: Sendable {
     static let replicasDiffer = "HoldfastReplicasDiffer"
 
-    /// The name under which docs/cluster/operations.md explains this kind of problem, such as `HoldfastDiskLow`.
+    /// The name under which docs/cluster/monitoring.md explains this kind of problem, such as `HoldfastDiskLow`.
     var alert: String
     var controller: UInt64?
     var worker: String?

@@ -40,7 +40,7 @@ const unsigned char *const dashboard_workers_js = (const unsigned char[]){
 };
 
 const unsigned char *const dashboard_operations_md = (const unsigned char[]){
-#embed "../../../docs/cluster/operations.md" suffix(, 0)
+#embed "../../../docs/cluster/monitoring.md" suffix(, 0)
 };
 
 const unsigned char *const dashboard_openapi_yaml = (const unsigned char[]){

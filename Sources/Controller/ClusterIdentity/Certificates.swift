@@ -61,7 +61,7 @@ package struct Certificates: Sendable {
         } catch {
             throw IdentityError(
                 .malformed,
-                "identity/\(file) is not a valid PEM file: restore only this file, or see 'After damage to a data directory' in operations.md",
+                "identity/\(file) is not a valid PEM file: restore only this file, or see 'After damage to a data directory' in backups.md",
                 cause: error
             )
         }

@@ -106,7 +106,7 @@ package struct IdentityFiles: Sendable, Hashable {
         } catch {
             throw IdentityError(
                 .malformed,
-                "\(self.description) is not a valid cluster description: restore only this file, or see 'After damage to a data directory' in operations.md",
+                "\(self.description) is not a valid cluster description: restore only this file, or see 'After damage to a data directory' in backups.md",
                 cause: error
             )
         }
@@ -189,7 +189,7 @@ package struct IdentityFiles: Sendable, Hashable {
         guard FileManager.default.fileExists(atPath: path) else {
             throw IdentityError(
                 .missing,
-                "\(path) does not exist: restore only this file, or see 'After damage to a data directory' in operations.md"
+                "\(path) does not exist: restore only this file, or see 'After damage to a data directory' in backups.md"
             )
         }
         guard let data = FileManager.default.contents(atPath: path), data.count <= Self.largestFile else {

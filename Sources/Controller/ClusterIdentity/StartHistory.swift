@@ -63,7 +63,7 @@ package final class StartHistory: Sendable {
             do { stored = try JSONDecoder().decode(Stored.self, from: Data(text.utf8)) } catch {
                 throw IdentityError(
                     .malformed,
-                    "\(path) is damaged: run 'holdfast cluster replace ID', or see 'After damage to a data directory' in operations.md",
+                    "\(path) is damaged: run 'holdfast cluster replace ID', or see 'After damage to a data directory' in backups.md",
                     cause: error
                 )
             }

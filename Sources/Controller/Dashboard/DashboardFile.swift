@@ -26,7 +26,7 @@ package struct DashboardFile: Sendable {
         "/icon.svg": .init(type: "image/svg+xml", text: String(cString: dashboard_icon_svg)),
         // Browsers request this path for the guide, which is not HTML.
         "/favicon.ico": .init(type: "image/svg+xml", text: String(cString: dashboard_icon_svg)),
-        "/operations.txt": .init(type: "text/plain", text: String(cString: dashboard_operations_md)),
+        "/monitoring.txt": .init(type: "text/plain", text: String(cString: dashboard_operations_md)),
         "/openapi.yaml": .init(type: "application/yaml", text: String(cString: dashboard_openapi_yaml)),
         "/app.js": .init(type: "text/javascript", text: String(cString: dashboard_app_js)),
         "/api.js": .init(type: "text/javascript", text: String(cString: dashboard_api_js)),

@@ -6,7 +6,7 @@ package import HoldfastResources
 import HoldfastUtilities
 import NIOCore
 
-/// The settings of `holdfastd`. docs/cluster/operations.md explains each of them.
+/// The settings of `holdfastd`. docs/cluster/settings.md explains each of them.
 package struct ControllerConfiguration: AgentSettings {
     package static let agent = "holdfastd"
 

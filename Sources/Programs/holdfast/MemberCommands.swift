@@ -13,7 +13,7 @@ struct ClusterGroup: AsyncParsableCommand {
         commandName: "cluster",
         abstract: "Manage the controllers and their certificates.",
         discussion:
-            "All commands except join and can-stop require the role admin. operations.md describes each procedure step by step.",
+            "All commands except join and can-stop require the role admin. maintenance.md describes each procedure step by step.",
         subcommands: [
             AddController.self, JoinCommand.self, RemoveController.self, ReplaceController.self, TransferCommand.self,
             CanStop.self, RecoverCommand.self, CertificatesCommand.self,

@@ -16,7 +16,7 @@ struct Holdfastd: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "holdfastd",
         abstract: "A controller that manages leadership leases with Raft.",
-        discussion: "/usr/share/doc/holdfast/docs/cluster/operations.md describes the units, settings and alerts.",
+        discussion: "The guides in /usr/share/doc/holdfast/docs/cluster describe the units, settings and alerts.",
         version: programVersion,
         subcommands: [
             RunCommand.self, CheckCommand.self, BootstrapCommand.self, RestoreCommand.self, AdoptCommand.self,

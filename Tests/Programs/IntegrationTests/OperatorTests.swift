@@ -93,7 +93,7 @@ import Testing
     func monitoredLeases() async throws {
         try await Shell.with { shell in
             try await shell.expect(
-                "sed -i 's/}$/, \(shell.codeBlock("Monitor a lease", in: "cluster/operations"))}/' 1/holdfastd.json"
+                "sed -i 's/}$/, \(shell.codeBlock("Monitor a lease", in: "cluster/monitoring"))}/' 1/holdfastd.json"
             )
             shell.cluster.reload(1)
             try await shell.expect(

@@ -1,19 +1,19 @@
 import Testing
 
-/// Tests the installed package and the commands in `docs/cluster/operations.md`.
+/// Tests the installed package and the commands in `docs/cluster`.
 @Suite(.serialized, .enabled { await canCreateNamespaces() }) struct PackageTests {
-    private func documented(_ heading: String) throws -> String {
-        try Project.codeBlock(heading, in: "cluster/operations")
+    private func documented(_ heading: String, in page: String) throws -> String {
+        try Project.codeBlock(heading, in: "cluster/\(page)")
     }
 
     @Test("the package is installed, upgraded without losing a lease, and removed without losing data")
     func lifeCycle() async throws {
         try await Container.run(
             #"""
-            \#(try self.documented("A first cluster"))
+            \#(try self.documented("A first cluster", in: "operations"))
             await holdfast status
-            \#(try self.documented("Find a fault"))
-            \#(try self.documented("Keep the port open during a restart"))
+            \#(try self.documented("Find a fault", in: "troubleshooting"))
+            \#(try self.documented("Keep the port open during a restart", in: "maintenance"))
             [ -z "$(systemd-analyze verify --man=no holdfastd@1.service holdfastd@1.socket 2>&1)" ]
             systemd-analyze security --offline=true --threshold=15 holdfastd@1.service | tail -n 1
             [ $(show Type) = $([ $(systemctl --version | grep -om 1 '^systemd [0-9]*' | cut -c 9-) -lt 253 ] && echo notify || echo notify-reload) ]
@@ -97,7 +97,7 @@ import Testing
             [ $(show NRestarts) = 0 ]
             logged 'only 9. MiB are left' EVENT=disk-low
             logged 'valid only until' EVENT=certificate-due
-            \#(try self.documented("Certificates"))
+            \#(try self.documented("Certificates", in: "certificates"))
             await openssl x509 -in $certificate -checkend 30000000
             holdfast lease run db -- true
             """#

@@ -21,7 +21,9 @@ import Testing
             String($0.1)
         }
         let keys = try ControllerConfiguration.load(path: nil).table.map(\.key)
-        let page = try Project.text("docs/cluster/operations.md") + Project.text("docs/leases/api.md")
+        let page = try ["cluster/monitoring", "cluster/settings", "cluster/troubleshooting", "leases/api"].map {
+            try Project.text("docs/\($0).md")
+        }.joined()
         #expect(
             (alerts + JournalEvents.messageIDs.keys + keys).filter { !page.contains("`\($0)`") }
                 == []

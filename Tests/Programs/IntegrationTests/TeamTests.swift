@@ -102,7 +102,7 @@ import Testing
         try await Shell.with { shell in
             try await shell.expect(
                 """
-                \(try shell.codeBlock("Models", in: "cluster/operations"))
+                \(try shell.codeBlock("Models", in: "cluster/accounts"))
                 holdfast lease claim db --model red --holder a --for 1h
                 fails holdfast model revoke red backup
                 holdfast lease watch --model red >changes &

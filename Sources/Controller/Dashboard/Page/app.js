@@ -46,7 +46,7 @@ function alarmCard(alarm) {
     quiet(`Since ${dateAndTime(overview.date - alarm['age-ms'])} (${duration(alarm['age-ms'])}) · `,
       isControllable && [h('a', { href: addressOf(alarm.controller, `#workers/${new URLSearchParams({ name: alarm.worker })}`) }, 'Show the worker'), ' · '],
       alarm.lease && [h('a', { href: `#leases/${new URLSearchParams(alarm.lease)}` }, 'Show the lease'), ' · '],
-      h('a', { href: `/operations.txt#:~:text=${alarm.alert}`, target: '_blank' }, 'Read the guide')))
+      h('a', { href: `/monitoring.txt#:~:text=${alarm.alert}`, target: '_blank' }, 'Read the guide')))
 }
 
 function showOverview() {
