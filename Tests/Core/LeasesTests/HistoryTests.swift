@@ -18,10 +18,11 @@ import Testing
         apply([.claim(key("db"), holder: "c", milliseconds: 2_000)], clock: 2_002, date: 500)
         let expected = [
             Tenure(holder: "a", token: FencingToken(1), start: 100, end: 200, reason: .expired),
-            Tenure(holder: "b", token: FencingToken(3), start: 300, end: 400, reason: .revoked),
+            Tenure(holder: "b", token: FencingToken(3), start: 300, end: 400, reason: .revoked, isReleased: true),
             Tenure(holder: "c", token: FencingToken(4), start: 500),
         ]
         #expect(scene.state.history.tenures(of: key("db"), current: scene.state.lease(key("db"))) == expected)
+        #expect((1...5).map { scene.state.history.start(of: FencingToken($0)) } == [100, 200, 300, 500, nil])
         let restored = try LeaseState(decoding: scene.state.encodedSnapshot())
         #expect(restored.history.tenures(of: key("db"), current: nil) == expected)
         #expect(restored.encodedSnapshot() == scene.state.encodedSnapshot())

@@ -28,7 +28,7 @@ public actor Engine: Service {
     }
 
     /// The version of the engine. Plugins that were built for another version are rejected.
-    public static var version: String { "0.6.0" }
+    public static var version: String { "0.7.0" }
 
     let logger: Logger
     private(set) var metrics: EngineMetrics?
