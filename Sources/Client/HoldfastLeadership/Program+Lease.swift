@@ -44,6 +44,7 @@ extension Graph {
         return Graph {
             Manifold.scoped(.programLeases) { provide in
                 let client = try LeaseClient(.loadFromEnvironment())
+                Logger.current.info("using \(ClientConfiguration.defaultPath ?? path): \(client.configuration)")
                 async let _: Void = client.followConfigurationFile(clock: EngineClock.real)
                 await provide(ClientLeases(client: client))
                 await client.close()

@@ -134,12 +134,14 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         // Remove the codes for colours.
         if text.utf8.contains(0x1B) { text.replace(/\e\[[0-9;]*m/, with: "") }
         let source =
-            "\(entry.unit.replacing(".service", with: ""))[\(entry.isFromSystemd ? "systemd" : entry[entry.processField] ?? "")]"
+            "\(entry.unit.replacing(".service", with: ""))\(entry.unitOwner.map { "(user \($0))" } ?? "")[\(entry.isFromSystemd ? "systemd" : entry[entry.processField] ?? "")]"
         let lines = "\(entry.localTime) \(source) \(text)".split(separator: "\n", omittingEmptySubsequences: false)
         // Indent further lines, so that they cannot pass for entries.
         try self.output.print(
             json: entry.json.description,
-            text: lines.map { String($0).replacingControlCharacters }.joined(separator: "\n    ")
+            text: lines.map { String($0).replacing("\t", with: "    ").replacingControlCharacters }.joined(
+                separator: "\n    "
+            )
         )
     }
 
@@ -161,11 +163,14 @@ extension JournalEntry {
     fileprivate var message: String { self["MESSAGE"] ?? "" }
     fileprivate var isFromSystemd: Bool { self["_PID"] == "1" || self["_SYSTEMD_USER_UNIT"] == "init.scope" }
     fileprivate var processField: String { self["SYSLOG_PID"] == nil ? "_PID" : "SYSLOG_PID" }
-    /// The unit that the entry is about. Other programs can log under the agent's name, but cannot choose this value.
+    /// The unit that the entry is about. Other programs can log under the agent's name, but not under a system unit's.
     fileprivate var unit: String {
         let prefix = self.isFromSystemd ? "" : "_SYSTEMD_"
         return self["\(prefix)USER_UNIT"] ?? self["\(prefix)UNIT"] ?? "unknown"
     }
+
+    /// The id of the user if that is a user unit, which can have any name.
+    fileprivate var unitOwner: String? { self["_SYSTEMD_USER_UNIT"] == nil ? nil : self["_UID"] }
 
     fileprivate var level: String {
         ["3": "error", "4": "warning", "5": "notice", "6": "info", "7": "debug"][self["PRIORITY"] ?? "6"] ?? "critical"
@@ -183,7 +188,8 @@ extension JournalEntry {
         func number(_ field: String) -> JSONValue? { .number(self[field].flatMap { UInt64($0) }) }
         return .members([
             "time": .string(self.time.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))),
-            "unit": .string(self.unit), "pid": number(self.processField), "level": .string(self.level),
+            "unit": .string(self.unit), "unit-owner": .text(self.unitOwner), "pid": number(self.processField),
+            "level": .string(self.level),
             "message": .string(self.message),
             "event": .text(self["EVENT"]), "message-id": .text(self["MESSAGE_ID"]), "worker": .text(self["WORKER"]),
             "generation": number("GENERATION"), "attempt": number("ATTEMPT"), "reason": .text(self["REASON"]),

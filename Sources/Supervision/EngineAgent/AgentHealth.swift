@@ -28,7 +28,9 @@ extension Engine {
         let programs = plugins?.essentialWorkers ?? []
         let missing = (own + programs).first { !ready.contains($0) && !standby.contains($0) }
         // A program without a probe is ready for a moment even if it fails at each start.
-        let recent = programs.first { report[$0]?.readyForMilliseconds ?? .max < 1_000 }
+        let recent = programs.compactMap { report[$0] }.first {
+            ($0.generation == 1 || $0.attempt > 1) && $0.readyForMilliseconds ?? .max < 1_000
+        }?.name
         var health = AgentHealth(
             isReady: missing == nil && recent == nil,
             summary: "\(ready.count) of \(installed.count) workers are ready"
@@ -37,7 +39,7 @@ extension Engine {
         let failing = installed.first {
             $0.isFailing && !standby.contains($0.name) || $0.abandoned > 0 || $0.state == .parked
         }
-        if let name = missing ?? failing?.name {
+        if let name = missing ?? (installed.first { $0.state == .backingOff && $0.isFailing } ?? failing)?.name {
             let cause = try? self.why(name).rootCauses.first
             health.cause = "\(cause?.name ?? name): \(cause?.reason ?? "not installed")"
         } else if let restarted = installed.first(where: { $0.state == .ready && $0.attempt > 2 }) {

@@ -56,7 +56,7 @@ public struct AgentPlugins: Sendable {
         self.loader = Result(catching: PluginHost.current).map {
             PluginLoader(host: $0, logger: logger, settings: settings)
         }
-        do { try await self.update() } catch { throw ConfigurationError("\(error)") }
+        do { _ = try await self.update() } catch { throw ConfigurationError("\(error)") }
     }
 
     /// The problem and the remedy for each plugin that was rejected at the start or the latest reload.
@@ -79,14 +79,18 @@ public struct AgentPlugins: Sendable {
     var essentialWorkers: [String] { self.state.withLock { $0.essentialWorkers } }
 
     /// Adds, replaces and removes workers in one step, so that they match the directory. If a changed file is rejected, its workers stay.
-    public func reload() async {
-        do { try await self.update() } catch {
+    ///
+    /// - Returns: the files whose workers were added, replaced or removed.
+    @discardableResult
+    public func reload() async -> [String] {
+        do { return try await self.update() } catch {
             let refused = self.reject(self.directory.path, error)
             self.state.withLock { $0.refused = [refused] }
+            return []
         }
     }
 
-    private func update() async throws(PluginDirectoryError) {
+    private func update() async throws(PluginDirectoryError) -> [String] {
         let directory = try self.directory.resolved()
         let names = try directory.list(suffixes: [".so", ProgramPlugin.suffix])
         let old = self.state.withLock { $0.installed }
@@ -122,7 +126,7 @@ public struct AgentPlugins: Sendable {
                 }
             } catch { new.refused.append(self.reject(name, error)) }
         }
-        await self.install(&new, replacing: old)
+        let changed = await self.install(&new, replacing: old)
         // A version that stays installed also keeps its value of `essential`.
         new.essentialWorkers.removeAll { new.installed[$0 + ProgramPlugin.suffix] != nil }
         new.essentialWorkers += new.installed.values.filter { $0.program?.essential == true }.flatMap(\.graph.names)
@@ -131,10 +135,11 @@ public struct AgentPlugins: Sendable {
         for name in self.settings.current.plugins.keys.sorted() where !names.contains("\(name).so") {
             self.logger.warning("the configuration contains settings for a plugin that does not exist: \(name)")
         }
+        return changed
     }
 
-    /// Changes the engine's graph. If the engine rejects a plugin, restores its old version in `new`.
-    private func install(_ new: inout State, replacing old: [String: Version]) async {
+    /// Changes the engine's graph, and returns the changed plugins. If the engine rejects a plugin, restores its old version in `new`.
+    private func install(_ new: inout State, replacing old: [String: Version]) async -> [String] {
         var changes = old.mapValues { GraphChange(removing: $0.graph.names) }
         for (name, version) in new.installed {
             let isUnchanged = old[name].map { $0.program?.behaviour == version.program?.behaviour } ?? false
@@ -153,6 +158,7 @@ public struct AgentPlugins: Sendable {
                 self.logger.notice("plugin \(name) was removed")
             }
         }
+        return changes.keys.filter { errors[$0] == nil }.sorted()
     }
 
     /// Returns the old version if there is one, because Swift code cannot be unloaded.

@@ -33,8 +33,10 @@ struct SystemdReporter: Sendable {
     func reload() async {
         await self.notifier.reloading {
             do {
-                let result = try await self.agent.reload()
-                await self.agent.control.plugins?.reload()
+                var result = try await self.agent.reload()
+                if let changed = await self.agent.control.plugins?.reload(), !changed.isEmpty {
+                    result += "; among the plugins, changed \(changed.abbreviated(to: 64))"
+                }
                 self.logger.notice("reloaded the configuration: \(result)", metadata: ["event": "reloaded"])
                 self.reloadError.withLock { $0 = nil }
             } catch {

@@ -162,7 +162,7 @@ final class GuardedProcess: Sendable {
         await self.supervision.value
         try Task.checkCancellation()
         let outcome = self.state.current.outcome
-        guard let termination = outcome?.termination else {
+        guard let termination = outcome?.termination, outcome?.error == nil else {
             throw ProgramError(description: outcome?.error ?? self.permit?.endReason ?? "")
         }
         return termination.exitStatus

@@ -60,7 +60,11 @@ struct WorkerGuard: Codable {
                 }
             }
             // Without the starter, the program could outlive a killed guard. The agent restarts it under a new one.
-            if getppid() != starter { program?.handle(.stop) }
+            if getppid() != starter, program?.rules.isStopping == false {
+                program?.outcome.error =
+                    "\(self.executable) was stopped, because the process \(HOLDFAST_GUARD_STARTER) was killed"
+                program?.handle(.stop)
+            }
         }
     }
 

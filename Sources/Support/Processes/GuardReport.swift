@@ -21,7 +21,7 @@ package struct ProgramOutcome: Codable, Sendable {
     package var runTime = Duration.zero
     /// Whether a deadline had passed before all processes had ended.
     package var isLate = false
-    /// Why the program could not be started.
+    /// Why the program could not be started, or why its guard had to stop it.
     package var error: String?
 
     package init(error: String? = nil) { self.error = error }

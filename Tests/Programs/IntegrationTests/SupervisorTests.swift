@@ -88,6 +88,7 @@ import Testing
             program cycle true '"needs": ["cycle"]'
             fails systemctl reload holdfast-agent
             logged 'a ready' GENERATION=2
+            logged "changed a.program.json, b.program.json" EVENT=reloaded
             [ $(engine plugins | grep -c refused) = 1 ]
             logged 'batch ready' GENERATION=3 ATTEMPT=1
             [ -z "$(journalctl -q EVENT=backing-off)" ]
@@ -149,7 +150,7 @@ import Testing
             systemctl start user@4321
             for verb in start reload; do XDG_RUNTIME_DIR=/run/ada setpriv --reuid ada systemctl --user $verb mine; done
             await 'holdfast-agent logs --unit mine | grep "web: user unit of ada"'
-            await 'holdfast-agent logs --unit mine | grep "mine.systemd.*Started"'
+            await 'holdfast-agent logs --unit mine | grep "mine(user 4321).systemd.*Started"'
             """#
         )
     }
@@ -171,6 +172,25 @@ import Testing
             await '[ $(show NRestarts holdfast-agent) = 1 ] && systemctl is-active holdfast-agent'
             systemctl stop holdfast-agent
             [ $(show Result holdfast-agent) = success ]
+            """#
+        )
+    }
+
+    @Test("an interrupted job runs again, and its users stop before its inputs")
+    func interruptedJob() async throws {
+        try await self.run(
+            #"""
+            program db 'exec sleep 999'
+            program job '[ ! -e /begun ] || exit 0; trap "exit 0" TERM; touch /begun; sleep 999 & wait' '"job": true, "after": ["db"]'
+            program web 'trap "sleep 1; exit 0" TERM; touch /serves; sleep 999 & wait' '"needs": ["job"]'
+            holdfast-agent 2>log &
+            await '[ -e /begun ]'
+            pkill -KILL -f '^guard-starter'
+            started job 2; started db 2
+            await '[ -e /serves ]'
+            kill $!
+            wait $!
+            grep -oE '(web|db) stopped' log | tail -n 1 | grep db
             """#
         )
     }

@@ -101,8 +101,10 @@ extension EngineMachine {
     private func canUseProvider(_ dependent: MachineNode.Dependent) -> Bool {
         let id = dependent.manifold
         let input = self.nodes[id].inputs[dependent.input]
+        // The users of a finished job, such as a migration, usually need its inputs too. That is no reason to stop before the first phase.
+        if self.nodes[id].isFinishedJob { return self.state == .stopping }
         guard input.kind == .deferred || input.isLive else { return input.isInUse }
-        return self.nodes[id].hasInstance && !self.nodes[id].isFinishedJob
+        return self.nodes[id].hasInstance
     }
 
     private mutating func stop(in order: StopOrder) {

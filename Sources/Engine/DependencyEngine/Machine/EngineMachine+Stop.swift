@@ -55,6 +55,12 @@ extension EngineMachine {
     /// end of the settle window.
     mutating func notifyLiveDependents(of id: ManifoldID) {
         for dependent in self.nodes[id].dependents where dependent.isLive {
+            // A standby has not started its program yet, so it must wait again for an input that determines the order.
+            if self.nodes[dependent.manifold].isStandby,
+                self.nodes[dependent.manifold].inputs[dependent.input].kind == .required
+            {
+                self.requestStop(dependent.manifold, .inputStopped(id))
+            }
             if self.nodes[dependent.manifold].isRunning { self.beginSettling(dependent.manifold) }
         }
     }

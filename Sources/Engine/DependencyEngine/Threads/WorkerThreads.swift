@@ -102,8 +102,8 @@ final class WorkerThreads: TaskExecutor {
             guard worker.share.jobs.hasBacklog, threads.count == worker.share.jobs.admittedCount else { return nil }
             return threads.sorted { $0.jobNumber < $1.jobNumber }.suffix(coreCount).compactMap(\.status)
         }
-        // The backlog of a stopping worker can contain the job that cancels its computations.
-        let isComputing = latest.map { worker.tasks.phase != .stopping && $0.allSatisfy(\.isComputing) }
+        // The backlog of a draining or stopping worker can contain the job that cancels its computations.
+        let isComputing = latest.map { worker.tasks.phase == .running && $0.allSatisfy(\.isComputing) }
         let (admitted, hasBacklog) = self.state.withLock { _ -> (Job?, Bool) in
             let admitted = isComputing.flatMap { worker.share.jobs.adjust(isComputing: $0) }
             worker.share.isWatched = worker.share.jobs.hasBacklog
