@@ -10,11 +10,11 @@ enum HandoverBackoff {
 
     /// How long a holder must still wait before it asks for a hand-over. The time doubles with each of its short tenures in a row.
     ///
-    /// - Parameter startTime: how long the service may take to start. This part of a tenure does not show that it works.
-    static func delay(of holder: String, after tenures: [Tenure], startTime: Duration, now: Date) -> Duration {
+    /// - Parameter timeToFail: how long a service that never works can keep the lease.
+    static func delay(of holder: String, after tenures: [Tenure], timeToFail: Duration, now: Date) -> Duration {
         func age(_ date: Date?) -> Duration { .seconds(now.timeIntervalSince(date ?? now)) }
         let short = tenures.filter { $0.holder == holder }.reversed().prefix {
-            $0.start != nil && age($0.start) - age($0.end) < Self.shortTenure + startTime && age($0.end) < Self.memory
+            $0.start != nil && age($0.start) - age($0.end) < Self.shortTenure + timeToFail && age($0.end) < Self.memory
         }
         guard let latest = short.first else { return .zero }
         // The dates are from the leader's clock, which can be ahead.
@@ -28,11 +28,11 @@ extension LeaseClient {
         _ lease: Lease,
         as contender: Contender,
         waiting: Duration? = nil,
-        startTime: Duration = .zero,
+        timeToFail: Duration = .zero,
         onDelay: (Duration) -> Void = { _ in },
         onWait: @escaping @Sendable (WaitReason) -> Void
     ) async throws -> HeldLease {
-        guard contender.requestsHandover else {
+        guard contender.requestsHandover, waiting != .zero else {
             return try await self.hold(lease, as: contender, waiting: waiting, onWait: onWait)
         }
         let deadline = waiting.map { ContinuousClock.now + $0 }
@@ -46,11 +46,15 @@ extension LeaseClient {
             delay = await self.handoverDelay(
                 lease,
                 contender,
-                startTime: startTime,
+                timeToFail: timeToFail,
                 timeout: limited(Self.defaultTimeout)
             )
             guard delay != .zero else { break }
-            delay.map(onDelay)
+            if let delay {
+                onDelay(delay)
+                // Otherwise, two broken hosts could pass the lease between them.
+                ordinary.priority = 0
+            }
             do {
                 return try await self.hold(
                     lease,
@@ -66,7 +70,7 @@ extension LeaseClient {
     }
 
     /// Returns nil while the cluster is not available.
-    private func handoverDelay(_ lease: Lease, _ contender: Contender, startTime: Duration, timeout: Duration) async
+    private func handoverDelay(_ lease: Lease, _ contender: Contender, timeToFail: Duration, timeout: Duration) async
         -> Duration?
     {
         do {
@@ -74,12 +78,12 @@ extension LeaseClient {
             return HandoverBackoff.delay(
                 of: holder,
                 after: try await self.history(lease, timeout: timeout),
-                startTime: startTime,
+                timeToFail: timeToFail,
                 now: Date()
             )
         } catch {
             // The claim reports all other errors.
-            return (error as? LeaseClientError)?.isTransient == true ? nil : .zero
+            return (error as? LeaseClientError)?.mayEndLater == true ? nil : .zero
         }
     }
 }

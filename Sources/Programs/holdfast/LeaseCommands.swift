@@ -220,13 +220,27 @@ struct Claim: ClusterCommand {
                 return try await self.options.print(self.attempt(request, client), done: "granted to")
             }
             let deadline = ContinuousClock.now + timeout.duration
+            var first: LeaseResult?
             do {
                 let result = try await self.attempt(request, client)
+                first = result
                 if result.outcome == .applied || result.error != nil || .now >= deadline {
                     return try self.options.print(result, done: "granted to")
                 }
             } catch let error as LeaseClientError where error.isTransient && .now < deadline {}
-            guard let held = try await self.waitForTurn(request, timeout: max(deadline - .now, .zero), client) else {
+            let held: HeldLease?
+            do {
+                held = try await self.waitForTurn(request, timeout: max(deadline - .now, .zero), client)
+            } catch let error as LeaseClientError where error.code == .timedOut {
+                // The outage has lasted, so the first attempt decides the exit status.
+                Terminal.printError("\(error)")
+                if first?.outcome == .unknown {
+                    Terminal.printError("the first attempt may have been granted to \(request.holder)")
+                }
+                return first?.outcome == .unknown
+                    ? ExitStatus.unknown : first?.outcome == .refused ? ExitStatus.refused : ExitStatus.failure
+            }
+            guard let held else {
                 // A last attempt finds the current holder.
                 request.operation = OperationID()
                 return try await self.options.print(self.attempt(request, client), done: "granted to")

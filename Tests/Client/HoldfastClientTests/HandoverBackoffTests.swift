@@ -16,7 +16,7 @@ func handoverBackoff() throws {
         return HandoverBackoff.delay(
             of: holder,
             after: tenures,
-            startTime: .zero,
+            timeToFail: .zero,
             now: Date(timeIntervalSince1970: now)
         )
     }

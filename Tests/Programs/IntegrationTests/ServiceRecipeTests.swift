@@ -87,7 +87,8 @@ import Testing
         "an address and its service return on a healthy host after each fault, and no two hosts ever have the address",
         arguments: [
             ("192.0.2.100", "stop kill_run kill_guard partition failed_link deleted hung"),
-            ("192.0.2.100", "freeze partition_and_freeze broken_preferred"), ("2001:db8::100", "stop deleted freeze"),
+            ("192.0.2.100", "freeze partition_and_freeze broken_preferred"),
+            ("2001:db8::100", "stop deleted deaf freeze"),
         ]
     )
     func floatingAddress(address: String, faults: String) async throws {

@@ -13,6 +13,10 @@ partition() { ip link set to-$host down; moves; ip link set to-$host up; }
 failed_link() { ip link set lan-$host down; moves; ip link set lan-$host up; }
 deleted() { ip -n $host address flush to $address; await 'has_address $host && answers'; }
 hung() { kill -STOP $(process python3); moves; }
+# Stops the service as a debugger would (PTRACE_SEIZE and PTRACE_INTERRUPT), so that only SIGKILL ends it.
+deaf() { /usr/bin/python3 -c "import ctypes, os
+for request in 0x4206, 0x4207: ctypes.CDLL(None).ptrace(request, $(process python3), 0, 0)
+while os.WIFSTOPPED(os.wait()[1]): pass"; moves; }
 freeze() { set_frozen 1; moves; set_frozen 0; }
 
 # Freezes the host shortly before it would remove the address itself.
@@ -34,8 +38,18 @@ broken_preferred() {
     [ $(holdfast lease history address | grep -c app/preferred) = 2 ]
 }
 
-# The hosts are read one after the other, so check that the first one still has the address.
-(set +x; while sleep 0.05; do set -- $(active); if [ $# -gt 1 ] && has_address $1; then echo "$*" >>/overlaps; fi; done) &
+# Records if the condition $1 is true for two hosts. They are read one after the other, so check the first one again.
+watch_overlaps() {
+    set +x
+    while sleep 0.1; do
+        hosts=($(for host in a b c; do if $1 $host; then echo $host; fi; done))
+        if [ ${#hosts[@]} -gt 1 ] && $1 ${hosts[0]}; then echo "$1 ${hosts[*]}" >>/overlaps; fi
+    done
+}
+listens() { [ -n "$(ss --net $1 --no-header --listening --tcp)" ]; }
+watch_overlaps has_address &
+# A frozen service keeps its socket, but does nothing.
+if [[ $faults != *freeze* ]]; then watch_overlaps listens & fi
 systemctl start a b c
 for fault in $faults; do
     await 'holdfast lease check address | grep "2 waiting" && answers'

@@ -73,6 +73,7 @@ struct CommandGuard {
         for message in earlier { self.handle(message) }
         while let messages = self.program.next(GuardMessage.self) {
             for message in messages { self.handle(message) }
+            if self.deadlineFile?.isDeleted == true { self.program.handle(.stop) }
             if let time = self.program.rules.killTime { self.deadlineFile?.update(time) }
             if let processes = self.program.searchResult { self.check(processes) }
         }

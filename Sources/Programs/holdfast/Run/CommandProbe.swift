@@ -10,7 +10,7 @@ struct CommandProbe: Sendable {
     static let guardName = "probe-guard"
 
     let script: String
-    let environment: [String: String]
+    var environment: [String: String] = [:]
     let interval: Duration
     let startTime: Duration
 

@@ -25,6 +25,11 @@ struct DeadlineFile {
 
     static func exists(_ path: String?) -> Bool { path.map { access($0, F_OK) == 0 } ?? false }
 
+    var isDeleted: Bool {
+        var status = stat()
+        return fstat(self.descriptor, &status) == 0 && status.st_nlink == 0
+    }
+
     mutating func update(_ deadline: Uptime) {
         if exchange(&self.latest, with: deadline) != deadline { self.queue.async { [self] in _ = self.write() } }
     }

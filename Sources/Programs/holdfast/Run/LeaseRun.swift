@@ -73,7 +73,7 @@ struct LeaseRun: ClusterCommand {
 
     @Option(
         help:
-            "The longest time from the stop signal until SIGKILL, for example 1m. (default: 10s with --probe, otherwise as long as the lease is held)",
+            "The longest time from the stop signal until SIGKILL, for example 1m. (default: 10s with --probe or --deadline-file, otherwise as long as the lease is held)",
         transform: DurationArgument.parse
     )
     var stopTimeout: DurationArgument?
@@ -94,7 +94,7 @@ struct LeaseRun: ClusterCommand {
     var probe: String?
 
     @Option(
-        help: "The interval and the time limit of --probe, at least 100ms. (default: 2s)",
+        help: "The interval and the time limit of --probe, at least 500ms. (default: 2s)",
         transform: DurationArgument.parse
     )
     var probeInterval: DurationArgument?
@@ -121,11 +121,32 @@ struct LeaseRun: ClusterCommand {
 
     private var names: [String] { self.namesAndCommand.dropLast(self.command.count) }
 
+    private var stopTime: Duration? {
+        self.stopTimeout?.duration
+            ?? (self.probe == nil && self.deadlineFile == nil ? nil : .seconds(ProbeRules.stopSeconds))
+    }
+
+    private var commandProbe: CommandProbe? {
+        self.probe.map {
+            CommandProbe(
+                script: $0,
+                interval: self.probeInterval?.duration ?? .seconds(ProbeRules.intervalSeconds),
+                startTime: self.startTimeout?.duration ?? .seconds(ProbeRules.readySeconds)
+            )
+        }
+    }
+
+    /// How long a command that never works can keep the lease.
+    private var timeToFail: Duration {
+        let probing = self.commandProbe.map { $0.startTime + $0.interval * ProbeRules.failureLimit }
+        return (probing ?? self.startTimeout?.duration ?? .zero) + (self.stopTime ?? .zero)
+    }
+
     private var stopping: StopRules.Options {
         .init(
             signal: signalNumber(named: self.stopSignal) ?? SIGTERM,
             signalsAll: self.signalAll,
-            timeLimit: self.stopTimeout?.duration ?? (self.probe == nil ? nil : .seconds(ProbeRules.stopSeconds)),
+            timeLimit: self.stopTime,
             waitsForJobs: true
         )
     }
@@ -149,7 +170,7 @@ struct LeaseRun: ClusterCommand {
         )
         try require(self.probe?.allSatisfy(\.isWhitespace) != true, "--probe needs a command")
         try require(self.probeInterval == nil || self.probe != nil, "--probe-interval requires --probe")
-        try require(self.probeInterval?.milliseconds ?? .max >= 100, "--probe-interval must be at least 100ms")
+        try require(self.probeInterval?.milliseconds ?? .max >= 500, "--probe-interval must be at least 500ms")
         try require(!self.noWait || self.timeout == nil, "use either --no-wait or --timeout")
         try require(!self.handOver || self.priority > 0, "--hand-over requires a --priority of at least 1")
         try require(
@@ -307,7 +328,7 @@ struct LeaseRun: ClusterCommand {
             client: client,
             contender: contender,
             deadline: deadline,
-            startTime: self.startTimeout?.duration ?? .zero,
+            timeToFail: self.timeToFail,
             isQuiet: self.quiet,
             unit: unit
         )
@@ -382,13 +403,8 @@ struct LeaseRun: ClusterCommand {
         _ unit: UnitReporter?,
         _ stage: Locked<Stage>
     ) async throws -> String? {
-        guard let script = self.probe else { return nil }
-        let probe = CommandProbe(
-            script: script,
-            environment: environment,
-            interval: self.probeInterval?.duration ?? .seconds(ProbeRules.intervalSeconds),
-            startTime: self.startTimeout?.duration ?? .seconds(ProbeRules.readySeconds)
-        )
+        guard var probe = self.commandProbe else { return nil }
+        probe.environment = environment
         let problem = try await probe.watch { unit?.probeSucceeded() }
         defer { commandGuard.send(.signal(SIGTERM, isForGroup: false)) }
         guard case .running(isStopping: false) = stage.withLock({ $0 }) else { return nil }

@@ -9,8 +9,8 @@ struct RunClaims: Sendable {
     let contender: Contender
     /// When to stop waiting. Nil if there is no limit.
     let deadline: ContinuousClock.Instant?
-    /// How long the command may take to become ready.
-    let startTime: Duration
+    /// See `HandoverBackoff`.
+    let timeToFail: Duration
     let isQuiet: Bool
     let unit: UnitReporter?
     private let lastReason = Locked<WaitReason?>(nil)
@@ -44,7 +44,7 @@ struct RunClaims: Sendable {
                             lease,
                             as: self.contender,
                             waiting: self.waiting,
-                            startTime: self.startTime,
+                            timeToFail: self.timeToFail,
                             onDelay: {
                                 if !self.isQuiet {
                                     Notices.print(
