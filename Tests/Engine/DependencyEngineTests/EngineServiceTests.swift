@@ -77,7 +77,7 @@ private struct NoLocals: Worker {
             try await until(engine) { $0["server"]?.failureCount == 1 }
             #expect(await engine.report()["server"]?.lastError == "broken")
             clock.advance(by: .seconds(1))
-            await journal.wait(for: "serve", count: 2)
+            try await until(engine) { $0["server"]?.failureCount == 2 }
         }
     }
 

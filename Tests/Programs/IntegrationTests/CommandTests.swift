@@ -117,7 +117,7 @@ import Testing
         #expect(try await cluster.holdfast("lease", "claim", "db", "--holder", "a").status == 0)
         let wrong = try await cluster.holdfast("lease", "revoke", "db", "--holder", "b")
         #expect(wrong.status == 3)
-        #expect(wrong.output.contains("this holder does not have the lease"))
+        #expect(wrong.errors.contains("this holder does not have the lease"))
         #expect(try await cluster.holdfast("lease", "revoke", "db", "--holder", "a").status == 0)
         let history = try await cluster.holdfast("lease", "history", "db", "--format", "json")
         #expect(history.status == 0)

@@ -24,12 +24,13 @@ enum Project {
 /// Runs shell scripts with the Debian package, under a real systemd and journald. Each script has its own network and ports.
 enum Container {
     /// The package in `HOLDFAST_TEST_PACKAGE`, or a new one with the programs of this build.
-    private static let package = Task {
+    private static let package = Task { () -> URL? in
         if let path = ProcessInfo.processInfo.environment["HOLDFAST_TEST_PACKAGE"] { return URL(filePath: path) }
         let file = program("holdfast.deb")
-        let status = try await Self.start("Packaging/deb", file.deletingLastPathComponent().path, file.path).status()
-        try #require(status == 0, "cannot create the package: 'make test-processes' builds and installs what it needs")
-        return file
+        let process = try Self.start("Packaging/deb", file.deletingLastPathComponent().path, file.path)
+        // On a busy machine, this takes longer than one call of `status` waits.
+        while process.isRunning { _ = try? await process.status() }
+        return process.terminationStatus == 0 ? file : nil
     }
 
     static let assertions = #"""
@@ -41,7 +42,7 @@ enum Container {
 
     private static let functions = #"""
         #!/bin/bash
-        trap 'echo "FAILED: $BASH_COMMAND"; journalctl -n 30; exit 1' ERR
+        trap 'echo "FAILED: $BASH_COMMAND"; journalctl -n 30 | cut -c -200; exit 1' ERR
         \#(Self.assertions)
         # Prints a property of the unit $2, by default of the first controller.
         show() { systemctl show --value --property $1 ${2:-holdfastd@1}; }
@@ -70,7 +71,10 @@ enum Container {
         let directory = program("container-\(UUID())")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: false)
         defer { try? FileManager.default.removeItem(at: directory) }
-        let package = try await self.package.value.deletingPathExtension().path
+        let package = try #require(
+            await self.package.value,
+            "cannot create the package: 'make test-processes' builds and installs what it needs"
+        ).deletingPathExtension().path
         for suffix in [".deb", "-client.deb", "-agent.deb", "-sdk.deb"] {
             try FileManager.default.copyItem(atPath: package + suffix, toPath: "\(directory.path)/holdfast\(suffix)")
         }
