@@ -102,7 +102,9 @@ struct ReportCommand<Address: EngineAddress>: AsyncParsableCommand {
                 let name = worker.name + (origin == "built in" ? "" : " [\(origin)]")
                 let retry = worker.retryInMilliseconds.map { seconds(.milliseconds($0)) } ?? ""
                 let hasWarning = worker.abandoned != 0 || worker.failingNested != nil
-                let details = (hasWarning ? nil : worker.lastError) ?? worker.reason ?? Self.details(worker)
+                let problem = (hasWarning ? nil : worker.lastError) ?? worker.reason
+                let process = worker.details?["pid"].map { "pid \($0); " } ?? ""
+                let details = problem.map { process + $0 } ?? Self.details(worker)
                 return [name, worker.state, "\(worker.startCount)", "\(worker.failureCount)", retry, details]
             }
             let header = ["WORKER", "STATE", "STARTS", "FAILURES", "NEXT TRY", "LAST ERROR, REASON OR DETAILS"]

@@ -132,6 +132,12 @@ public struct AgentPlugins: Sendable {
         new.essentialWorkers += new.installed.values.filter { $0.program?.essential == true }.flatMap(\.graph.names)
             .sorted()
         self.state.withLock { $0 = new }
+        for name in (try? directory.list(suffixes: [".json"])) ?? [] where !names.contains(name) {
+            guard let file = try? PluginFile(name, in: directory, largest: ProgramPlugin.largestFile),
+                ProgramPlugin.hasCommand(file)
+            else { continue }
+            self.logger.warning("ignoring \(name): to run its command, let its name end with \(ProgramPlugin.suffix)")
+        }
         for name in self.settings.current.plugins.keys.sorted() where !names.contains("\(name).so") {
             self.logger.warning("the configuration contains settings for a plugin that does not exist: \(name)")
         }

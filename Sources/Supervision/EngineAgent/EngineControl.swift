@@ -101,7 +101,7 @@ public struct EngineControl: Sendable {
         case .bounce: try await self.engine.bounce(name)
         case .signal:
             guard let number = signalNumber(named: request.signal?.uppercased() ?? "") else {
-                throw Failure.notValid("the signal must be a name such as HUP or SIGUSR1, and not STOP")
+                throw Failure.notValid("cannot send this signal: use a name such as HUP or SIGUSR1")
             }
             guard try await self.engine.signalSender(of: name)?(number) == true else {
                 throw Failure(

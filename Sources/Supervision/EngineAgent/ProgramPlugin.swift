@@ -53,6 +53,10 @@ struct ProgramPlugin: AgentSettings {
         name.hasSuffix(Self.suffix) ? String(name.dropLast(Self.suffix.count)) : nil
     }
 
+    static func hasCommand(_ file: PluginFile) -> Bool {
+        (try? JSONValue.parse(file.bytes))?[CodingKeys.command.rawValue] != nil
+    }
+
     /// Whether a file has the key `essential`, even if other keys are invalid.
     static func isEssential(_ file: PluginFile) -> Bool {
         (try? JSONValue.parse(file.bytes))?[CodingKeys.essential.rawValue]?.bool == true

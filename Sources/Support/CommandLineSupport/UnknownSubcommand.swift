@@ -9,7 +9,11 @@ extension ParsableCommand {
             guard !subcommands.isEmpty, !word.hasPrefix("-"), word != "help" else { return }
             guard let known = subcommands.first(where: { $0.configuration.commandName == word }) else {
                 let names = subcommands.map { $0.configuration }.filter(\.shouldDisplay).compactMap(\.commandName)
-                Terminal.printError("unknown command '\(word)': use one of \(names.joined(separator: ", "))")
+                let group = subcommands.map { $0.configuration }.first {
+                    $0.subcommands.contains { $0.configuration.commandName == word }
+                }
+                let hint = group?.commandName.map { ", for example '\($0) \(word)'" } ?? ""
+                Terminal.printError("unknown command '\(word)': use one of \(names.joined(separator: ", "))\(hint)")
                 Glibc.exit(EX_USAGE)
             }
             subcommands = known.configuration.subcommands

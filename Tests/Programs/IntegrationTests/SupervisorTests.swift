@@ -86,7 +86,9 @@ import Testing
             program a 'exec sleep 999' '"needs": ["b"]'
             program b 'exec sleep 999'
             program cycle true '"needs": ["cycle"]'
+            cp /etc/holdfast-agent/{a.program,misnamed}.json
             fails systemctl reload holdfast-agent
+            logged "ignoring misnamed.json"
             logged 'a ready' GENERATION=2
             logged "changed a.program.json, b.program.json" EVENT=reloaded
             [ $(engine plugins | grep -c refused) = 1 ]
@@ -101,7 +103,7 @@ import Testing
         try await self.run(
             #"""
             echo '{"log-level": "notice"}' >/etc/holdfast-agent.json
-            program noise 'until [ -e /go ]; do sleep 0.1; done; seq 50000; touch /done; exec sleep 999' '"log-lines-per-second": 10000'
+            program noise 'until [ -e /go ]; do sleep 0.1; done; seq -f %0100g 50000; touch /done; exec sleep 999' '"log-lines-per-second": 10000'
             program json 'echo "{\"a\": 1}"; exec sleep 999' '"raw-output": true'
             systemctl start holdfast-agent
             logged '^{"a": 1}$' -t json

@@ -408,6 +408,7 @@ struct LeaseRun: ClusterCommand {
         let problem = try await probe.watch { unit?.probeSucceeded() }
         defer { commandGuard.send(.signal(SIGTERM, isForGroup: false)) }
         guard case .running(isStopping: false) = stage.withLock({ $0 }) else { return nil }
+        Notices.print("stopping the command because of its probe")
         unit?.handle(.late)
         return problem
     }
