@@ -47,7 +47,7 @@ package struct Proposer: Sendable {
             self.clock = ClockBase(globalTime: globalTime, now: now)
         }
         self.term = status.term
-        let otherLeader = status.leader == status.id ? nil : members.leader(status.leader)
+        let otherLeader = status.leader?.rawValue == status.id.rawValue ? nil : members.leader(status.leader)
         self.rejection = otherLeader.map { Rejection(.notLeader, leader: $0) }
     }
 
@@ -111,6 +111,6 @@ package struct Proposer: Sendable {
 extension ClusterConfiguration {
     /// Returns the id and the address of a leader. Nil if it is unknown, or not a member.
     package func leader(_ id: ServerID?) -> Leader? {
-        self.servers.first { $0.id == id }.map { Leader(id: $0.id.rawValue, address: $0.address) }
+        self.servers.first { $0.id.rawValue == id?.rawValue }.map { Leader(id: $0.id.rawValue, address: $0.address) }
     }
 }
