@@ -59,7 +59,10 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
                 "warning: the service cannot read \(path): install the program in /usr/local/bin, and the settings in /etc"
             )
         }
-        var settings = self.userUnit ? [] : [self.user.map { "User=\($0)" } ?? "DynamicUser=yes"]
+        // With `User=root` and a filter for system calls, systemd 257 removes CAP_SETUID. Root is the default anyway.
+        var settings =
+            self.userUnit || self.sandbox == .keepingPrivileges
+            ? [] : [self.user.map { "User=\($0)" } ?? "DynamicUser=yes"]
         settings += self.credentials.map { "LoadCredential=\($0)" }
         settings += [
             "SyslogIdentifier=\(Program.name)", "WorkingDirectory=%S/\(Program.name)",

@@ -147,7 +147,7 @@ import Testing
             socket.socket(fileno=3).accept()[0].sendall(b"served")' >/serve.py
             systemd-run --socket-property ListenStream=127.0.0.1:80 holdfast lease run web -- /usr/bin/python3 /serve.py
             timeout 60 grep served </dev/tcp/127.0.0.1/80
-            SYSTEMD_EXEC_PID=1 unshare --fork --pid --mount-proc holdfast lease run db -- sh -c 'kill 1; exec sleep 99'
+            SYSTEMD_EXEC_PID=4321 unshare --fork --pid --mount-proc holdfast lease run db -- sh -c 'kill 1; exec sleep 99'
             """#
         )
     }

@@ -25,7 +25,7 @@ struct UnitReporter: Sendable {
 
     /// Whether this is the main process of a unit. Nil if that is not known.
     static let isMainProcess = ProcessInfo.processInfo.environment["SYSTEMD_EXEC_PID"].map {
-        $0 == "\(getpid())" || getpid() == 1
+        $0 == "\(getpid())"
     }
 
     private let notifier = ServiceNotifier()

@@ -18,6 +18,18 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+/* With PrivatePIDs=yes, systemd 257 addresses its variables to the id that process 1 has outside its namespace. The priority runs this
+   before other constructors. See findings/systemd-257-sandbox.sh. */
+__attribute__((constructor(101))) static void correct_process_ids(void) {
+    const char *outer = getenv("SYSTEMD_EXEC_PID");
+    if (getpid() != 1 || !outer) return;
+    static const char *const names[] = {"WATCHDOG_PID", "LISTEN_PID", "SYSTEMD_EXEC_PID"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        const char *value = getenv(names[i]);
+        if (value && strcmp(value, outer) == 0) setenv(names[i], "1", 1);
+    }
+}
+
 static int signal_descriptor = -1;
 
 static void write_signal(int number, siginfo_t *info, void *context) {
