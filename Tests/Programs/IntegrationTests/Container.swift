@@ -28,9 +28,7 @@ enum Container {
         if let path = ProcessInfo.processInfo.environment["HOLDFAST_TEST_PACKAGE"] { return URL(filePath: path) }
         let file = program("holdfast.deb")
         let process = try Self.start("Packaging/deb", file.deletingLastPathComponent().path, file.path)
-        // On a busy machine, this takes longer than one call of `status` waits.
-        while process.isRunning { _ = try? await process.status() }
-        return process.terminationStatus == 0 ? file : nil
+        return await Self.status(of: process) == 0 ? file : nil
     }
 
     static let assertions = #"""
@@ -89,10 +87,16 @@ enum Container {
         chmod("\(directory.path)/steps", 0o755)
         let process = try self.start("Tests/Programs/with-systemd", directory.path)
         defer { if process.isRunning { kill(process.processIdentifier, SIGKILL) } }
-        let status = try? await process.status()
+        let status = await self.status(of: process)
         let output = String(decoding: try Data(contentsOf: directory.appending(path: "output")), as: UTF8.self)
         let hasSucceeded = status == 0 && output.hasSuffix("DONE\n")
         #expect(hasSucceeded, "\(output.suffix(7_000))", sourceLocation: sourceLocation)
+    }
+
+    /// Waits for up to nine minutes, because the longest scripts need two even on an idle machine.
+    private static func status(of process: Process) async -> Int32? {
+        for _ in 0..<3 { if let status = try? await process.status() { return status } }
+        return nil
     }
 
     private static func start(_ script: String, _ arguments: String...) throws -> Process {
