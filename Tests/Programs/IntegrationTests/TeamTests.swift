@@ -70,7 +70,7 @@ import Testing
             ]
             forms += [
                 key, ["model": model], ["model": model, "after": "1.0"], ["after": key],
-                ["leases": items, "timeout-ms": 500],
+                ["leases": items, "timeout-ms": 4_000],
             ]
         }
         let client = try LeaseClient(configuration)
