@@ -82,7 +82,7 @@ extension LeaseClient {
                 now: Date()
             )
         } catch {
-            // The claim reports all other errors.
+            // After a lasting error, go on without a delay. The claim then reports that error if it applies there too.
             return (error as? LeaseClientError)?.mayEndLater == true ? nil : .zero
         }
     }

@@ -15,7 +15,7 @@ struct ThreadID: Equatable, @unchecked Sendable {
     static func == (left: ThreadID, right: ThreadID) -> Bool { pthread_equal(left.thread, right.thread) != 0 }
 }
 
-/// Lets other threads find out whether a thread is computing.
+/// Lets other threads find out whether a thread is runnable or blocked.
 struct ThreadStatus: Sendable {
     private let path: String
 

@@ -42,7 +42,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
         guard let acquire = self.program.acquirePermit else { return try await self.supervise(permit: nil, context) }
         let permit = try await context.untilDraining {
             try await withTaskCancellationHandler {
-                // Each host must run a job itself, so a waiting job is no healthy standby.
+                // Each host must run a job itself, so a job that waits for its lease does not count as healthy.
                 try await acquire { context.waits(for: $0, isActiveElsewhere: $1 && !self.isJob) }
             } onCancel: {
                 context.extendTimeLimit(by: Self.releaseTime)

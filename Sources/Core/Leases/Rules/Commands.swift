@@ -102,7 +102,7 @@ extension LeaseState {
             return StoredOutcome(.revoking)
         }
         self.changeSessionVersion(afterLossOf: slot)
-        // The history tells this from a release by the mark.
+        // Without this flag, `endTenure` would record the revoke as a release by the holder.
         self.table.markRevoking(slot)
         self.endTenure(slot, isRevoked: true)
         return StoredOutcome(.revoked)

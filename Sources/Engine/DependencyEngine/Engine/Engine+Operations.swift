@@ -229,7 +229,7 @@ extension Engine {
     /// `EngineError.ended` if the engine ends first, and `CancellationError` if
     /// the current task is cancelled.
     ///
-    /// If the clock of a test stands still, this method throws `EngineError.notReady` with the text of `why(_:)` instead of hanging. It does so
+    /// If a test does not advance its manual clock, this method throws `EngineError.notReady` with the text of `why(_:)` instead of hanging. It does so
     /// after 5 s of real time if the cause is a restart delay, and otherwise after `EngineConfiguration.startDeadline`.
     public func ready(_ names: [String], within limit: Duration? = nil) async throws {
         let start = self.clock.elapsed
@@ -276,7 +276,7 @@ extension Engine {
         }
     }
 
-    /// Ends a wait for ready manifolds if the clock of a test stands still for too long.
+    /// Makes `ready` throw if a test has not advanced its manual clock for too long.
     private func watchTestClock(for id: UInt64, stillFor: Duration) {
         let interval = Duration.seconds(5)
         _ = EngineThread.shared.call(after: interval) { [weak self, time = self.clock.elapsed] in

@@ -101,7 +101,8 @@ extension EngineMachine {
     private func canUseProvider(_ dependent: MachineNode.Dependent) -> Bool {
         let id = dependent.manifold
         let input = self.nodes[id].inputs[dependent.input]
-        // The users of a finished job, such as a migration, usually need its inputs too. That is no reason to stop before the first phase.
+        // The users of a finished job, such as a migration, usually need its inputs too, so those stop later.
+        // A `stopsFirst` input does not make the job and its users stop early.
         if self.nodes[id].isFinishedJob { return self.state == .stopping }
         guard input.kind == .deferred || input.isLive else { return input.isInUse }
         return self.nodes[id].hasInstance

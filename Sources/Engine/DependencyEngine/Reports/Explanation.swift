@@ -74,7 +74,7 @@ public struct Explanation: Sendable, Hashable, Codable {
                 }
             }
         }
-        // Workers that wait for each other have no other cause.
+        // If workers only wait for each other, the search finds no cause, so report this worker.
         return causes.isEmpty ? [(self, [])] : causes
     }
 }

@@ -116,7 +116,7 @@ public struct WorkerContext: Sendable {
     ///
     /// Use this for work that ends when it is cancelled, such as a loop that sleeps. The method throws the errors of
     /// `body` until the request to stop. After it, errors other than a `Verdict` are only logged, because libraries turn a
-    /// cancellation into errors of their own. So do work that must not fail unnoticed, such as saving data, after this call.
+    /// cancellation into errors of their own. So save data after this call, where an error still counts as a failure.
     public func untilStopped(_ body: @escaping @Sendable () async throws -> Void) async throws {
         _ = try await self.run(body, until: .stopping)
     }
