@@ -96,6 +96,23 @@ import Testing
         #expect(scene.state.lease(key("b")) == nil)
     }
 
+    @Test(
+        "the leases of a closed session count as released, unless an operator has revoked them or the session",
+        arguments: [false, true]
+    )
+    func history(isSessionRevoked: Bool) {
+        var scene = Scene()
+        self.open(&scene)
+        for name in ["a", "b"] { _ = self.claim(&scene, name) }
+        let session = key("s1", namespace: LeaseNamespace.session)
+        scene.apply(.revoke(isSessionRevoked ? session : key("b"), holder: nil, force: false))
+        scene.apply(.revoke(session, holder: self.holder, force: false))
+        scene.tick(20_000)
+        let tenures = ["a", "b"].flatMap { scene.state.history.tenures(of: key($0), current: nil) }
+        #expect(tenures.map(\.reason) == [.revoked, .revoked])
+        #expect(tenures.map(\.isReleased) == [!isSessionRevoked, false])
+    }
+
     @Test("the leases of a large session end over several log entries, but are free immediately")
     func largeSession() throws {
         var scene = Scene()

@@ -434,6 +434,24 @@ import Testing
         }
     }
 
+    @Test("a probe gets the number of its slot, and its failure frees only that slot")
+    func probeWithSlots() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                holdfast lease claim db --slots 2 --holder b --for 1h
+                \(self.run) --slots 2 --probe 'echo $HOLDFAST_SLOT >>probed; [ ! -e sick-$HOLDFAST_SLOT ]' -- work main &
+                await '[ "$(grep -c "[12]" probed)" -ge 2 ]'
+                touch sick-$(head -1 probed)
+                wait $! || [ $? = 69 ]
+                grep unhealthy status
+                holdfast lease claim db --slots 2 --holder c --for 1h
+                fails holdfast lease claim db --slots 2 --holder d --for 1h
+                """
+            )
+        }
+    }
+
     @Test("a preferred host leaves the holder alone if its program is missing, or its last tenures were short")
     func brokenPreferredHost() async throws {
         try await Shell.with { shell in
