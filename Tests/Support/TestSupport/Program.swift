@@ -29,7 +29,10 @@ package func run(_ executable: URL, _ arguments: [String], environment: [String:
         process.terminationHandler = { _ in end.resume() }
         do { try process.run() } catch { end.resume(throwing: error) }
     }
-    let texts = try files.map { String(decoding: try Data(contentsOf: $0), as: UTF8.self) }
+    // `Data(contentsOf:)` would fail the leak check; see findings/reading-an-empty-file-leaks.sh.
+    let texts = try files.map {
+        String(decoding: try FileHandle(forReadingFrom: $0).readToEnd() ?? Data(), as: UTF8.self)
+    }
     return (process.terminationStatus, texts[0], texts[1])
 }
 

@@ -34,7 +34,7 @@ struct SettingsFile: Worker {
             var last = self.data
             while true {
                 try await context.clock.sleep(for: .seconds(1))
-                guard let data = try? Data(contentsOf: self.url), data != last else { continue }
+                guard let data = try? FileHandle(forReadingFrom: self.url).readToEnd(), data != last else { continue }
                 last = data
                 do {
                     self.setter.set(try JSONDecoder().decode(Settings.self, from: data))
