@@ -29,7 +29,7 @@ package func run(_ executable: URL, _ arguments: [String], environment: [String:
         process.terminationHandler = { _ in end.resume() }
         do { try process.run() } catch { end.resume(throwing: error) }
     }
-    // `Data(contentsOf:)` would fail the leak check; see findings/reading-an-empty-file-leaks.sh.
+    // `Data(contentsOf:)` leaks memory if the file is empty; see findings/reading-an-empty-file-leaks.sh.
     let texts = try files.map {
         String(decoding: try FileHandle(forReadingFrom: $0).readToEnd() ?? Data(), as: UTF8.self)
     }

@@ -34,7 +34,8 @@ struct SettingsFile: Worker {
             var last = self.data
             while true {
                 try await context.clock.sleep(for: .seconds(1))
-                guard let data = try? FileHandle(forReadingFrom: self.url).readToEnd(), data != last else { continue }
+                let data = try? FileHandle(forReadingFrom: self.url).readToEnd() ?? Data()
+                guard let data, data != last else { continue }
                 last = data
                 do {
                     self.setter.set(try JSONDecoder().decode(Settings.self, from: data))
