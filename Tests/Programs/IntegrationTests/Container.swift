@@ -74,7 +74,9 @@ enum Container {
             "cannot create the package: 'make test-processes' builds and installs what it needs"
         ).deletingPathExtension().path
         for suffix in [".deb", "-client.deb", "-agent.deb", "-sdk.deb"] {
-            try FileManager.default.copyItem(atPath: package + suffix, toPath: "\(directory.path)/holdfast\(suffix)")
+            // The packages have about 300 MB, so copies would delay the disk writes of controllers in other tests.
+            let (source, target) = (package + suffix, "\(directory.path)/holdfast\(suffix)")
+            if link(source, target) != 0 { try FileManager.default.copyItem(atPath: source, toPath: target) }
         }
         for name in programs {
             try FileManager.default.linkItem(at: program(name), to: directory.appending(path: name))
