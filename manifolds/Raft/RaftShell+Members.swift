@@ -102,21 +102,36 @@ struct RaftAdministrator: RaftAdministration {
             as MemberChangeFailure?
         {
         case nil: return
-        case .notLeader, .busy: throw .tryAgain
+        case .notLeader, .busy: throw .tryAgain("the leader is busy with another change")
         case .removesLeader:
-            await self.transferLeadership(to: nil)
-            throw .tryAgain
+            try await self.transferLeadership(to: nil)
+            throw .tryAgain("the controller must transfer its leadership first")
         case .refused(let reason): throw .refused(reason)
         case .unknown: throw .unknown
         }
     }
 
-    func transferLeadership(to id: UInt64?) async {
-        await self.ask(otherwise: ()) { shell, done in
-            shell.handOver(.transferLeadership(to: id.map(ServerID.init))).assumeIsolated().whenComplete { _ in
+    func transferLeadership(to id: UInt64?) async throws(AdministrationError) {
+        let target = id.map(ServerID.init)
+        let refusal: TransferRefusal? = await self.ask(otherwise: nil) { shell, done in
+            if let refusal = shell.node.transferRefusal(to: target, now: shell.now) { return done(refusal) }
+            shell.handOver(.transferLeadership(to: target)).assumeIsolated().whenComplete { _ in
                 // Return after the new status is published, which happens at the end of the current event.
-                shell.parts.eventLoop.assumeIsolated().execute { done(()) }
+                shell.parts.eventLoop.assumeIsolated().execute { done(nil) }
             }
+        }
+        switch (refusal, id) {
+        case (nil, _): return
+        case (.noSuchFollower, let id?):
+            throw .refused("controller \(id) is not a follower: choose one from 'holdfast status'")
+        case (.noSuchFollower, nil): throw .refused("the cluster has no follower: see 'holdfast cluster add --help'")
+        case (.followerNotReady, let id?):
+            throw .tryAgain("controller \(id) does not answer the leader, or is still a standby")
+        case (.followerNotReady, nil): throw .tryAgain("no follower answers the leader")
+        case (.tooSoon, _):
+            throw .tryAgain(
+                "no follower has taken over the leadership yet: 'holdfast status' shows slow disks and broken links"
+            )
         }
     }
 

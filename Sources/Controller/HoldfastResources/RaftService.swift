@@ -133,7 +133,7 @@ package protocol RaftAdministration: Sendable {
     /// - Parameter isConfirmed: whether to remove a working controller even if only two remain.
     func remove(_ id: UInt64, isConfirmed: Bool) async throws(AdministrationError)
     /// Tries to make another controller the leader, and returns when the attempt has ended. With `nil`, the leader chooses one.
-    func transferLeadership(to id: UInt64?) async
+    func transferLeadership(to id: UInt64?) async throws(AdministrationError)
     /// Encodes this controller's state. Returns `nil` if it cannot do so at the moment.
     ///
     /// - Parameter includingUncommitted: whether to apply the rest of the log to the copy.
@@ -141,8 +141,8 @@ package protocol RaftAdministration: Sendable {
 }
 
 package enum AdministrationError: Error, Sendable, Hashable {
-    /// Nothing has changed, because this controller is not the leader or is busy with another change.
-    case tryAgain
+    /// Nothing has changed, but a later attempt may succeed. The text contains the reason.
+    case tryAgain(String)
     /// The change is not valid or not safe. The text contains the reason and a remedy.
     case refused(String)
     /// The change may or may not be applied.

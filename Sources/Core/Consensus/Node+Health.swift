@@ -45,8 +45,6 @@ struct HealthState {
     var missing: (index: LogIndex, since: Milliseconds)?
     /// See `Node.isCaughtUp`.
     var hasAppliedLeaderCommit = false
-    /// The earliest time for the next attempt to give up the leadership.
-    var nextResignation: Milliseconds = 0
 }
 
 extension Node {
@@ -83,15 +81,13 @@ extension Node {
 
     /// Transfers the leadership if the other voters form a majority, and one of them has stored more than this node.
     private mutating func resign(now: Milliseconds) {
-        guard self.core.role == .leader, now >= self.healthState.nextResignation else { return }
+        guard self.core.role == .leader, now >= self.earliestTransfer else { return }
         let voters = self.configuration.voters.map(\.id)
         let others = voters.filter { $0 != self.server.id && self.isReachable($0, now: now) }
         guard others.count > voters.count / 2,
             others.contains(where: { self.matchIndex(of: $0) ?? 0 > self.core.persistedIndex })
         else { return }
         self.transferLeadership(to: nil, now: now)
-        // A transfer rejects proposals. If it fails, serve for a while before the next attempt.
-        self.healthState.nextResignation = (self.leadershipTransfer?.deadline ?? now) + HealthState.recovery
     }
 
     /// Whether the node ignores all messages, because its disk has stalled during a vote or a snapshot. Replies would pile up

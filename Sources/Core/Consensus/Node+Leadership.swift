@@ -1,12 +1,26 @@
 // How a node becomes and stops being the leader.
 
 struct LeadershipTransfer {
+    /// How long a leader serves after a failed transfer, before it resigns or accepts another request. Holders need this time to
+    /// extend their leases, because the leader rejects proposals during a transfer.
+    static let pause: Milliseconds = 3_000
+
     /// The peer that must become the next leader. If nil, the node chooses a peer that has the whole log.
     var target: ServerID?
     /// The transfer fails if it is not complete at this time.
     var deadline: Milliseconds
     /// Whether `RaftCore` has started the transfer. Before that, the node waits until a peer has the whole log.
     var isRunning = false
+}
+
+/// Why a leader does not begin a transfer that an operator has requested.
+package enum TransferRefusal: Sendable {
+    /// The target is this node or is not a member, or this node is the only voter.
+    case noSuchFollower
+    /// The target does not answer, or is not a voter yet.
+    case followerNotReady
+    /// Another attempt is running, or has just failed.
+    case tooSoon
 }
 
 extension Node {
@@ -28,6 +42,7 @@ extension Node {
         }
         if isLeader, self.leadership == nil {
             self.leadership = (self.core.term, self.log.lastIndex)
+            self.earliestTransfer = now
             // The first replies to the new leader take as long as the votes did.
             self.election.voteDuration = now - (self.election.voteSavedAt ?? now)
             // A node that is about to stop can still be elected. It rejects all proposals, so it must not remain the
@@ -36,17 +51,37 @@ extension Node {
         }
     }
 
+    /// Returns why this leader would refuse the event `transferLeadership`, or nil. Callers can repeat the event as often as they
+    /// like, because a refusal does not interrupt proposals.
+    package func transferRefusal(to target: ServerID?, now: Milliseconds) -> TransferRefusal? {
+        guard self.core.role == .leader else { return nil }
+        let peers = self.configuration.servers.filter { $0.id != self.server.id && (target == nil || target == $0.id) }
+        guard !peers.isEmpty, self.configuration.voters.count > 1 else { return .noSuchFollower }
+        guard peers.contains(where: { $0.isVoter && self.isReachable($0.id, now: now) }) else {
+            return .followerNotReady
+        }
+        return now < self.earliestTransfer ? .tooSoon : nil
+    }
+
+    /// Handles the event `transferLeadership`.
+    mutating func transferRequested(to target: ServerID?, now: Milliseconds) {
+        guard self.leadershipTransfer == nil else { return }
+        guard self.transferRefusal(to: target, now: now) == nil else {
+            return self.actions.append(.transferEnded(false))
+        }
+        self.transferLeadership(to: target, now: now)
+    }
+
     /// Begins to transfer the leadership to `target`, or to any suitable peer if `target` is nil.
     ///
-    /// If this node is not the leader, it reports success, because there is nothing to transfer. If `target` is not a
-    /// peer, or if there are no peers, it reports a failure. If another transfer is already running, it does nothing.
+    /// If this node is not the leader, it reports success, because there is nothing to transfer. If it is the only
+    /// voter, it reports a failure. If another transfer is already running, it does nothing.
     mutating func transferLeadership(to target: ServerID?, now: Milliseconds) {
         guard self.core.role == .leader else {
             self.actions.append(.transferEnded(true))
             return
         }
-        let peers = self.core.configuration.voters.map(\.id).filter { $0 != self.server.id }
-        guard !peers.isEmpty, target.map(peers.contains) ?? true else {
+        guard self.configuration.voters.contains(where: { $0.id != self.server.id }) else {
             self.actions.append(.transferEnded(false))
             return
         }
@@ -61,6 +96,7 @@ extension Node {
     /// The transfer must not start earlier. `RaftCore` asks the peer only once to start an election, and a peer that
     /// lacks entries does not start one.
     mutating func continueLeadershipTransfer(now: Milliseconds) {
+        if self.isTransferringLeadership { self.earliestTransfer = now + LeadershipTransfer.pause }
         guard var transfer = self.leadershipTransfer else { return }
         guard self.core.role == .leader else { return self.endLeadershipTransfer(true) }
         guard now < transfer.deadline else { return self.endLeadershipTransfer(false) }

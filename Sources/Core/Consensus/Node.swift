@@ -40,6 +40,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// When this leader tells its peers of a commit, unless a new entry does so earlier.
     var announcementTime: Milliseconds?
     var leadershipTransfer: LeadershipTransfer?
+    /// The earliest time at which this leader resigns, or accepts another request for a transfer.
+    var earliestTransfer: Milliseconds = 0
     /// The time at which the last message from each peer arrived.
     var contacts: [ServerID: Milliseconds] = [:]
     var isDraining = false
@@ -159,7 +161,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         case .writeFailed(let reason): self.halt("Writing the Raft log failed: \(reason)")
         case .propose(let payload, let tag): self.propose(payload, tag: tag, now: now)
         case .changeMembers(let change, let tag): self.changeMembers(change, tag: tag, now: now)
-        case .transferLeadership(let target): self.transferLeadership(to: target, now: now)
+        case .transferLeadership(let target): self.transferRequested(to: target, now: now)
         case .drain:
             self.isDraining = true
             self.transferLeadership(to: nil, now: now)

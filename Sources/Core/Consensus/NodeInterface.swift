@@ -20,7 +20,7 @@ package enum NodeEvent: Sendable {
     /// Add or remove a controller. The node later returns exactly one `changeEnded` with the same tag, unless it has halted.
     case changeMembers(MemberChange, tag: UInt64)
     /// Transfer leadership to the server `to`, or to the most suitable follower if `to` is nil. The node rejects
-    /// proposals until it returns the action `transferEnded`.
+    /// proposals until it returns the action `transferEnded`. See also `Node.transferRefusal`.
     case transferLeadership(to: ServerID?)
     /// Prepare to stop this controller. The node rejects proposals from now on. If it is the leader, or is elected
     /// later, it transfers its leadership to a peer. It returns `transferEnded` after each transfer, or immediately if

@@ -183,7 +183,8 @@ struct ReplaceController: ClusterCommand {
 struct TransferCommand: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "transfer",
-        abstract: "Make another controller the leader."
+        abstract: "Make another controller the leader.",
+        discussion: "If the next leader is not ready or its election is slow, the command keeps trying for 20 s."
     )
 
     @Argument(help: "The id of the next leader. By default, the current leader chooses it.")
@@ -192,20 +193,35 @@ struct TransferCommand: ClusterCommand {
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        let leader = try await withClient { client in
-            var leader = try await client.waitForLeader().id
-            if leader != self.id {
-                try await client.callLeader(API.transferLeadership, LeadershipTransfer(id: self.id))
-                leader = try await client.waitForLeader().id
-            }
-            return leader
-        }
-        let isDone = self.id == nil || self.id == leader
+        let (leader, isDone) = try await withClient(self.transfer)
+        let state = "controller \(leader ?? 0) is the leader"
         let text =
-            "controller \(leader ?? 0) is the leader"
-            + (isDone ? "" : " instead: check 'holdfast status', and try again")
+            isDone ? state : "the transfer has not succeeded, and \(state): check 'holdfast status', and try again"
         try self.output.print(.members(["leader": .number(leader)]), text: text, isFailure: !isDone)
         return isDone ? ExitStatus.success : ExitStatus.failure
+    }
+
+    /// Returns the leader after the last attempt, and whether it is the requested one.
+    private func transfer(with client: LeaseClient) async throws -> (leader: UInt64?, isDone: Bool) {
+        var leader = try await client.waitForLeader()
+        let (original, deadline) = (leader.id, ContinuousClock.now + LeaseClient.memberChangeTimeout)
+        var term = leader.term
+        var reasons: Set<String> = []
+        // The status decides, because an election can succeed after the old leader has stopped waiting for it.
+        while self.id == nil ? leader.id == original : leader.id != self.id {
+            guard .now < deadline else { return (leader.id, false) }
+            // If the wrong controller has won an election, holders need time to extend their leases before the next one.
+            if exchange(&term, with: leader.term) != leader.term { try await Task.sleep(for: .seconds(3)) }
+            do {
+                let connection = try await client.controller(leader.address)
+                _ = try await connection.call(API.transferLeadership, LeadershipTransfer(id: self.id))
+            } catch let error as LeaseClientError where error.isTransient {
+                if reasons.insert(error.message).inserted { Terminal.printError("still trying: \(error.message)") }
+                try await Task.sleep(for: .milliseconds(250))
+            }
+            leader = try await client.waitForLeader(until: deadline)
+        }
+        return (leader.id, true)
     }
 }
 
@@ -274,10 +290,10 @@ struct CanStop: ClusterCommand {
 }
 
 extension LeaseClient {
-    /// Waits up to ten seconds until a controller reports that it is the leader.
+    /// Waits until a controller reports that it is the leader. Gives up at `deadline`, but not before ten seconds have passed.
     @discardableResult
-    func waitForLeader() async throws -> ControllerStatus {
-        let deadline = ContinuousClock.now + .seconds(10)
+    func waitForLeader(until deadline: ContinuousClock.Instant = .now) async throws -> ControllerStatus {
+        let deadline = max(deadline, .now + .seconds(10))
         while true {
             if let leader = await self.controllerStatuses().leader { return leader }
             // This throws the reason if no controller accepts the client.
@@ -291,7 +307,9 @@ extension LeaseClient {
         }
     }
 
-    /// Calls a method of the `Members` facade. Repeats the call for up to twenty seconds while it certainly had no effect.
+    fileprivate static let memberChangeTimeout = Duration.seconds(20)
+
+    /// Calls a method of the `Members` facade. Repeats the call for up to `memberChangeTimeout` while it certainly had no effect.
     @discardableResult
     fileprivate func callLeader<Parameters, Response>(
         _ method: APIMethod<Parameters, Response>,
@@ -299,7 +317,7 @@ extension LeaseClient {
     ) async throws
         -> Response
     {
-        let deadline = ContinuousClock.now + .seconds(20)
+        let deadline = ContinuousClock.now + Self.memberChangeTimeout
         while true {
             let leader = try await self.waitForLeader()
             let connection = try await self.controller(leader.address)

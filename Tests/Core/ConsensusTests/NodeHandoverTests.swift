@@ -98,4 +98,54 @@ import Testing
         cluster.handle(leader, .transferLeadership(to: ServerID(9)))
         #expect(cluster.controllers[leader - 1].handovers == [false])
     }
+
+    @Test("a transfer to a silent peer does not interrupt proposals")
+    func silent() throws {
+        let cluster = try NodeTestCluster(3)
+        let leader = cluster.elect()
+        let target = leader % 3 + 1
+        cluster.isCut = { from, _ in from == target }
+        cluster.advance(500)
+        cluster.handle(leader, .transferLeadership(to: ServerID(UInt64(target))))
+        cluster.handle(leader, .propose([1], tag: 1))
+        cluster.settle()
+        #expect(cluster.controllers[leader - 1].handovers == [false])
+        #expect(cluster.controllers[leader - 1].appliedTags == [1])
+    }
+
+    @Test("successful transfers can follow each other without a pause")
+    func backAndForth() throws {
+        let cluster = try NodeTestCluster(3)
+        let first = cluster.elect()
+        let second = first % 3 + 1
+        cluster.advance(200)
+        for (old, new) in [(first, second), (second, first), (first, second)] {
+            cluster.handle(old, .transferLeadership(to: ServerID(UInt64(new))))
+            cluster.advance(100)
+            #expect(cluster.controllers[new - 1].node.status.isServing)
+        }
+    }
+
+    @Test("a leader serves for three seconds after a failed transfer, and then accepts another one")
+    func repeated() throws {
+        let cluster = try NodeTestCluster(3) { $0.transferTimeout = 300 }
+        let leader = cluster.elect()
+        cluster.advance(200)
+        let target = leader % 3 + 1
+        let request = NodeEvent.transferLeadership(to: ServerID(UInt64(target)))
+        cluster.controllers[target - 1].isDiskWorking = false
+        cluster.handle(leader, .propose([1], tag: 0))
+        cluster.handle(leader, request)
+        cluster.advance(300)
+        cluster.controllers[target - 1].isDiskWorking = true
+        for tag in 1...30 as ClosedRange<UInt64> {
+            cluster.handle(leader, request)
+            cluster.handle(leader, .propose([1], tag: tag))
+            cluster.advance(100)
+        }
+        #expect(cluster.controllers[leader - 1].appliedTags == Array(0...30))
+        cluster.handle(leader, request)
+        cluster.advance(100)
+        #expect(cluster.controllers[target - 1].node.status.isServing)
+    }
 }

@@ -1,4 +1,5 @@
 import HoldfastClusterIdentity
+import HoldfastTestSupport
 import Testing
 
 /// Tests what the commands, the probes and the metrics tell an operator.
@@ -33,7 +34,7 @@ import Testing
             try await shell.expect(
                 """
                 \(self.functions(shell))
-                await holdfast cluster transfer 1
+                holdfast cluster transfer 1
                 holdfast cluster can-stop 2
                 exits 3 holdfast cluster can-stop 1 --timeout 1s
                 for command in 'holdfast status' 'get 3 /ready'; do await "$command | grep 'no link to controller 2 at 127.0.0.1:1'"; done
@@ -41,6 +42,25 @@ import Testing
                 await "get 3 /metrics | grep 'link_broken.*127.0.0.1:1.* 1$'"
                 """
             )
+        }
+    }
+
+    @Test("a transfer keeps trying until its target runs, but fails at once for an unknown controller")
+    func transfer() async throws {
+        try await Shell.with(size: 3) { shell in
+            try await shell.expect(
+                """
+                holdfast cluster transfer 1
+                fails holdfast cluster transfer 9 2>errors
+                grep '^holdfast: controller 9 is not a follower' errors
+                """
+            )
+            try await shell.cluster.kill9(3)
+            let transfer = try shell.start("exec holdfast cluster transfer 3 >result 2>reasons")
+            try await eventually("the first attempt has failed") { !shell.text("reasons").isEmpty }
+            try shell.cluster.start(3)
+            #expect(try await transfer.status() == 0, "\(shell.text("reasons"))")
+            #expect(shell.text("result") == "controller 3 is the leader\n")
         }
     }
 

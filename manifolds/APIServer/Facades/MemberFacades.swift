@@ -58,9 +58,11 @@ extension Facade {
                 return NoFields()
             },
             .task(API.transferLeadership) { call, request async throws(RPCFailure) in
-                try await call.changeMembers("transfer the leadership") { await $0.transferLeadership(to: request.id) }
+                try await call.changeMembers("transfer the leadership") { raft async throws(AdministrationError) in
+                    try await raft.transferLeadership(to: request.id)
+                }
                 guard call.services.raft.current?.status.role == .leader else { return NoFields() }
-                throw .refused("the leader has not changed: choose a running follower that is up to date")
+                throw .tryAgain("no new leader was elected in time", retryAfter: 100)
             },
         ]
     )
@@ -149,7 +151,7 @@ extension FacadeCall {
             record("accepted")
         } catch {
             switch error {
-            case .tryAgain: throw .tryAgain("the leader is busy with another change", retryAfter: 100)
+            case .tryAgain(let reason): throw .tryAgain(reason, retryAfter: 100)
             case .refused(let reason):
                 record("refused")
                 throw .refused(reason)
