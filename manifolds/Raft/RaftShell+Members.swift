@@ -120,15 +120,15 @@ struct RaftAdministrator: RaftAdministration {
                 shell.parts.eventLoop.assumeIsolated().execute { done(nil) }
             }
         }
-        switch (refusal, id) {
-        case (nil, _): return
-        case (.noSuchFollower, let id?):
-            throw .refused("controller \(id) is not a follower: choose one from 'holdfast status'")
-        case (.noSuchFollower, nil): throw .refused("the cluster has no follower: see 'holdfast cluster add --help'")
-        case (.followerNotReady, let id?):
-            throw .tryAgain("controller \(id) does not answer the leader, or is still a standby")
-        case (.followerNotReady, nil): throw .tryAgain("no follower answers the leader")
-        case (.tooSoon, _):
+        let name = id.map { "controller \($0)" } ?? "any follower"
+        switch refusal {
+        case nil: return
+        case .onlyVoter:
+            throw .refused("the leader has no followers until three controllers run: see 'holdfast cluster add --help'")
+        case .unknownTarget: throw .refused("no other controller has this id: choose a follower from 'holdfast status'")
+        case .standby: throw .tryAgain("\(name) is a standby until it has received the log")
+        case .unreachable: throw .tryAgain("the leader cannot reach \(name)")
+        case .tooSoon:
             throw .tryAgain(
                 "no follower has taken over the leadership yet: 'holdfast status' shows slow disks and broken links"
             )

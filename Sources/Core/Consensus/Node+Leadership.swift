@@ -15,10 +15,14 @@ struct LeadershipTransfer {
 
 /// Why a leader does not begin a transfer that an operator has requested.
 package enum TransferRefusal: Sendable {
-    /// The target is this node or is not a member, or this node is the only voter.
-    case noSuchFollower
-    /// The target does not answer, or is not a voter yet.
-    case followerNotReady
+    /// This node is the only voter.
+    case onlyVoter
+    /// The target is this node, or is not a member.
+    case unknownTarget
+    /// The target is not a voter yet.
+    case standby
+    /// The target does not answer. If the request has no target, no follower answers.
+    case unreachable
     /// Another attempt is running, or has just failed.
     case tooSoon
 }
@@ -56,10 +60,10 @@ extension Node {
     package func transferRefusal(to target: ServerID?, now: Milliseconds) -> TransferRefusal? {
         guard self.core.role == .leader else { return nil }
         let peers = self.configuration.servers.filter { $0.id != self.server.id && (target == nil || target == $0.id) }
-        guard !peers.isEmpty, self.configuration.voters.count > 1 else { return .noSuchFollower }
-        guard peers.contains(where: { $0.isVoter && self.isReachable($0.id, now: now) }) else {
-            return .followerNotReady
-        }
+        guard self.configuration.voters.count > 1 else { return .onlyVoter }
+        guard !peers.isEmpty else { return .unknownTarget }
+        guard peers.contains(where: \.isVoter) else { return .standby }
+        guard peers.contains(where: { $0.isVoter && self.isReachable($0.id, now: now) }) else { return .unreachable }
         return now < self.earliestTransfer ? .tooSoon : nil
     }
 

@@ -184,7 +184,7 @@ struct TransferCommand: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "transfer",
         abstract: "Make another controller the leader.",
-        discussion: "If the next leader is not ready or its election is slow, the command keeps trying for 20 s."
+        discussion: "If the next leader is not ready or its election is slow, the command keeps trying for about 20 s."
     )
 
     @Argument(help: "The id of the next leader. By default, the current leader chooses it.")
@@ -197,7 +197,11 @@ struct TransferCommand: ClusterCommand {
         let state = "controller \(leader ?? 0) is the leader"
         let text =
             isDone ? state : "the transfer has not succeeded, and \(state): check 'holdfast status', and try again"
-        try self.output.print(.members(["leader": .number(leader)]), text: text, isFailure: !isDone)
+        try self.output.print(
+            .members(["leader": .number(leader), "transferred": .bool(isDone)]),
+            text: text,
+            isFailure: !isDone
+        )
         return isDone ? ExitStatus.success : ExitStatus.failure
     }
 
@@ -206,7 +210,7 @@ struct TransferCommand: ClusterCommand {
         var leader = try await client.waitForLeader()
         let (original, deadline) = (leader.id, ContinuousClock.now + LeaseClient.memberChangeTimeout)
         var term = leader.term
-        var reasons: Set<String> = []
+        var reasons: Set<Substring> = []
         // The status decides, because an election can succeed after the old leader has stopped waiting for it.
         while self.id == nil ? leader.id == original : leader.id != self.id {
             guard .now < deadline else { return (leader.id, false) }
@@ -216,7 +220,10 @@ struct TransferCommand: ClusterCommand {
                 let connection = try await client.controller(leader.address)
                 _ = try await connection.call(API.transferLeadership, LeadershipTransfer(id: self.id))
             } catch let error as LeaseClientError where error.isTransient {
-                if reasons.insert(error.message).inserted { Terminal.printError("still trying: \(error.message)") }
+                let reason =
+                    error.protocolCode == "not leader"
+                    ? "the leader has just changed" : error.message.trimmingPrefix("try again: ")
+                if reasons.insert(reason).inserted { Terminal.printError("still trying: \(reason)") }
                 try await Task.sleep(for: .milliseconds(250))
             }
             leader = try await client.waitForLeader(until: deadline)

@@ -52,7 +52,7 @@ import Testing
                 """
                 holdfast cluster transfer 1
                 fails holdfast cluster transfer 9 2>errors
-                grep '^holdfast: controller 9 is not a follower' errors
+                grep '^holdfast: no other controller has this id' errors
                 """
             )
             try await shell.cluster.kill9(3)

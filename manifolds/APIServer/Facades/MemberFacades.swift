@@ -62,7 +62,7 @@ extension Facade {
                     try await raft.transferLeadership(to: request.id)
                 }
                 guard call.services.raft.current?.status.role == .leader else { return NoFields() }
-                throw .tryAgain("no new leader was elected in time", retryAfter: 100)
+                throw .tryAgain("the follower has not taken over in time", retryAfter: 100)
             },
         ]
     )
