@@ -1,8 +1,8 @@
 // How a node becomes and stops being the leader.
 
 struct LeadershipTransfer {
-    /// How long a leader serves after a failed transfer, before it resigns or accepts another request. Holders need this time to
-    /// extend their leases, because the leader rejects proposals during a transfer.
+    /// After a failed transfer, a leader waits this long before it tries again for an operator or because of a stalled disk.
+    /// It rejects proposals during each attempt, so holders need the pause to extend their leases.
     static let pause: Milliseconds = 3_000
 
     /// The peer that must become the next leader. If nil, the node chooses a peer that has the whole log.
@@ -21,9 +21,9 @@ package enum TransferRefusal: Sendable {
     case unknownTarget
     /// The target is not a voter yet.
     case standby
-    /// The target does not answer. If the request has no target, no follower answers.
+    /// The leader has no recent message from the target, or from any follower if the request names no target.
     case unreachable
-    /// Another attempt is running, or has just failed.
+    /// Another transfer is running, or has just failed.
     case tooSoon
 }
 

@@ -40,7 +40,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// When this leader tells its peers of a commit, unless a new entry does so earlier.
     var announcementTime: Milliseconds?
     var leadershipTransfer: LeadershipTransfer?
-    /// The earliest time at which this leader resigns, or accepts another request for a transfer.
+    /// The end of the pause after a failed transfer; see `LeadershipTransfer.pause`.
     var earliestTransfer: Milliseconds = 0
     /// The time at which the last message from each peer arrived.
     var contacts: [ServerID: Milliseconds] = [:]

@@ -211,7 +211,7 @@ struct TransferCommand: ClusterCommand {
         let (original, deadline) = (leader.id, ContinuousClock.now + LeaseClient.memberChangeTimeout)
         var term = leader.term
         var reasons: Set<Substring> = []
-        // The status decides, because an election can succeed after the old leader has stopped waiting for it.
+        // Check who leads even after a failed call, because the target can still win its election later.
         while self.id == nil ? leader.id == original : leader.id != self.id {
             guard .now < deadline else { return (leader.id, false) }
             // If the wrong controller has won an election, holders need time to extend their leases before the next one.

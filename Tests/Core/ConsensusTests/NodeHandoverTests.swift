@@ -148,4 +148,22 @@ import Testing
         cluster.advance(100)
         #expect(cluster.controllers[target - 1].node.status.isServing)
     }
+
+    @Test("a leader says why it refuses a transfer to itself, to a standby, or without followers")
+    func refusals() throws {
+        let cluster = try NodeTestCluster(3)
+        let leader = cluster.elect()
+        cluster.handle(leader, .propose([1], tag: 1))
+        cluster.advance(200)
+        cluster.handle(leader, .changeMembers(MemberChange(.add(address: "new:1", peerAddress: "")), tag: 2))
+        cluster.advance(100)
+        let controller = cluster.controllers[leader - 1]
+        #expect(controller.node.transferRefusal(to: ServerID(UInt64(leader)), now: cluster.now) == .unknownTarget)
+        #expect(controller.node.transferRefusal(to: ServerID(4), now: cluster.now) == .standby)
+        #expect(controller.node.transferRefusal(to: nil, now: cluster.now) == nil)
+
+        let single = try NodeTestCluster(1)
+        _ = single.elect()
+        #expect(single.controllers[0].node.transferRefusal(to: nil, now: single.now) == .onlyVoter)
+    }
 }

@@ -74,7 +74,7 @@ enum Container {
             "cannot create the package: 'make test-processes' builds and installs what it needs"
         ).deletingPathExtension().path
         for suffix in [".deb", "-client.deb", "-agent.deb", "-sdk.deb"] {
-            // The packages have about 300 MB, so copies would delay the disk writes of controllers in other tests.
+            // Prefer hard links, because copying 300 MB of packages would delay the disk writes of other tests.
             let (source, target) = (package + suffix, "\(directory.path)/holdfast\(suffix)")
             if link(source, target) != 0 { try FileManager.default.copyItem(atPath: source, toPath: target) }
         }
