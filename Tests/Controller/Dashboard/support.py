@@ -2,7 +2,7 @@
 import contextlib, json, os, pathlib, signal, subprocess, sys, tempfile
 
 from selenium import webdriver
-from selenium.common.exceptions import StaleElementReferenceException
+from selenium.common.exceptions import ElementClickInterceptedException, StaleElementReferenceException
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.support.wait import WebDriverWait
 
@@ -15,8 +15,9 @@ WAIT = int(os.environ.get("HOLDFAST_WAIT", 60))
 
 def eventually(condition, description):
     """Returns the first true value of `condition`. Fails after `WAIT` seconds, with the text that `description` returns."""
+    errors_during_updates = [ElementClickInterceptedException, StaleElementReferenceException]
     try:
-        return WebDriverWait(None, WAIT, 0.05, [StaleElementReferenceException]).until(lambda _: condition())
+        return WebDriverWait(None, WAIT, 0.05, errors_during_updates).until(lambda _: condition())
     except Exception as error:
         raise AssertionError(description()) from error
 
@@ -74,7 +75,35 @@ class Browser(webdriver.Chrome):
         script = """
             const scope = [...document.querySelectorAll('dialog[open]')].at(-1) ?? document
             return [...scope.querySelectorAll('a, button:enabled')].find(each => each.checkVisibility() && each.textContent === arguments[0])"""
-        eventually(lambda: self.execute_script(script, text), lambda: f"there is no {text!r} in:\n{self.find('body').text}").click()
+        eventually(lambda: self._try_click(self.execute_script(script, text)), lambda: f"cannot click {text!r} in:\n{self.find('body').text}")
+
+    def click_element(self, selector):
+        eventually(lambda: self._try_click(self.find(selector)), lambda: f"cannot click {selector!r} in:\n{self.find('body').text}")
+
+    def _try_click(self, element):
+        """Clicks with the mouse, and returns whether the element got the click.
+
+        ChromeDriver first computes a position and then clicks there. If the page moves in between, for example because an alarm
+        appears, the click misses without an error. The listener cancels such a click, so that it cannot activate another element.
+        """
+        if element is None: return False
+        self.execute_script("""
+            const element = arguments[0]
+            window.clickCheck = {
+                didHit: false,
+                handleEvent(event) {
+                    this.didHit = element.contains(event.target)
+                    if (this.didHit) return
+                    event.preventDefault()
+                    event.stopPropagation()
+                },
+            }
+            addEventListener('click', clickCheck, { capture: true })""", element)
+        try:
+            element.click()
+        finally:
+            did_hit = self.execute_script("removeEventListener('click', clickCheck, { capture: true }); return clickCheck.didHit")
+        return did_hit
 
     def type(self, name, text):
         field = self.find(f"[name={name}]")

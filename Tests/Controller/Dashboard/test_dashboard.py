@@ -188,7 +188,7 @@ class DashboardTests(unittest.TestCase):
         self.page.click("Park")
         self.page.expect("State\nparked", "#details")
         self.page.click("Close")
-        self.page.find(".graph .parked[role=button]").click()
+        self.page.click_element(".graph .parked[role=button]")
         self.page.expect("parked on request", "#details")
         self.page.click("Close")
         self.page.click("Show the worker")
