@@ -86,7 +86,8 @@ class DashboardTests(unittest.TestCase):
         self.cluster.kill(3)
         self.cluster.start(3, "faketime", "-m", "--exclude-monotonic", "-f", "+3h")
         self.page.expect("The clock of controller 3 is 3 hours ahead")
-        address, text = self.page.find(".alarm a:last-child").get_attribute("href").split("#:~:text=")
+        link = eventually(lambda: self.page.find(".alarm a:last-child").get_attribute("href"), lambda: "the alarm has no link")
+        address, text = link.split("#:~:text=")
         self.assertIn(text, urllib.request.urlopen(address, context=ssl._create_unverified_context()).read().decode())
 
     def test_leases_can_be_searched_and_paged_and_new_ones_appear(self):
@@ -178,11 +179,14 @@ class DashboardTests(unittest.TestCase):
     def test_an_operator_controls_workers_after_seeing_the_impact(self):
         self.log_in(1)
         self.page.click("Workers")
+        # The impact lists only the workers that run.
+        self.page.expect("global-clock-updater ready", "#view table")
         self.page.click("leader-flag")
         self.page.click("Bounce")
         self.page.expect("restart with it: global-clock-updater", "#confirm")
         self.page.click("Bounce")
         self.page.expect("Starts\n2", "#details")
+        self.page.expect("global-clock-updater ready", "#view table")
         self.page.click("Park")
         self.page.expect("stop with it: global-clock-updater", "#confirm")
         self.page.click("Park")
@@ -191,7 +195,7 @@ class DashboardTests(unittest.TestCase):
         self.page.click_element(".graph .parked[role=button]")
         self.page.expect("parked on request", "#details")
         self.page.click("Close")
-        self.page.click("Show the worker")
+        self.page.click_element(".alarm a[href$='name=leader-flag']")
         self.page.click("Resume")
         self.page.expect("The cluster is healthy")
         self.cluster.holdfast("engine", "fail", "leader-flag", "--controller", "1")
