@@ -162,6 +162,7 @@ class DashboardTests(unittest.TestCase):
         self.page.click("Leases")
         self.page.click("db")
         self.page.expect("Held since", "#details")
+        top = self.page.find("#details").get_property("offsetTop")
         self.page.click("Revoke at once")
         self.page.click("Cancel")
         for verb, consequence, result in [
@@ -173,6 +174,7 @@ class DashboardTests(unittest.TestCase):
             self.page.click(verb)
             self.page.expect(consequence, "#confirm", is_shown=False)
             self.page.expect(result, "#details")
+            self.assertEqual(self.page.find("#details").get_property("offsetTop"), top)
         self.claim("db", "b")
         self.page.expect("Holder\nb", "#details")
 
