@@ -178,6 +178,20 @@ class DashboardTests(unittest.TestCase):
         self.claim("db", "b")
         self.page.expect("Holder\nb", "#details")
 
+    def test_an_unknown_outcome_is_still_shown_after_the_page_has_reconnected(self):
+        self.expects_refused_connections = True
+        self.claim("db")
+        self.log_in()
+        for text in "Leases", "db", "Pin": self.page.click(text)
+        self.cluster.controllers[1].send_signal(signal.SIGSTOP)
+        self.page.click("Pin")
+        self.page.expect("This controller cannot be reached")
+        self.cluster.controllers[1].send_signal(signal.SIGCONT)
+        self.page.expect("The cluster is healthy")
+        self.page.expect("may or may not have been made", "#confirm")
+        for text in "Close", "db": self.page.click(text)
+        self.page.expect("Held since", "#details")
+
     def test_an_operator_controls_workers_after_seeing_the_impact(self):
         self.log_in(1)
         self.page.click("Workers")

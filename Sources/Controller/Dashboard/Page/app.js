@@ -4,7 +4,7 @@
 // is called with each new overview. The signal is aborted when the view or the connection ends.
 
 import { Connection, Failure, pause } from './api.js'
-import { $, dateAndTime, duration, h, quiet, update } from './dom.js'
+import { $, closeDialogs, dateAndTime, duration, h, quiet, update } from './dom.js'
 import { clusterView } from './cluster.js'
 import { leasesView } from './leases.js'
 import { workersView } from './workers.js'
@@ -20,7 +20,7 @@ function openView() {
   for (const link of document.querySelectorAll('nav a')) link.ariaCurrent = link.hash === `#${name}` ? 'page' : null
   if (name !== shownName) update($('#view'))
   shownName = name
-  for (const dialog of document.querySelectorAll('dialog')) dialog.close()
+  closeDialogs()
   view = new AbortController()
   view.show = views.get(name)(connection, view.signal, new URLSearchParams(rest.join('/')))
   if (overview) view.show(overview)

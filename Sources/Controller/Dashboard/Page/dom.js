@@ -63,19 +63,27 @@ let latestAction
 /** Shows the consequences of an action, and performs it if the user agrees. If it fails, the dialog shows the error. */
 export function confirm(title, consequences, verb, action) {
   const dialog = $('#confirm')
-  const show = (error, isBusy = false) => update(dialog,
+  const show = (error, canPerform = true) => update(dialog,
     h('h2', { id: 'confirm-title' }, title),
     h('div', { id: 'confirm-text' }, consequences.map(text => text && h('p', {}, text))),
     failure(error),
-    h('div', { class: 'row' }, button(isBusy ? 'Close' : 'Cancel', () => dialog.close()), button(verb, perform, { class: 'primary', disabled: isBusy })))
+    h('div', { class: 'row' }, button(canPerform ? 'Cancel' : 'Close', () => dialog.close()), button(verb, perform, { class: 'primary', disabled: !canPerform })))
   function perform() {
-    show(null, true)
+    show(null, false)
+    // An action cannot be repeated after its connection has closed.
+    const showFailure = error => show(error, error.code !== 'closed')
     // The user may have closed the dialog and opened it for another action by then.
-    action().then(() => latestAction === action && dialog.close(), error => latestAction === action && show(error))
+    action().then(() => latestAction === action && dialog.close(), error => latestAction === action && showFailure(error))
   }
   latestAction = action
   show()
   dialog.showModal()
+}
+
+/** Closes the dialogs, unless an action is in progress or its outcome is unknown, which the user must get to read. */
+export function closeDialogs() {
+  if (!$('#confirm .primary')?.disabled) $('#confirm').close()
+  $('#details').close()
 }
 
 const formatter = (format, missing = '–') => value => value == null ? missing : format.format(value)
