@@ -182,7 +182,8 @@ class DashboardTests(unittest.TestCase):
         self.expects_refused_connections = True
         self.claim("db")
         self.log_in()
-        for text in "Leases", "db", "Pin": self.page.click(text)
+        self.page.get(f"https://{self.cluster.addresses[2]}/#leases/lease=db")
+        self.page.click("Pin")
         self.cluster.controllers[1].send_signal(signal.SIGSTOP)
         self.page.click("Pin")
         self.page.expect("This controller cannot be reached")

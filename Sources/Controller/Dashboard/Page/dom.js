@@ -53,12 +53,14 @@ export const facts = values => h('dl', {}, Object.entries(values).filter(([, val
 export function showDetails(title, ...children) {
   const dialog = $('#details')
   update(dialog, h('div', { class: 'row title' }, h('h2', { id: 'details-title' }, title), button('Close', () => dialog.close())), children)
+  // The details must not cover the confirmation or take its focus.
+  if ($('#confirm').open) return
   if (!dialog.open) dialog.showModal()
   // The button that had the focus may be gone.
-  else if (document.activeElement === document.body && !$('#confirm').open) dialog.querySelector('button').focus()
+  else if (document.activeElement === document.body) dialog.querySelector('button').focus()
 }
 
-let latestAction
+let latestAction, isConfirmed
 
 /** Shows the consequences of an action, and performs it if the user agrees. If it fails, the dialog shows the error. */
 export function confirm(title, consequences, verb, action) {
@@ -69,6 +71,7 @@ export function confirm(title, consequences, verb, action) {
     failure(error),
     h('div', { class: 'row' }, button(canPerform ? 'Cancel' : 'Close', () => dialog.close()), button(verb, perform, { class: 'primary', disabled: !canPerform })))
   function perform() {
+    isConfirmed = true
     show(null, false)
     // An action cannot be repeated after its connection has closed.
     const showFailure = error => show(error, error.code !== 'closed')
@@ -76,13 +79,14 @@ export function confirm(title, consequences, verb, action) {
     action().then(() => latestAction === action && dialog.close(), error => latestAction === action && showFailure(error))
   }
   latestAction = action
+  isConfirmed = false
   show()
   dialog.showModal()
 }
 
-/** Closes the dialogs, unless an action is in progress or its outcome is unknown, which the user must get to read. */
+/** Closes the dialogs. The dialog of a confirmed action stays open, so that the user learns its outcome. */
 export function closeDialogs() {
-  if (!$('#confirm .primary')?.disabled) $('#confirm').close()
+  if (!isConfirmed) $('#confirm').close()
   $('#details').close()
 }
 
