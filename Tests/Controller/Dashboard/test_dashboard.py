@@ -232,6 +232,16 @@ class DashboardTests(unittest.TestCase):
         self.page.switch_to.active_element.send_keys(Keys.ESCAPE)
         self.assertEqual(self.page.switch_to.active_element.text, "db")
 
+    def test_a_focused_link_does_not_become_the_link_of_another_alarm(self):
+        self.log_in()
+        for id in "1", "3":
+            self.cluster.holdfast("engine", "park", "metrics", "--controller", id)
+            self.page.expect(f"metrics of controller {id} is parked")
+        self.page.execute_script("document.querySelector(arguments[0]).focus()", f".alarm a[href*='{self.cluster.addresses[1]}']")
+        self.cluster.holdfast("engine", "resume", "metrics", "--controller", "1")
+        self.page.expect("metrics of controller 1 is parked", is_shown=False)
+        self.assertEqual(self.page.switch_to.active_element.tag_name, "body")
+
     def test_all_views_fit_on_a_phone_and_have_named_controls(self):
         self.claim("x" * 512, "y" * 512)
         self.page.emulate(320, "dark")

@@ -39,7 +39,8 @@ function addressOf(id, hash) {
 
 function alarmCard(alarm) {
   const isControllable = alarm.worker && connection?.isOperator
-  return h('section', { class: `card alarm old ${alarm.critical ? 'critical' : 'warning'}` },
+  const key = [alarm.alert, alarm.controller, alarm.worker, alarm.lease?.lease].join()
+  return h('section', { class: `card alarm old ${alarm.critical ? 'critical' : 'warning'}`, 'data-key': key },
     h('h2', {}, alarm.critical ? 'Critical: ' : 'Warning: ', alarm.text),
     alarm.detail && h('pre', {}, alarm.detail),
     h('p', {}, alarm.remedy),
