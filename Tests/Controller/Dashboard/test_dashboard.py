@@ -148,6 +148,22 @@ class DashboardTests(unittest.TestCase):
         self.page.expect("blue-job")
         self.page.expect("red-job", is_shown=False)
 
+    def test_a_search_and_the_models_appear_although_their_first_calls_were_rejected(self):
+        self.cluster.holdfast("model", "add", "blue")
+        self.claim("db", "primary")
+        self.log_in()
+        self.page.execute_script("""
+            const send = WebSocket.prototype.send
+            const toReject = new Set(['Lease.List', 'Model.List'])
+            WebSocket.prototype.send = function (text) {
+                const call = JSON.parse(text)
+                if (!toReject.delete(`${call.type}.${call.request}`)) return send.call(this, text)
+                this.onmessage({ data: JSON.stringify({ 'request-id': call['request-id'], error: 'busy', 'error-code': 'try again' }) })
+            }
+            location.hash = '#leases/search=db'""")
+        self.page.expect("primary", "#view")
+        self.page.expect("blue", "select")
+
     def test_a_search_can_have_64_bytes(self):
         self.claim("x" * 70)
         self.log_in()

@@ -37,7 +37,9 @@ export function leasesView(connection, signal, parameters) {
     return refreshing = refreshing.then(async () => {
       if (signal.aborted) return
       readAt = Date.now()
-      if (search && !requested) {
+      if (models.length === 0) connection.call('Model', 'List').then(answer => { models = answer.models }, () => {}).then(show)
+      const isRetry = !page && error?.code === 'try again'
+      if (search && !requested && !isRetry) {
         if (!page) return
         page = { ...page, ...await check(page.leases) }
       } else {
@@ -57,7 +59,6 @@ export function leasesView(connection, signal, parameters) {
 
   /** Notices when a lease gets or loses a holder. Extensions cause no event; see `isDue`. */
   async function watch() {
-    connection.call('Model', 'List').then(answer => { models = answer.models }, () => {}).then(show)
     await refresh([])
     while (!signal.aborted) {
       await connection.call('Lease', 'Watch', { model, after: page?.cursor, limit: 1, 'timeout-ms': 15000 }).then(
