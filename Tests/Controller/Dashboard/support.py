@@ -1,5 +1,5 @@
 """Three real controllers and a real browser, for the tests and the screenshots of the dashboard."""
-import contextlib, json, os, pathlib, signal, subprocess, sys, tempfile
+import contextlib, json, os, pathlib, signal, ssl, subprocess, sys, tempfile, urllib.request
 
 from selenium import webdriver
 from selenium.common.exceptions import ElementClickInterceptedException, StaleElementReferenceException
@@ -28,7 +28,14 @@ class Cluster(local_cluster.Cluster, contextlib.ExitStack):
         super().__init__(pathlib.Path(self.enter_context(tempfile.TemporaryDirectory())), self, "--fault-injection")
         self.addresses, self.token = dict(enumerate(self.configuration["controllers"], 1)), self.configuration["token"]
         self.environment = os.environ | {"HOLDFAST_CONFIG": f"{self.folder}/client.json"}
+        for id in self.addresses: self.wait_until_ready(id)
         eventually(lambda: self.run("cluster", "transfer", "1").returncode == 0, lambda: "controller 1 does not become the leader")
+
+    def wait_until_ready(self, id):
+        def is_ready():
+            with contextlib.suppress(OSError), urllib.request.urlopen(f"https://{self.addresses[id]}/ready", timeout=5, context=ssl._create_unverified_context()):
+                return True
+        eventually(is_ready, lambda: f"controller {id} is not ready")
 
     def start(self, id, *wrapper):
         super().start(id, *wrapper)
@@ -47,7 +54,7 @@ class Cluster(local_cluster.Cluster, contextlib.ExitStack):
 
     def holdfast(self, *arguments):
         result = self.run(*arguments)
-        assert result.returncode == 0, result.stderr
+        assert result.returncode == 0, result.stdout + result.stderr
         return json.loads(result.stdout)
 
     def load(self, arguments):

@@ -1,5 +1,5 @@
 """Tests the dashboard in Chromium, with three real controllers. Each test fails if the browser's console has a message."""
-import base64, json, signal, ssl, subprocess, unittest, urllib.request
+import base64, json, re, signal, ssl, subprocess, unittest, urllib.request
 
 from selenium.webdriver import Keys
 
@@ -21,12 +21,20 @@ class DashboardTests(unittest.TestCase):
         # Chromium itself logs each failed attempt to connect, and a page cannot prevent that.
         self.assertEqual([text for text in messages if not (self.expects_refused_connections and "WebSocket connection to" in text)], [])
 
-    def log_in(self, id=2, role=None):
-        token = self.cluster.holdfast("account", "add", "alice", "--role", role)["token"] if role else self.cluster.token
-        self.page.log_in(self.cluster.addresses[id], token, "alice" if role else "admin")
+    def log_in(self, id=2, role=None, models=()):
+        options = [f"--model={model}" for model in models]
+        token = self.cluster.holdfast("account", "add", "alice", "--role", role, *options)["token"] if role else self.cluster.token
+
+        def attempt():
+            self.page.log_in(self.cluster.addresses[id], token, "alice" if role else "admin")
+            eventually(lambda: self.page.find("nav").is_displayed() or self.page.find("#log-in-error").text, lambda: "the log-in has no result")
+            # A follower with a slow disk may not know a new account yet.
+            return not role or self.page.find("nav").is_displayed()
+        eventually(attempt, lambda: self.page.find("body").text)
         self.page.expect("The cluster is healthy")
 
-    def claim(self, lease, holder="a", time="1h"): return self.cluster.holdfast("lease", "claim", lease, "--holder", holder, "--for", time)
+    def claim(self, lease, holder="a", model="controller"):
+        self.cluster.holdfast("lease", "claim", lease, "--holder", holder, "--model", model, "--for", "1h", "--timeout", "1m")
 
     def test_a_wrong_token_is_rejected_and_a_correct_one_lasts_until_the_log_out(self):
         self.page.log_in(self.cluster.addresses[1], "wrong")
@@ -65,6 +73,7 @@ class DashboardTests(unittest.TestCase):
         self.cluster.kill(3)
         self.page.expect("Controller 3 cannot be reached")
         self.cluster.start(3)
+        self.cluster.wait_until_ready(3)
         self.page.expect("The cluster is healthy")
         self.log_in(3)
         self.page.expect("controller 1", "#view > .card:last-child")
@@ -86,7 +95,7 @@ class DashboardTests(unittest.TestCase):
         self.cluster.kill(3)
         self.cluster.start(3, "faketime", "-m", "--exclude-monotonic", "-f", "+3h")
         self.page.expect("The clock of controller 3 is 3 hours ahead")
-        link = eventually(lambda: self.page.find(".alarm a:last-child").get_attribute("href"), lambda: "the alarm has no link")
+        link = eventually(lambda: self.page.find(".alarm[data-key^=ClockWrong] a:last-child").get_attribute("href"), lambda: "the alarm has no link")
         address, text = link.split("#:~:text=")
         self.assertIn(text, urllib.request.urlopen(address, context=ssl._create_unverified_context()).read().decode())
 
@@ -103,6 +112,7 @@ class DashboardTests(unittest.TestCase):
         self.page.expect("job-48")
         for text, found in [("ary-7", "<b>db</b>"), ("b-49", "job-49"), ("none", "No name or holder contains")]:
             self.page.type("search", text + "\n")
+            self.page.expect("job-48", is_shown=False)
             self.page.expect(found)
             self.page.expect("job-48", is_shown=False)
 
@@ -136,9 +146,8 @@ class DashboardTests(unittest.TestCase):
     def test_a_user_can_choose_only_among_its_own_models(self):
         for model in "red", "blue", "green":
             self.cluster.holdfast("model", "add", model)
-            self.cluster.holdfast("lease", "claim", f"{model}-job", "--model", model, "--for", "1h")
-        token = self.cluster.holdfast("account", "add", "alice", "--role", "user", "--model", "red", "--model", "blue")["token"]
-        self.page.log_in(self.cluster.addresses[2], token, "alice")
+            self.claim(f"{model}-job", model=model)
+        self.log_in(role="user", models=["red", "blue"])
         self.page.click("Leases")
         self.page.expect("red-job")
         self.page.expect("blue", "select")
@@ -215,10 +224,12 @@ class DashboardTests(unittest.TestCase):
         # The impact lists only the workers that run.
         self.page.expect("global-clock-updater ready", "#view table")
         self.page.click("leader-flag")
+        self.page.expect("Starts", "#details")
+        starts = int(re.search(r"Starts\n(\d+)", self.page.find("#details").text)[1])
         self.page.click("Bounce")
         self.page.expect("restart with it: global-clock-updater", "#confirm")
         self.page.click("Bounce")
-        self.page.expect("Starts\n2", "#details")
+        self.page.expect(f"Starts\n{starts + 1}", "#details")
         self.page.expect("global-clock-updater ready", "#view table")
         self.page.click("Park")
         self.page.expect("stop with it: global-clock-updater", "#confirm")
