@@ -203,20 +203,26 @@ class DashboardTests(unittest.TestCase):
         self.claim("db", "b")
         self.page.expect("Holder\nb", "#details")
 
-    def test_an_unknown_outcome_is_still_shown_after_the_page_has_reconnected(self):
+    def test_the_details_and_an_unknown_outcome_stay_open_while_the_page_reconnects(self):
         self.expects_refused_connections = True
         self.claim("db")
         self.log_in()
-        self.page.get(f"https://{self.cluster.addresses[2]}/#leases/lease=db")
-        self.page.click("Pin")
-        self.cluster.controllers[1].send_signal(signal.SIGSTOP)
-        self.page.click("Pin")
-        self.page.expect("This controller cannot be reached")
-        self.cluster.controllers[1].send_signal(signal.SIGCONT)
-        self.page.expect("The cluster is healthy")
-        self.page.expect("may or may not have been made", "#confirm")
-        for text in "Close", "db": self.page.click(text)
-        self.page.expect("Held since", "#details")
+        for view, name, verb, change, result in [
+            ("Leases", "db", "Pin", "lease revoke db --force", "not held"),
+            ("Workers", "metrics", "Park", "engine park metrics --controller 2", "State\nparked"),
+        ]:
+            for text in view, name, verb: self.page.click(text)
+            self.page.expect("Cancel", "#confirm")
+            self.cluster.controllers[1].send_signal(signal.SIGSTOP)
+            self.page.click(verb)
+            self.page.expect("may be out of date", "#details")
+            self.cluster.controllers[1].send_signal(signal.SIGCONT)
+            self.page.expect("may be out of date", "#details", is_shown=False)
+            self.page.expect("may or may not have been made", "#confirm")
+            self.page.click("Close")
+            self.cluster.holdfast(*change.split())
+            self.page.expect(result, "#details")
+            self.page.click("Close")
 
     def test_an_operator_controls_workers_after_seeing_the_impact(self):
         self.log_in(1)

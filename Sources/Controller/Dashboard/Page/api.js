@@ -68,6 +68,6 @@ export class Connection {
     // Browsers log a warning if a socket is closed while it connects.
     if (this.#socket.readyState === WebSocket.CONNECTING) this.#socket.onopen = () => this.#socket.close()
     else this.#socket.close()
-    for (const end of this.#calls.values()) end(new Failure('The controller has not answered. A requested change may or may not have been made.', 'closed'))
+    for (const end of this.#calls.values()) end(new Failure('The controller has not answered. A requested change may or may not have been made. Check the current state before you repeat it.', 'closed'))
   }
 }

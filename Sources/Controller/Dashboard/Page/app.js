@@ -1,16 +1,17 @@
 // Logs in, follows the state of the cluster, and shows the status, the alarms and the selected view.
 //
-// A view is a function of the connection, an AbortSignal and the text after the slash in the address. It returns a function that
+// A view is a function of the connection, an AbortSignal and the parameters after the slash in the address. It returns a function that
 // is called with each new overview. The signal is aborted when the view or the connection ends.
+// A view stores the selected lease or worker in its parameters, so that open details continue after a reconnect.
 
 import { Connection, Failure, pause } from './api.js'
-import { $, closeDialogs, dateAndTime, duration, h, quiet, update } from './dom.js'
+import { $, cancelConfirmation, dateAndTime, duration, h, quiet, update } from './dom.js'
 import { clusterView } from './cluster.js'
 import { leasesView } from './leases.js'
 import { workersView } from './workers.js'
 
 const views = new Map([['cluster', clusterView], ['leases', leasesView], ['workers', workersView]])
-let session, connection, overview, view, shownName
+let session, connection, overview, view, shownName, shownHash, parameters
 
 function openView() {
   view?.abort()
@@ -20,9 +21,12 @@ function openView() {
   for (const link of document.querySelectorAll('nav a')) link.ariaCurrent = link.hash === `#${name}` ? 'page' : null
   if (name !== shownName) update($('#view'))
   shownName = name
-  closeDialogs()
+  cancelConfirmation()
+  if (location.hash !== shownHash) $('#details').close()
+  if (!$('#details').open) parameters = new URLSearchParams(rest.join('/'))
+  shownHash = location.hash
   view = new AbortController()
-  view.show = views.get(name)(connection, view.signal, new URLSearchParams(rest.join('/')))
+  view.show = views.get(name)(connection, view.signal, parameters)
   if (overview) view.show(overview)
 }
 
@@ -96,6 +100,7 @@ async function run(credentials, signal) {
     try {
       await own.logIn(credentials)
       sessionStorage.credentials = JSON.stringify(credentials)
+      document.body.classList.remove('disconnected')
       showLogIn(null)
       ;[connection, delay] = [own, 250]
       openView()
@@ -110,6 +115,7 @@ async function run(credentials, signal) {
         return logOut(wasLoggedIn ? 'Your token is no longer valid.' : 'The account or the token is wrong.')
       }
       if (!wasLoggedIn) return logOut(error.code === 'closed' ? 'This controller cannot be reached.' : error.message)
+      document.body.classList.add('disconnected')
       showLogIn(null)
       showUnavailable(error)
     } finally {

@@ -52,7 +52,10 @@ export const facts = values => h('dl', {}, Object.entries(values).filter(([, val
 /** Fills the dialog for one lease or worker. */
 export function showDetails(title, ...children) {
   const dialog = $('#details')
-  update(dialog, h('div', { class: 'row title' }, h('h2', { id: 'details-title' }, title), button('Close', () => dialog.close())), children)
+  update(dialog,
+    h('div', { class: 'row title' }, h('h2', { id: 'details-title' }, title), button('Close', () => dialog.close())),
+    h('p', { class: 'critical while-disconnected', role: 'alert' }, 'This controller cannot be reached. These details may be out of date, and actions do not work until it is back.'),
+    children)
   // The details must not cover the confirmation or take its focus.
   if ($('#confirm').open) return
   if (!dialog.open) dialog.showModal()
@@ -68,7 +71,7 @@ export function confirm(title, consequences, verb, action) {
   const show = (error, canPerform = true) => update(dialog,
     h('h2', { id: 'confirm-title' }, title),
     h('div', { id: 'confirm-text' }, consequences.map(text => text && h('p', {}, text))),
-    failure(error),
+    error || canPerform ? failure(error) : quiet('Waiting for the controller…'),
     h('div', { class: 'row' }, button(canPerform ? 'Cancel' : 'Close', () => dialog.close()), button(verb, perform, { class: 'primary', disabled: !canPerform })))
   function perform() {
     isConfirmed = true
@@ -84,10 +87,9 @@ export function confirm(title, consequences, verb, action) {
   dialog.showModal()
 }
 
-/** Closes the dialogs. The dialog of a confirmed action stays open, so that the user learns its outcome. */
-export function closeDialogs() {
+/** Closes the dialog of an action, unless the user has confirmed the action and must still learn its outcome. */
+export function cancelConfirmation() {
   if (!isConfirmed) $('#confirm').close()
-  $('#details').close()
 }
 
 const formatter = (format, missing = '–') => value => value == null ? missing : format.format(value)

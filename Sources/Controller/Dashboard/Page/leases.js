@@ -95,6 +95,8 @@ export function leasesView(connection, signal, parameters) {
   }
 
   function showSelected() {
+    // A lease that was selected by its name has no state until the first check.
+    if (!('end' in selected)) return showDetails(selected.lease, error ? failure(error) : quiet('Loading…'))
     const { tenures, token } = selected
     const start = selected['start-ms']
     showDetails(selected.lease,
@@ -117,6 +119,7 @@ export function leasesView(connection, signal, parameters) {
 
   function select(lease) {
     selected = lease
+    for (const name of ['namespace', 'lease']) parameters.set(name, lease[name])
     showSelected()
     refresh()
   }

@@ -94,6 +94,7 @@ export function workersView(connection, signal, parameters) {
 
   function select(name) {
     selected = { name }
+    parameters.set('name', name)
     showSelected()
     refresh()
   }
