@@ -2,7 +2,7 @@
 //
 // A view is a function of the connection, an AbortSignal and the parameters after the slash in the address. It returns a function that
 // is called with each new overview. The signal is aborted when the view or the connection ends.
-// A view stores the selected lease or worker in its parameters, so that open details continue after a reconnect.
+// A view stores the selected lease or worker in its parameters, so that the details dialog shows the same one after a reconnect.
 
 import { Connection, Failure, pause } from './api.js'
 import { $, cancelConfirmation, dateAndTime, duration, h, quiet, update } from './dom.js'
@@ -43,7 +43,8 @@ function addressOf(id, hash) {
 
 function alarmCard(alarm) {
   const isControllable = alarm.worker && connection?.isOperator
-  const key = [alarm.alert, alarm.controller, alarm.worker, alarm.lease?.lease].join()
+  const { model, namespace, lease } = alarm.lease ?? {}
+  const key = [alarm.alert, alarm.controller, alarm.worker, model, namespace, lease].join()
   return h('section', { class: `card alarm old ${alarm.critical ? 'critical' : 'warning'}`, 'data-key': key },
     h('h2', {}, alarm.critical ? 'Critical: ' : 'Warning: ', alarm.text),
     alarm.detail && h('pre', {}, alarm.detail),
