@@ -224,6 +224,21 @@ class DashboardTests(unittest.TestCase):
             self.page.expect(result, "#details")
             self.page.click("Close")
 
+    def test_a_new_address_cancels_a_question_but_does_not_hide_a_failed_action(self):
+        self.claim("db")
+        self.log_in()
+        for text in "Leases", "db", "Revoke": self.page.click(text)
+        self.page.get(f"https://{self.cluster.addresses[2]}/#leases/lease=db")
+        self.page.expect("Cancel", "#confirm", is_shown=False)
+        self.page.click("Revoke")
+        self.cluster.holdfast("lease", "revoke", "db", "--force")
+        self.claim("db", "b")
+        self.page.click("Revoke")
+        self.page.expect("holder", "#confirm [role=alert]")
+        self.page.get(f"https://{self.cluster.addresses[2]}/#workers/name=metrics")
+        self.page.expect("lease-manager", "#view")
+        self.page.click("Cancel")
+
     def test_an_operator_controls_workers_after_seeing_the_impact(self):
         self.log_in(1)
         self.page.click("Workers")
