@@ -65,6 +65,9 @@ let forQuickStart: [LinkerSetting] = [
     )
 ]
 
+/// `make setup` puts libraft into this folder.
+let forRaft: [LinkerSetting] = [.unsafeFlags(["-L", "\(Context.packageDirectory)/.build-tools/libraft"])]
+
 /// The products whose names have no prefix.
 let unprefixedNames = [
     "ControllerServices", "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EngineAgent",
@@ -78,13 +81,14 @@ func name(of path: String) -> String {
     return (folder.first?.isLowercase == true ? "holdfast-" : "Holdfast") + folder
 }
 
-func library(_ path: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = []) -> Target {
+func library(_ path: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [], linking: [LinkerSetting] = []) -> Target {
     .target(
         name: name(of: path),
         dependencies: ["HoldfastUtilities"] + dependencies,
         path: path,
         exclude: exclude,
-        swiftSettings: settings
+        swiftSettings: settings,
+        linkerSettings: linking
     )
 }
 
@@ -175,12 +179,7 @@ let package = Package(
             pkgConfig: "libcrypto",
             providers: [.apt(["libssl-dev"])]
         ),
-        .systemLibrary(
-            name: "HoldfastCRaft",
-            path: "Sources/Support/C/CRaft",
-            pkgConfig: "raft",
-            providers: [.apt(["libraft-dev"])]
-        ),
+        .systemLibrary(name: "HoldfastCRaft", path: "Sources/Support/C/CRaft"),
         .systemLibrary(
             name: "HoldfastCSQLite",
             path: "Sources/Support/C/CSQLite",
@@ -261,7 +260,7 @@ let package = Package(
         library("Sources/Core/Leases", [deque, heap]),
         library("Sources/Core/Holding"),
         library("Sources/Core/FlowControl", ["HoldfastConsensus", "HoldfastFairness", "HoldfastLeases", heap]),
-        library("Sources/Core/Consensus", [deque, raft]),
+        library("Sources/Core/Consensus", [deque, raft], linking: forRaft),
 
         // Client
         library(

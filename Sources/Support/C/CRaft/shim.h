@@ -1,17 +1,16 @@
 #ifndef HOLDFAST_CRAFT_SHIM_H
 #define HOLDFAST_CRAFT_SHIM_H
 
-#if !__has_include(<raft.h>)
-#error "Holdfast needs libraft >= 0.22 (the cowsql line) and its headers are not installed: run Scripts/setup."
+// Scripts/setup-libraft provides the header and the library. This path and the library's special name in module.modulemap keep the
+// build from using parts of another installed version.
+#if !__has_include("../../../../.build-tools/libraft/raft.h")
+#error "libraft is missing: run 'make setup' in Holdfast's folder."
 #else
-#include <raft.h>
+#include "../../../../.build-tools/libraft/raft.h"
 
-#if !defined(RAFT_VERSION_NUMBER) || RAFT_VERSION_NUMBER < 2200
-#error "Holdfast needs libraft >= 0.22 (the cowsql line): on Debian 12 install libraft-dev from bookworm-backports, on Debian 13 from main."
-#endif
-
-#if RAFT_VERSION_NUMBER > 2201
-#error "Holdfast knows who frees what in libraft 0.22.0 and 0.22.1 only, and later versions changed it: install libraft-dev 0.22.1."
+// Version 0.22.0 has other types and event numbers, and later commits change which side frees memory.
+#if !defined(RAFT_VERSION_NUMBER) || RAFT_VERSION_NUMBER != 2201
+#error "Holdfast works only with libraft 0.22.1: run 'make setup' in Holdfast's folder."
 #endif
 #endif
 
