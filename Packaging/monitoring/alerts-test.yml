@@ -99,18 +99,18 @@ tests:
         exp_samples: *bad
   - interval: 1m
     input_series:
-      - {series: 'holdfast_clock_lag_seconds{job="holdfast-bad"}', values: '3x60'}
-      - {series: 'holdfast_clock_lag_seconds{job="holdfast-good"}', values: '1x60'}
+      - {series: 'holdfast_clock_lag_seconds{job="holdfast-bad"}', values: '6x60'}
+      - {series: 'holdfast_clock_lag_seconds{job="holdfast-good"}', values: '5x60'}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="HoldfastClockLag",alertstate="firing"})
         eval_time: 30m
         exp_samples: *bad
   - interval: 1m
     input_series:
-      - {series: 'holdfast_disk_write_seconds_bucket{job="holdfast-bad",le="0.25"}', values: '0+90x60'}
+      - {series: 'holdfast_disk_write_seconds_bucket{job="holdfast-bad",le="0.5"}', values: '0+90x60'}
       - {series: 'holdfast_disk_write_seconds_bucket{job="holdfast-bad",le="60"}', values: '0+100x60'}
       - {series: 'holdfast_disk_write_seconds_bucket{job="holdfast-bad",le="+Inf"}', values: '0+100x60'}
-      - {series: 'holdfast_disk_write_seconds_bucket{job="holdfast-good",le="0.25"}', values: '0+100x60'}
+      - {series: 'holdfast_disk_write_seconds_bucket{job="holdfast-good",le="0.5"}', values: '0+100x60'}
       - {series: 'holdfast_disk_write_seconds_bucket{job="holdfast-good",le="60"}', values: '0+100x60'}
       - {series: 'holdfast_disk_write_seconds_bucket{job="holdfast-good",le="+Inf"}', values: '0+100x60'}
     promql_expr_test:
@@ -229,5 +229,13 @@ tests:
       - {series: 'holdfast_raft_has_leader{job="holdfast-good"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="HoldfastLeaseHeldTooLong",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: *bad
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_workers_down{job="holdfast-bad"}', values: '1x60'}
+      - {series: 'holdfast_workers_down{job="holdfast-good"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HoldfastWorkerDown",alertstate="firing"})
         eval_time: 30m
         exp_samples: *bad

@@ -30,6 +30,11 @@ groups:
         expr: increase(holdfast_engine_failures_total[10m]) > 3
         labels: {severity: warning}
         annotations: {summary: "The worker {{ $labels.manifold }} fails repeatedly."}
+      - alert: HoldfastWorkerDown
+        expr: holdfast_workers_down > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "A worker that claims need stays down, so the controller cannot serve."}
       - alert: HoldfastWorkerParked
         expr: holdfast_engine_state{state="parked"} == 1
         for: 10m
@@ -55,15 +60,15 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Clients often do not learn the outcome of their operations."}
       - alert: HoldfastClockLag
-        expr: holdfast_clock_lag_seconds > 2
+        expr: holdfast_clock_lag_seconds > 5
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Global time is late, so leases expire late."}
       - alert: HoldfastDiskSlow
-        expr: histogram_quantile(0.99, rate(holdfast_disk_write_seconds_bucket[5m])) > 0.25
+        expr: histogram_quantile(1, rate(holdfast_disk_write_seconds_bucket[2m])) > 0.5
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "1 % of the writes to the disk take more than 250 ms."}
+        annotations: {summary: "Writes to the disk take more than half a second."}
       - alert: HoldfastReplicasDiffer
         expr: count by (job) (count_values by (job) ("value", holdfast_raft_digest)) > count by (job) (count_values by (job) ("value", holdfast_raft_digest_index))
         labels: {severity: critical}

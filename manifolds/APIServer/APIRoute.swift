@@ -1,6 +1,5 @@
 import DependencyEngine
 import HoldfastClusterIdentity
-import HoldfastConsensus
 import HoldfastDashboard
 import HoldfastPeerLink
 import HoldfastRPCServer
@@ -117,17 +116,11 @@ struct APIRouter: Sendable {
         return .detach(protocolName: PeerLinks.protocolName) { channel, _ in acceptor(channel, peer) }
     }
 
-    /// The response to a health check. The check succeeds while Raft has a leader and can serve, unless the API server
-    /// is stopping.
+    /// The response to a health check. The check succeeds while the controller can serve, unless the API server is stopping.
     private var health: HTTPResponse {
         guard self.services.gate.isOpen else { return HTTPResponse(.serviceUnavailable, "stopping") }
-        guard let raft = self.services.raft.current else { return HTTPResponse(.serviceUnavailable, "starting") }
-        let status = raft.status
-        if !status.health.canServe, status.health != .isolated, let problem = status.health.problem {
-            return HTTPResponse(.serviceUnavailable, problem)
-        }
-        guard status.leader != nil else { return HTTPResponse(.serviceUnavailable, "no leader") }
-        return HTTPResponse(.ok, "running")
+        let health = self.services.health
+        return health.canServe ? HTTPResponse(.ok, "running") : HTTPResponse(.serviceUnavailable, health.problem ?? "")
     }
 
     /// The response to a readiness probe. The controller must be healthy, have caught up, and have links to all running members.

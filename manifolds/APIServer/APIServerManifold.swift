@@ -56,8 +56,9 @@ extension Manifold {
             .raft.deferred,
             .operations.deferred,
             .metrics.deferred,
-            .overview.deferred
-        ) { identity, leases, raft, operations, metrics, overview in
+            .overview.deferred,
+            .health.deferred
+        ) { identity, leases, raft, operations, metrics, overview, monitor in
             let identity = try CurrentIdentity(from: identity)
             return try await APIServerWorker(
                 options,
@@ -77,7 +78,8 @@ extension Manifold {
                     ),
                     audit: AuditLog(logger: .current),
                     hasPublicMetrics: options.hasPublicMetrics,
-                    overview: overview
+                    overview: overview,
+                    monitor: monitor
                 ),
                 logger: .current
             )

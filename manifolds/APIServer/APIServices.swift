@@ -26,6 +26,7 @@ final class APIServices: Sendable {
     /// Whether clients can read the metrics without a log-in.
     let hasPublicMetrics: Bool
     let overview: Deferred<any ClusterOverview>?
+    private let monitor: Deferred<Watched<Health>>?
     let gate = ServiceGate()
     let meter = APIMeter(.all)
 
@@ -41,7 +42,8 @@ final class APIServices: Sendable {
         accounts: AccountDirectory,
         audit: AuditLog,
         hasPublicMetrics: Bool = false,
-        overview: Deferred<any ClusterOverview>? = nil
+        overview: Deferred<any ClusterOverview>? = nil,
+        monitor: Deferred<Watched<Health>>? = nil
     ) {
         self.currentIdentity = currentIdentity
         self.leases = leases
@@ -55,7 +57,10 @@ final class APIServices: Sendable {
         self.audit = audit
         self.hasPublicMetrics = hasPublicMetrics
         self.overview = overview
+        self.monitor = monitor
     }
+
+    var health: ControllerHealth { ControllerHealth(raft: self.raft.current, monitor: self.monitor?.current) }
 
     /// This controller's newest identity.
     var identity: ControllerIdentity { self.currentIdentity.value }
@@ -77,6 +82,12 @@ final class APIServices: Sendable {
 // MARK: Using the lease manager
 
 extension APIServices {
+    /// Returns the lease manager. Waits for it during a restart, but not after that has taken too long.
+    private func leaseManager(within timeout: Duration) async throws -> any LeaseService {
+        if let leases = self.leases.current { return leases }
+        return try await self.leases.value(timeout: self.health.endsOperations ? .zero : timeout)
+    }
+
     /// Passes the operations of a call to the lease manager. If the lease manager is not running, waits for it. Rejects
     /// the operations if it has not started before the time-out of the call.
     func perform(_ call: LeaseCall) {
@@ -84,7 +95,7 @@ extension APIServices {
         Task(executorPreference: Engine.threads) {
             let start = ContinuousClock.now
             var call = call
-            if let leases = try? await self.leases.value(timeout: call.timeout) {
+            if let leases = try? await self.leaseManager(within: call.timeout) {
                 call.timeout = max(call.timeout - (.now - start), .zero)
                 leases.perform(call)
             } else {
@@ -94,7 +105,7 @@ extension APIServices {
     }
 
     /// Calls `completion` when a lease is free, or when `condition` is met. If the lease manager is not
-    /// running, waits until it has started.
+    /// running, waits until it has started. The wait ends with `try again` if this controller cannot serve.
     ///
     /// - Parameter deadline: when to stop waiting. `completion` then receives `timedOut`, or an error if the lease manager
     ///   was not available. If `deadline` is `nil`, there is no time limit.
@@ -108,6 +119,7 @@ extension APIServices {
     ) {
         let retry = { @Sendable (rejection: Rejection) -> Void in
             if cancellation.isCancelled { return completion(.failure(.cancelled)) }
+            if self.health.endsWaits { return completion(.failure(.tryAgain(rejection))) }
             Task(executorPreference: Engine.threads) {
                 var backoff = backoff
                 let pause = max(backoff.next(), .milliseconds(rejection.retryAfterMilliseconds ?? 0))
@@ -167,7 +179,7 @@ extension APIServices {
     ) async throws(RPCFailure) -> Answer {
         let start = ContinuousClock.now
         do {
-            let leases = try await self.leases.value(timeout: timeout)
+            let leases = try await self.leaseManager(within: timeout)
             return try await body(leases, max(timeout - (.now - start), .zero))
         } catch {
             if Task.isCancelled { throw .cancelled }

@@ -9,6 +9,24 @@ struct HealthEvent {
     var name: String
     var level = Logger.Level.warning
     var message: String
+
+    func log(to logger: Logger) {
+        logger.log(level: self.level, "\(self.message)", metadata: ["event": "\(self.name)"])
+    }
+}
+
+/// Reports each lasting problem that keeps the controller from serving, and the end of the last one.
+struct ServingReports {
+    private var reported: String?
+
+    mutating func event(for health: ControllerHealth) -> HealthEvent? {
+        if health.state == .failing, let problem = health.problem, problem != self.reported {
+            self.reported = problem
+            return HealthEvent(name: "cannot-serve", message: "this controller cannot serve clients: \(problem)")
+        }
+        guard health.canServe, self.reported.take() != nil else { return nil }
+        return HealthEvent(name: "serving-again", level: .notice, message: "this controller serves clients again")
+    }
 }
 
 /// Decides when to warn about the disk and the certificate. The alerts in Packaging/monitoring use the same thresholds.

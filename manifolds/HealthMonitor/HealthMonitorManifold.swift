@@ -7,19 +7,30 @@ import HoldfastUtilities
 import Logging
 
 extension Manifold {
-    /// Checks the disk, the certificate and the load every second, and logs an event if an operator has to act.
+    /// Checks the essential workers, the disk, the certificate and the load every second, and logs an event if an operator has to act.
+    /// Transfers the leadership if this controller leads, but one of the leader's workers stays down.
+    ///
+    /// The worker has no required input, so it can report the outage of any other.
     package static func healthMonitor(
+        dataDirectory path: String,
+        engine: @escaping @Sendable () -> Engine,
         droppedLogLines: @escaping @Sendable () -> Int,
         rejectedPlugins: @escaping @Sendable () -> [String]
     ) -> Manifold {
-        Manifold(.health, needs: .dataDirectory, .identity.deferred, .leaseManager.deferred) {
-            directory,
-            identity,
-            leases in
+        Manifold(
+            .health,
+            needs: .identity.deferred,
+            .leaseManager.deferred,
+            .raft.deferred,
+            .overview.deferred
+        ) { identity, leases, raft, overview in
             HealthMonitorWorker(
-                path: directory.path,
+                engine: engine(),
+                path: path,
                 identity: identity,
                 leases: leases,
+                raft: raft,
+                overview: overview,
                 droppedLogLines: droppedLogLines,
                 rejectedPlugins: rejectedPlugins
             )
@@ -31,40 +42,96 @@ extension Manifold {
 
 struct HealthMonitorWorker: Worker {
     let health = Watched.make(Health())
+    let engine: Engine
     let path: String
     let identity: Deferred<ControllerIdentity>
     let leases: Deferred<any LeaseService>
+    let raft: Deferred<any RaftService>
+    let overview: Deferred<any ClusterOverview>
     let droppedLogLines: @Sendable () -> Int
     let rejectedPlugins: @Sendable () -> [String]
 
     func run(_ context: WorkerContext) async throws {
         try await context.untilStopped {
-            var warnings = HealthWarnings(path: self.path)
-            var overload = OverloadReports()
-            while true {
-                let health = self.measure()
-                self.health.setter.set(health)
-                var events = warnings.events(for: health, date: Date(), now: .sinceBoot())
-                if let statistics = self.leases.current?.statistics,
-                    let event = overload.event(for: statistics, now: .sinceBoot())
-                {
-                    events.append(event)
-                }
-                for event in events {
-                    context.logger.log(level: event.level, "\(event.message)", metadata: ["event": "\(event.name)"])
-                }
-                try await context.clock.sleep(for: .seconds(1))
+            // The checks have separate tasks, because a call to a hung disk can block.
+            try await withThrowingDiscardingTaskGroup { group in
+                group.addTask { try await self.watchWorkers(context) }
+                group.addTask { try await self.watchResources(context) }
             }
         }
     }
 
-    private func measure() -> Health {
-        var health = Health()
+    // MARK: Workers
+
+    private func watchWorkers(_ context: WorkerContext) async throws {
+        var tracker = OutageTracker()
+        var reports = ServingReports()
+        while true {
+            let outages = tracker.lasting(among: await self.workersThatAreDown(), now: .sinceBoot())
+            self.health.setter.update { $0.outages = outages }
+            let health = ControllerHealth(raft: self.raft.current?.status, outages: outages)
+            reports.event(for: health)?.log(to: context.logger)
+            if health.outages.contains(where: { $0.leader == nil && $0.worker.isLeaderDuty }) { await self.handOver() }
+            try await context.clock.sleep(for: .seconds(1))
+        }
+    }
+
+    private func workersThatAreDown() async -> [WorkerOutage] {
+        guard await self.engine.state == .running else { return [] }
+        let status = self.raft.current?.status
+        var down: [WorkerOutage] = []
+        for worker in EssentialWorker.allCases {
+            // The clock updater starts only when this controller leads, and a single controller needs no forwarder.
+            if worker == .clockUpdater, status?.isServing != true { continue }
+            if worker == .forwarder, self.identity.current?.controllers.count == 1 { continue }
+            if let why = try? await self.engine.why(worker.rawValue), let outage = WorkerOutage(worker, why) {
+                down.append(outage)
+            }
+        }
+        if let leader = self.overview.current?.leaderWithoutForwarder, leader != status?.id {
+            down.append(WorkerOutage(.forwarder, ofLeader: leader, problem: "the leader's worker raft-forwarder is down"))
+        }
+        return down
+    }
+
+    /// Tries to transfer the leadership. If that fails, Raft refuses further attempts for a few seconds, and serves in the meantime.
+    private func handOver() async {
+        let followers = self.overview.current?.possibleLeaders
+        // If all followers have the same problem, the leadership would only go round. Without their reports, Raft chooses one.
+        guard followers != [] else { return }
+        try? await self.raft.current?.administration?.transferLeadership(to: followers?.randomElement())
+    }
+
+    // MARK: The disk, the certificate and the load
+
+    private func watchResources(_ context: WorkerContext) async throws {
+        var warnings = HealthWarnings(path: self.path)
+        var overload = OverloadReports()
+        // At the controller's start, the first measurement should already include the certificate.
+        _ = try? await self.identity.value(timeout: .seconds(1))
+        while true {
+            self.measure()
+            for event in warnings.events(for: self.health.watched.current, date: Date(), now: .sinceBoot()) {
+                event.log(to: context.logger)
+            }
+            if let statistics = self.leases.current?.statistics {
+                overload.event(for: statistics, now: .sinceBoot())?.log(to: context.logger)
+            }
+            try await context.clock.sleep(for: .seconds(1))
+        }
+    }
+
+    private func measure() {
         var disk = statvfs()
-        if statvfs(self.path, &disk) == 0 { health.availableBytes = UInt64(disk.f_bavail) * UInt64(disk.f_frsize) }
-        health.certificateExpiry = self.identity.current?.certificates.current.expiry
-        health.droppedLogLines = self.droppedLogLines()
-        health.rejectedPlugins = self.rejectedPlugins()
-        return health
+        let availableBytes = statvfs(self.path, &disk) == 0 ? UInt64(disk.f_bavail) * UInt64(disk.f_frsize) : nil
+        let expiry = self.identity.current?.certificates.current.expiry
+        let droppedLogLines = self.droppedLogLines()
+        let rejectedPlugins = self.rejectedPlugins()
+        self.health.setter.update {
+            $0.availableBytes = availableBytes
+            $0.certificateExpiry = expiry
+            $0.droppedLogLines = droppedLogLines
+            $0.rejectedPlugins = rejectedPlugins
+        }
     }
 }

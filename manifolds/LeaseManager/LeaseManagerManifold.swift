@@ -1,5 +1,4 @@
 package import DependencyEngine
-import HoldfastConsensus
 import HoldfastFlowControl
 import HoldfastLeases
 import HoldfastResources
@@ -11,11 +10,12 @@ extension Manifold {
     /// Sends lease operations to the leader, answers reads, and notifies clients when a lease becomes free or changes
     /// its holder.
     package static func leaseManager() -> Manifold {
-        Manifold(.leaseManager, needs: .operations, .leaseTransport.deferred, .raft.deferred) {
+        Manifold(.leaseManager, needs: .operations, .leaseTransport.deferred, .raft.deferred, .health.deferred) {
             operations,
             transport,
-            raft in
-            LeaseManagerWorker(operations: operations, transport: transport, raft: raft, clock: .engine)
+            raft,
+            monitor in
+            LeaseManagerWorker(operations: operations, transport: transport, raft: raft, monitor: monitor, clock: .engine)
         } provides: {
             $0
         }
@@ -38,6 +38,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let timers: Timers
     let raft: Deferred<any RaftService>
     private let transport: Deferred<any LeaseTransport>
+    private let monitor: Deferred<Watched<Health>>?
     let outbox: OutboxRunner
     let waiters: LeaseWaiters
     let watchers = LeaseWatchers()
@@ -52,9 +53,11 @@ final class LeaseManagerWorker: Worker, LeaseService {
         operations: any OperationHub,
         transport: Deferred<any LeaseTransport>,
         raft: Deferred<any RaftService>,
+        monitor: Deferred<Watched<Health>>? = nil,
         clock: any UptimeClock
     ) {
         self.raft = raft
+        self.monitor = monitor
         self.transport = transport
         self.timers = Timers(clock: clock)
         self.outbox = OutboxRunner(operations: operations, transport: transport, raft: raft, timers: self.timers)
@@ -142,15 +145,12 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     /// If this controller cannot serve, ends the calls of its clients with `tryAgain`, so that they use another controller.
     private func redirectClients() {
-        // A leader keeps serving until it has a successor, because the other controllers depend on it too.
-        guard let status = self.raft.current?.status, !status.health.canServe, status.role != .leader else {
-            return
+        let health = ControllerHealth(raft: self.raft.current, monitor: self.monitor?.current)
+        if health.endsWaits {
+            self.waiters.endAll(because: .tryAgain)
+            self.watchers.endAll(because: .tryAgain)
         }
-        self.waiters.endAll(because: .tryAgain)
-        self.watchers.endAll(because: .tryAgain)
-        // Operations wait for an election until their time-out, because the whole cluster may lack a leader.
-        guard status.health != .isolated else { return }
-        self.outbox.endAll(because: .tryAgain)
+        if health.endsOperations { self.outbox.endAll(because: .tryAgain) }
     }
 
     func perform(_ call: LeaseCall) {

@@ -57,7 +57,7 @@ struct MetricSources: Sendable {
             samples: [MetricSample(["version": self.version], count: 1)]
         )
         return [build] + self.process.families
-            + HealthMetrics.families(self.health.current?.current)
+            + HealthMetrics.families(self.health.current?.current, raft: self.raft.current?.status)
             + RaftMetrics.families(self.raft.current?.statistics)
             + QueueMetrics.families(self.operations.current)
             + LeaseMetrics.families(self.leases.current?.statistics)

@@ -9,7 +9,7 @@ import HoldfastUtilities
 // Metrics of the health monitor, the API server, the lease manager, the operation queue and the lease transport.
 
 enum HealthMetrics {
-    static func families(_ health: Health?) -> [MetricFamily] {
+    static func families(_ health: Health?, raft: RaftStatus?) -> [MetricFamily] {
         let build = FamilyBuilder(prefix: "holdfast_", statistics: health)
         return [
             build.family("disk_available_bytes", .gauge, "The space that is left for the data directory.") {
@@ -21,6 +21,9 @@ enum HealthMetrics {
             },
             build.counter("log_dropped_lines", "Lines that the log did not accept.") { $0.droppedLogLines },
             build.gauge("plugins_rejected", "Plugins that were rejected.") { $0.rejectedPlugins.count },
+            build.gauge("workers_down", "Workers whose outage keeps this controller from serving.") {
+                ControllerHealth(raft: raft, outages: $0.outages).outages.count { $0.leader == nil }
+            },
         ]
     }
 }

@@ -30,7 +30,18 @@ extension ClusterView {
     /// A wall clock counts as wrong if it differs from the median of all controllers by more than this, in seconds.
     private static let clockTolerance = 10.0
 
+    /// Returns the alarms that an account may see; see `ClusterOverview.next`.
+    func visibleAlarms(showsErrors: Bool, showsModel: (String) -> Bool) -> [Alarm] {
+        self.alarms.filter { $0.lease.map { showsModel($0.model) } ?? true }.map { alarm in
+            var alarm = alarm
+            if !showsErrors { alarm.detail = nil }
+            return alarm
+        }
+    }
+
     /// Returns the alarms that apply now. Critical ones come first.
+    ///
+    /// An alarm whose name begins with `Holdfast` must have the same threshold as that alert in Packaging/monitoring/alerts.yml.
     func findAlarms() -> [Alarm] {
         let offsets = self.controllers.filter { self.report(of: $0) != nil }.map(\.clockOffset).sorted()
         // With two clocks, assume that this controller's is the correct one.
@@ -50,7 +61,6 @@ extension ClusterView {
         return alarms.filter(\.isCritical) + alarms.filter { !$0.isCritical }
     }
 
-    /// Has the same rules as the alerts for Prometheus.
     private func alarm(of status: MonitoredLease.Status) -> Alarm? {
         let lease = status.setting
         let subject = "The lease \(lease.lease) in the model \(lease.model)"
@@ -106,12 +116,12 @@ extension ClusterView {
                 )
             )
         }
-        let elections = self.history.leaders.count { self.now - $0.time < .seconds(600) }
+        let elections = self.history.leaders.count { self.now - $0.time < .seconds(15 * 60) }
         if elections > 5 {
             alarms.append(
                 Alarm(
                     alert: "HoldfastFrequentElections",
-                    text: "There were \(elections) elections in the last ten minutes.",
+                    text: "There were \(elections) elections in the last 15 minutes.",
                     remedy:
                         "Check the network, the disks and the processor load."
                 )
@@ -219,6 +229,16 @@ extension ClusterView {
                 )
             )
         }
+        if let worker = report.outages?.first, let problem = report.problem {
+            alarms.append(
+                Alarm(
+                    alert: "HoldfastWorkerDown",
+                    isCritical: true,
+                    text: "Controller \(id) cannot serve, because \(problem).",
+                    remedy: "Run 'holdfast engine why \(worker) --controller \(id)'."
+                )
+            )
+        }
         alarms += report.problems.map { Alarm($0, of: id) }
         let health = report.health.flatMap(NodeHealth.init)
         if health == .diskSlow {
@@ -268,7 +288,7 @@ extension Alarm {
     fileprivate init(_ problem: ControllerReport.Problem, of id: UInt64) {
         let isParked = problem.state == .parked
         self.init(
-            alert: isParked ? "HoldfastWorkerParked" : "HoldfastWorkerFailing",
+            alert: isParked ? "HoldfastWorkerParked" : "WorkerRestarting",
             worker: problem.worker,
             text: "The worker \(problem.worker) of controller \(id) \(isParked ? "is parked" : "fails").",
             detail: problem.reason,

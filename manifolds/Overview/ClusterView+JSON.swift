@@ -10,12 +10,12 @@ extension ClusterView {
 
     /// Contains the activity of the last hour only if that has changed since `cursor`.
     func json(after cursor: Int64?, showsErrors: Bool, showsModel: (String) -> Bool = { _ in true }) -> JSONValue {
-        let alarms = self.alarms.filter { $0.lease.map { showsModel($0.model) } ?? true }
+        let alarms = self.visibleAlarms(showsErrors: showsErrors, showsModel: showsModel)
         let monitored = self.monitoredLeases.map(\.setting).filter { showsModel($0.model) }
         var json: JSONObject = [
             "cursor": .int(self.cursor), "id": .number(self.id), "leader": .number(self.leader?.id),
             "workers-version": .int(Int64(self.workersVersion)), "controllers": .array(self.controllers.map(self.json)),
-            "alarms": .array(alarms.map { self.json($0, showsErrors: showsErrors) }),
+            "alarms": .array(alarms.map(self.json)),
             "monitored": .array(monitored.map(\.json)),
             "leaders": .array(
                 self.history.leaders.map {
@@ -45,11 +45,11 @@ extension ClusterView {
         ]
     }
 
-    private func json(_ alarm: Alarm, showsErrors: Bool) -> JSONValue {
+    private func json(_ alarm: Alarm) -> JSONValue {
         [
             "alert": .string(alarm.alert), "critical": .bool(alarm.isCritical), "controller": .number(alarm.controller),
             "worker": .text(alarm.worker), "lease": alarm.lease?.json ?? .null, "text": .string(alarm.text),
-            "detail": .text(showsErrors ? alarm.detail : nil),
+            "detail": .text(alarm.detail),
             "remedy": .string(alarm.remedy), "age-ms": self.age(alarm.since),
         ]
     }

@@ -100,6 +100,8 @@ struct ClusterView: Sendable {
         }
     }
 
+    var possibleLeaders: [UInt64] { self.controllers.filter { self.report(of: $0)?.couldLead == true }.map(\.id) }
+
     /// Returns the links that a controller lacks although the controllers at their other ends run.
     func brokenLinks(of id: UInt64) -> [LinkStatus] {
         (self.report(of: id)?.links ?? []).filter { link in
@@ -126,7 +128,7 @@ struct ClusterView: Sendable {
                 role: report.role,
                 term: report.term,
                 version: report.version,
-                problem: report.health.flatMap(NodeHealth.init)?.problem,
+                problem: report.problem ?? report.health.flatMap(NodeHealth.init)?.problem,
                 isCaughtUp: report.isCaughtUp,
                 isStable: report.isStable,
                 links: report.links

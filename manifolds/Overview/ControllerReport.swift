@@ -29,6 +29,10 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var clockLag: Double?
     /// The raw value of a `NodeHealth`. Later versions may send other values.
     var health: String?
+    /// See `ControllerHealth.problem`. Release 0.7 sends only `health`.
+    var problem: String?
+    /// The names of the controller's own workers in `ControllerHealth.outages`.
+    var outages: [String]?
     var isCaughtUp: Bool?
     var isStable: Bool?
     var links: [LinkStatus]?
@@ -52,6 +56,20 @@ struct ControllerReport: Sendable, Codable, Equatable {
         self.isCaughtUp = raft.status.isCaughtUp
         self.isStable = raft.status.isStable
         (self.health, self.digest) = (raft.status.health.rawValue, raft.digest)
+    }
+
+    /// Call this after adding Raft's statistics.
+    mutating func add(_ health: ControllerHealth) {
+        self.problem = health.problem
+        self.outages = health.outages.filter { $0.leader == nil }.map(\.worker.rawValue)
+        if self.outages != [] { self.isCaughtUp = false }
+    }
+
+    /// Whether this is a working follower on which none of the leader's workers is parked or waits for a restart.
+    var couldLead: Bool {
+        let needed = EssentialWorker.allCases.filter(\.isLeaderDuty).map(\.rawValue) + ["leader-flag"]
+        return self.role == "follower" && self.isCaughtUp == true
+            && !self.problems.contains { needed.contains($0.worker) && [.parked, .backingOff].contains($0.state) }
     }
 
     /// Records the workers that are parked or failing. Waiting workers are left out, because some always wait on a follower.

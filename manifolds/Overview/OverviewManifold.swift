@@ -26,6 +26,7 @@ extension Manifold {
             OverviewWorker(identity: identity, links: links, workers: workers) {
                 var report = ControllerReport(version: programVersion, date: Date().timeIntervalSince1970)
                 if let raft = raft.current { report.add(raft.statistics) }
+                report.add(ControllerHealth(raft: raft.current, monitor: health.current))
                 if let leases = leases.current { report.totals.add(leases.statistics) }
                 let calls = api.current?.statistics
                 if let calls { report.totals.add(calls) }
@@ -73,6 +74,20 @@ struct OverviewWorker: Worker, ClusterOverview {
     }
 
     var reports: [MemberReport] { self.view.watched.current?.reports ?? [] }
+
+    var possibleLeaders: [UInt64] { self.view.watched.current?.possibleLeaders ?? [] }
+
+    var leaderWithoutForwarder: UInt64? {
+        let leader = self.view.watched.current?.leader
+        return leader?.report?.outages?.contains(EssentialWorker.forwarder.rawValue) == true ? leader?.id : nil
+    }
+
+    func alarms(showsErrors: Bool, showsModel: (String) -> Bool) -> [AlarmSummary] {
+        let alarms = self.view.watched.current?.visibleAlarms(showsErrors: showsErrors, showsModel: showsModel) ?? []
+        return alarms.map {
+            AlarmSummary(alert: $0.alert, critical: $0.isCritical, controller: $0.controller, text: $0.text, detail: $0.detail, remedy: $0.remedy)
+        }
+    }
 
     var linkStatuses: [LinkStatus] {
         self.identity.controllers.filter { $0.id != self.identity.id }.map {

@@ -178,14 +178,6 @@ extension RaftShell {
     private func healthChanged() {
         let previous = exchange(&self.health, with: self.node.health)
         self.isPublished = false
-        if !self.health.canServe, let problem = self.health.problem {
-            self.parts.logger.warning(
-                "this controller cannot serve clients: \(problem)",
-                metadata: ["event": "cannot-serve"]
-            )
-        } else if !previous.canServe {
-            self.parts.logger.notice("this controller serves clients again", metadata: ["event": "serving-again"])
-        }
         if self.health == .diskSlow, previous == .healthy {
             self.parts.logger.warning("writes to the disk are slow", metadata: ["event": "disk-slow"])
         }

@@ -1,4 +1,4 @@
-import HoldfastAPIMessages
+package import HoldfastAPIMessages
 import HoldfastRPC
 import HoldfastUtilities
 
@@ -45,6 +45,8 @@ public struct ControllerStatus: Sendable, Hashable {
     var missingLinks: [UInt64: String]?
     /// The members that do not vote.
     var standbys: [UInt64] = []
+    /// The alarms of the whole cluster, as this controller sees them. `nil` if it has not reported them.
+    package var alarms: [AlarmSummary]?
 
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
@@ -80,6 +82,7 @@ public struct ControllerStatus: Sendable, Hashable {
         self.isCaughtUp = status.isCaughtUp
         self.isStable = status.isStable
         self.standbys = status.standbys ?? []
+        self.alarms = status.alarms
         self.missingLinks = status.links.map(Self.missing)
         self.reports = (status.reports ?? []).map(ControllerStatus.init)
         for member in status.controllers { self.memberIDs[member.address] = member.id }

@@ -122,7 +122,12 @@ extension ControllerAgent {
             Manifold.leaseManager()
             Manifold.apiServer(api)
             Manifold.metrics(registry: metrics, version: programVersion)
-            Manifold.healthMonitor(droppedLogLines: droppedLogLines) { control.current.plugins?.rejections ?? [] }
+            Manifold.healthMonitor(
+                dataDirectory: configuration.dataDirectory,
+                engine: { control.current.engine },
+                droppedLogLines: droppedLogLines,
+                rejectedPlugins: { control.current.plugins?.rejections ?? [] }
+            )
             Manifold.overview { await control.current.engine.report() }
             if configuration.pluginDirectory != nil { Manifold.pluginServices(metrics: metrics.factory) }
         }

@@ -59,7 +59,12 @@ private struct ControllerProcess: Supervised {
             raft.role == .leader
             ? "leader of term \(raft.term)" : raft.leader.map { "following controller \($0.id) in term \(raft.term)" }
         var health = await self.control.engine.health(report, essential: [], plugins: self.control.plugins)
-        health.summary = "serving on \(address); \(role ?? "no leader yet")"
+        let outages = await self.control.engine.currentValue(of: .health)?.current.outages ?? []
+        let controller = ControllerHealth(raft: raft, outages: outages)
+        let activity =
+            controller.state == .failing
+            ? "cannot serve on \(address): \(controller.problem ?? "")" : "serving on \(address)"
+        health.summary = "\(activity); \(role ?? "no leader yet")"
         return (health.isReady, health.text)
     }
 

@@ -14,6 +14,8 @@ package struct Health: Sendable {
     package var droppedLogLines = 0
     /// The reason for each rejected plugin.
     package var rejectedPlugins: [String] = []
+    /// The essential workers that stay down. `ControllerHealth` decides which of them matter for the controller's role.
+    package var outages: [WorkerOutage] = []
 
     package init() {}
 }
@@ -27,6 +29,13 @@ package protocol ClusterOverview: Sendable {
     /// - Parameter showsModel: whether to include the monitored leases of the model with this name.
     func next(after cursor: Int64?, showsErrors: Bool, showsModel: (String) -> Bool) async -> [UInt8]?
 
+    /// The current alarms. The parameters are the same as for `next`.
+    func alarms(showsErrors: Bool, showsModel: (String) -> Bool) -> [AlarmSummary]
+
+    /// The followers that have reported no reason why they could not lead.
+    var possibleLeaders: [UInt64] { get }
+    /// The leader's id if it has reported an outage of its forwarder.
+    var leaderWithoutForwarder: UInt64? { get }
     /// What each controller has last reported.
     var reports: [MemberReport] { get }
     /// This controller's links to all other members, at this moment.

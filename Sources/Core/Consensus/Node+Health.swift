@@ -1,4 +1,4 @@
-/// Whether a controller can serve clients, and why not.
+/// Whether Raft lets a controller serve clients, and why not. `ControllerHealth` adds the state of the other workers.
 package enum NodeHealth: String, Sendable {
     case healthy
     /// Writes take long, but the other controllers are no faster. The controller still serves.

@@ -1,3 +1,4 @@
+import HoldfastAPIMessages
 import ArgumentParser
 import HoldfastClient
 import HoldfastCommandLineSupport
@@ -7,7 +8,7 @@ import HoldfastRPC
 struct StatusCommand: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
-        abstract: "Show the state of each controller.",
+        abstract: "Show the state of each controller, and the alarms.",
         discussion:
             "BEHIND counts the committed entries that a controller has not applied. Exit status: 0 if there is a leader, 1 otherwise."
     )
@@ -40,9 +41,11 @@ struct StatusCommand: ClusterCommand {
                 text(behind(status)), status.version ?? "-", reachable,
             ]
         }
+        let alarms = statuses.leader?.alarms ?? statuses.compactMap(\.alarms).first ?? []
+        let table = Terminal.table(["ID", "ADDRESS", "ROLE", "TERM", "COMMIT", "BEHIND", "VERSION", "REACHABLE"], rows)
         try self.output.print(
-            ["controllers": .array(controllers)],
-            text: Terminal.table(["ID", "ADDRESS", "ROLE", "TERM", "COMMIT", "BEHIND", "VERSION", "REACHABLE"], rows)
+            ["controllers": .array(controllers), "alarms": JSONValue(encoding: alarms)],
+            text: ([table] + alarms.map(Self.text)).joined(separator: "\n\n")
         )
         let ids = statuses.filter(\.isReachable).compactMap(\.id)
         if Set(ids).count < ids.count {
@@ -56,5 +59,10 @@ struct StatusCommand: ClusterCommand {
             throw CommandError("no leader answers: start a majority of the controllers, and check the network")
         }
         return ExitStatus.success
+    }
+
+    private static func text(of alarm: AlarmSummary) -> String {
+        let heading = "\(alarm.critical ? "critical" : "warning"): \(alarm.text)"
+        return [heading, alarm.detail.map { "Cause: \($0)" }, alarm.remedy].compactMap(\.self).joined(separator: "\n  ")
     }
 }

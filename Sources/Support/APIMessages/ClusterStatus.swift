@@ -27,6 +27,8 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
     package var links: [LinkStatus]?
     /// What each member has last told this controller.
     package var reports: [MemberReport]?
+    /// The alarms of the whole cluster that the client may see.
+    package var alarms: [AlarmSummary]?
 
     package init(
         id: UInt64,
@@ -45,7 +47,8 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
         standbys: [UInt64]? = nil,
         lastID: UInt64? = nil,
         links: [LinkStatus]? = nil,
-        reports: [MemberReport]? = nil
+        reports: [MemberReport]? = nil,
+        alarms: [AlarmSummary]? = nil
     ) {
         self.id = id
         self.address = address
@@ -64,16 +67,38 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
         self.lastID = lastID
         self.links = links
         self.reports = reports
+        self.alarms = alarms
     }
 
     private enum CodingKeys: String, CodingKey {
-        case id, address, version, role, term, leader, problem, controllers, standbys, links, reports
+        case id, address, version, role, term, leader, problem, controllers, standbys, links, reports, alarms
         case clusterID = "cluster-id"
         case commitIndex = "commit-index"
         case appliedIndex = "applied-index"
         case isCaughtUp = "caught-up"
         case isStable = "stable"
         case lastID = "last-id"
+    }
+}
+
+/// A problem that an operator should solve, as the dashboard shows it.
+package struct AlarmSummary: Codable, Sendable, Hashable {
+    /// The name under which docs/cluster/monitoring.md explains this kind of problem.
+    package var alert: String
+    package var critical: Bool
+    package var controller: UInt64?
+    package var text: String
+    /// An error message. Only operators receive it.
+    package var detail: String?
+    package var remedy: String
+
+    package init(alert: String, critical: Bool, controller: UInt64?, text: String, detail: String?, remedy: String) {
+        self.alert = alert
+        self.critical = critical
+        self.controller = controller
+        self.text = text
+        self.detail = detail
+        self.remedy = remedy
     }
 }
 

@@ -64,6 +64,29 @@ import Testing
         #expect(self.alarms { $0.totals.rejectedCritical = 1 } == ["The cluster is overloaded and rejects operations."])
     }
 
+    @Test("a follower whose forwarder is parked is not a possible leader")
+    func possibleLeaders() {
+        var cluster = Cluster()
+        for id in cluster.reports.keys { cluster.reports[id]?.isCaughtUp = true }
+        cluster.reports[2]?.problems = [.init(worker: "raft-forwarder", state: .parked, reason: "")]
+        cluster.reports[3]?.problems = [.init(worker: "a-plugin", state: .parked, reason: "")]
+        cluster.run(seconds: 1)
+        #expect(cluster.view.possibleLeaders == [3])
+    }
+
+    @Test("six elections raise an alarm for 15 minutes")
+    func frequentElections() {
+        var cluster = Cluster()
+        for term in 3...7 as ClosedRange<UInt64> {
+            cluster.reports[1]?.term = term
+            cluster.run(seconds: 1)
+        }
+        cluster.run(seconds: 890)
+        #expect(cluster.view.alarms.map(\.alert) == ["HoldfastFrequentElections"])
+        cluster.run(seconds: 10)
+        #expect(cluster.view.alarms.isEmpty)
+    }
+
     @Test("a controller names its own clock if both others disagree with it")
     func ownClock() {
         var cluster = Cluster()

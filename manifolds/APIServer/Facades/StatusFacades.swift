@@ -1,7 +1,6 @@
 import DependencyEngine
 import HoldfastAPIMessages
 import HoldfastClusterIdentity
-import HoldfastConsensus
 import HoldfastJSON
 import HoldfastLeases
 import HoldfastRPC
@@ -29,7 +28,7 @@ extension Facade {
         name: "Cluster",
         version: 1,
         audience: .everyone,
-        typedMethods: [.immediate(API.status) { $0.services.clusterStatus }]
+        typedMethods: [.immediate(API.status) { $0.services.clusterStatus(for: $0.client) }]
     )
 
     /// `Overview` version 1, with which the dashboard follows the state of all controllers.
@@ -58,7 +57,11 @@ extension Facade {
 }
 
 extension APIServices {
-    fileprivate var clusterStatus: ClusterStatus {
+    fileprivate func clusterStatus(for client: APIClient) -> ClusterStatus {
+        let health = self.health
+        // The accounts of Juju's units cannot see the dashboard either.
+        let overview = client.role >= .user ? self.overview?.current : nil
+        let alarms = overview?.alarms(showsErrors: client.operatesCluster) { client.models.find($0) != nil }
         let status = self.raft.current?.status
         let identity = self.identity
         return ClusterStatus(
@@ -71,8 +74,8 @@ extension APIServices {
             commitIndex: status?.commitIndex ?? 0,
             appliedIndex: status?.appliedIndex ?? 0,
             leader: status?.leader.map { MemberAddress(id: $0.id, address: $0.address) },
-            problem: status?.health.problem,
-            isCaughtUp: status?.isCaughtUp == true,
+            problem: health.problem,
+            isCaughtUp: status?.isCaughtUp == true && health.canServe,
             isStable: status?.isStable == true,
             controllers: identity.controllers.map {
                 MemberAddress(id: $0.id, address: $0.address, peerAddress: $0.peerAddress)
@@ -80,7 +83,8 @@ extension APIServices {
             standbys: status?.standbys,
             lastID: identity.members.current.lastID,
             links: self.overview?.current?.linkStatuses,
-            reports: self.overview?.current?.reports
+            reports: self.overview?.current?.reports,
+            alarms: alarms
         )
     }
 }

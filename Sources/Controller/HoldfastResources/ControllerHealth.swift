@@ -1,0 +1,90 @@
+package import DependencyEngine
+import HoldfastConsensus
+import HoldfastLeases
+
+/// A worker that claims need. A worker that one of these requires, such as `operation-hub`, counts through it.
+package enum EssentialWorker: String, Sendable, CaseIterable {
+    case raft
+    case apiServer = "apiserver"
+    case leaseManager = "lease-manager"
+    case leaseTransport = "lease-transport"
+    case forwarder = "raft-forwarder"
+    case clockUpdater = "global-clock-updater"
+
+    /// Whether the leader runs this worker for the whole cluster.
+    package var isLeaderDuty: Bool { self == .forwarder || self == .clockUpdater }
+}
+
+/// An essential worker that has been down for longer than an ordinary restart takes.
+package struct WorkerOutage: Sendable, Equatable {
+    package var worker: EssentialWorker
+    /// The leader's id if the worker belongs to the leader, and not to this controller.
+    package var leader: UInt64?
+    /// Names the worker and the cause. It has no error message, because clients can read it without a log-in.
+    package var problem: String
+
+    package init(_ worker: EssentialWorker, ofLeader leader: UInt64? = nil, problem: String) {
+        self.worker = worker
+        self.leader = leader
+        self.problem = problem
+    }
+
+    /// Whether a controller in this state needs the worker.
+    package func affects(_ raft: RaftStatus?) -> Bool {
+        if let leader = self.leader { return raft?.leader?.id == leader }
+        if self.worker.isLeaderDuty { return raft?.role == .leader }
+        return self.worker != .leaseTransport || raft?.role != .leader
+    }
+}
+
+/// Whether a controller can grant claims, and why not.
+///
+/// This is the only rule for that question. `/health`, `holdfast status`, the dashboard, the metrics, systemd's status and the end of
+/// waits all use it.
+package struct ControllerHealth: Sendable, Equatable {
+    package enum State: Sendable {
+        case serving
+        /// An election or a restart of Raft is in progress. Connected clients stay, because that usually takes about a second.
+        case interrupted
+        /// The problem has lasted for several seconds.
+        case failing
+    }
+
+    package let state: State
+    /// A text for operators, such as "its disk is slow". A controller can have a problem and still serve.
+    package let problem: String?
+    /// The outages that keep this controller from serving.
+    package let outages: [WorkerOutage]
+    /// Whether waits and watches end with `try again`, so that their clients move to another controller.
+    package let endsWaits: Bool
+    /// Whether operations end in the same way.
+    package let endsOperations: Bool
+
+    package var canServe: Bool { self.state == .serving }
+
+    /// - Parameter raft: `nil` while Raft does not run.
+    package init(raft: RaftStatus?, outages: [WorkerOutage]) {
+        let outages = outages.filter { $0.affects(raft) }
+        if !outages.isEmpty || raft?.health.canServe == false {
+            self.state = .failing
+            self.problem = outages.first?.problem ?? raft?.health.problem
+        } else if raft?.leader == nil {
+            self.state = .interrupted
+            self.problem = raft == nil ? "its worker raft does not run" : NodeHealth.isolated.problem
+        } else {
+            self.state = .serving
+            self.problem = raft?.health.problem
+        }
+        self.outages = outages
+        // A leader keeps its clients until it has a successor, unless the other controllers can already serve them better.
+        let awaitsSuccessor = raft?.role == .leader && outages.allSatisfy(\.worker.isLeaderDuty)
+        self.endsWaits = self.state == .failing && !awaitsSuccessor
+        // Operations wait for an election until their time-out, because the whole cluster may lack a leader.
+        self.endsOperations = self.endsWaits && (raft?.health != .isolated || !outages.isEmpty)
+    }
+
+    /// Reads the current health from the outputs of the workers `raft` and `health-monitor`, which are `nil` while these do not run.
+    package init(raft: (any RaftService)?, monitor: Watched<Health>?) {
+        self.init(raft: raft?.status, outages: monitor?.current.outages ?? [])
+    }
+}

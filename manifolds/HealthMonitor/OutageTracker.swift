@@ -1,0 +1,44 @@
+import DependencyEngine
+import HoldfastResources
+import HoldfastUtilities
+
+/// Distinguishes essential workers that stay down from those that only restart.
+struct OutageTracker {
+    /// This is longer than the engine's first two restart delays, so a single failure moves neither clients nor the leadership.
+    static let longestRestart = Duration.seconds(3)
+
+    private struct Key: Hashable {
+        var worker: EssentialWorker
+        var leader: UInt64?
+    }
+
+    private var downSince: [Key: Uptime] = [:]
+
+    /// Records which workers are down now, and returns those that were down in every call for `longestRestart`.
+    mutating func lasting(among down: [WorkerOutage], now: Uptime) -> [WorkerOutage] {
+        let previous = exchange(&self.downSince, with: [:])
+        return down.filter { outage in
+            let key = Key(worker: outage.worker, leader: outage.leader)
+            let since = previous[key] ?? now
+            self.downSince[key] = since
+            return now - since >= Self.longestRestart
+        }
+    }
+}
+
+extension WorkerOutage {
+    /// Describes a worker of this controller. Returns `nil` if it is ready.
+    init?(_ worker: EssentialWorker, _ explanation: Explanation) {
+        guard explanation.state != .ready else { return nil }
+        let cause = explanation.rootCauses.first ?? explanation
+        let state =
+            switch cause.state {
+            case .parked: "is parked"
+            case _ where cause.lastError != nil: "has failed"
+            case .stopping: "is stopping"
+            default: "is not ready"
+            }
+        let chain = cause.name == worker.rawValue ? "" : "needs \(cause.name), which "
+        self.init(worker, problem: "its worker \(worker.rawValue) \(chain)\(state)")
+    }
+}
