@@ -67,6 +67,7 @@ extension ControllerAgent {
         }
         if configuration.requiresPlugins { try self.control.plugins?.requireAll() }
         self.control.faultInjection = configuration.faultInjection
+        self.control.observers = ["health-monitor", "metrics", "overview"]
         setControl.set(self.control)
     }
 

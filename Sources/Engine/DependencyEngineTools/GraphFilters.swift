@@ -19,6 +19,11 @@ extension EngineReport {
         self.keeping { $0.parent.map { "\(open ?? "")/".hasPrefix("\($0)/") } ?? true }
     }
 
+    /// Returns a copy without those of the named manifolds that are ready and have not failed recently.
+    package func hidingHealthy(_ names: Set<String>) -> EngineReport {
+        self.keeping { !names.contains($0.name) || $0.state != .ready || $0.lastError != nil || $0.abandoned > 0 }
+    }
+
     /// Returns a copy with one manifold, everything that it needs, and everything that needs it. Deferred inputs are followed for only one step.
     ///
     /// Throws `EngineError.unknownManifold` if the report has no such manifold.

@@ -158,6 +158,9 @@ struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
     @Flag(help: "Leave out the dependencies that follow from other ones.")
     var reduce = false
 
+    @Flag(help: "Also draw the healthy workers that only observe others, such as a controller's metrics.")
+    var all = false
+
     @Flag(help: "Draw each nested engine as one box.")
     var fold = false
 
@@ -174,7 +177,8 @@ struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
                 format: self.format.rawValue,
                 focus: self.focus,
                 edges: self.reduce ? "reduced" : nil,
-                nested: self.fold ? "folded" : nil
+                nested: self.fold ? "folded" : nil,
+                workers: self.all ? "all" : nil
             )
         )
         try self.output.write(response.decoded(as: EngineText.self).text)
@@ -350,14 +354,11 @@ struct EngineSignal<Address: EngineAddress>: AsyncParsableCommand {
     }
 }
 
-/// Makes a worker fail. This command is hidden, because it is only for tests and drills. The agent must have fault
-/// injection enabled.
 struct EngineFail<Address: EngineAddress>: WorkerCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "fail",
-            abstract: "Make a worker fail.",
-            shouldDisplay: false
+            abstract: "Make a worker fail, as a drill. The agent must allow fault injection."
         )
     }
     static var method: EngineMethod { .fail }

@@ -23,6 +23,8 @@ public struct EngineControl: Sendable {
     public var faults: FaultHistory?
     /// The plugins, if the agent has a directory for them.
     public var plugins: AgentPlugins?
+    /// The workers that only observe others. Their many inputs would clutter the graph, so it shows them only if they fail, or on request.
+    package var observers: Set<String> = []
 
     /// Creates the control for an engine.
     public init(_ engine: Engine) { self.engine = engine }
@@ -43,9 +45,11 @@ public struct EngineControl: Sendable {
         } catch let error as Failure {
             throw error
         } catch EngineError.unknownManifold(let name) {
+            let installed = await self.engine.report().manifolds.filter { $0.state != .unknown }.map(\.name)
+            let suggestion = EngineMachine.mostSimilar(to: name, in: installed).map { "did you mean \($0)?" }
             throw Failure(
                 code: "not found",
-                message: "there is no worker \(name): the command 'engine report' lists all workers"
+                message: "there is no worker \(name): \(suggestion ?? "the command 'engine report' lists all workers")"
             )
         } catch let error as EngineError {
             throw Failure(code: "try again", message: error.description)
@@ -86,6 +90,9 @@ public struct EngineControl: Sendable {
             }
             var report = await self.engine.report()
             let focus = request.focus
+            if request.workers != "all", !self.observers.contains(focus ?? "") {
+                report = report.hidingHealthy(self.observers)
+            }
             if request.nested == "folded" { report = report.foldingNested(except: focus) }
             if let focus { report = try report.focusing(on: focus) }
             if request.edges == "reduced" { report = report.withoutImpliedEdges() }
@@ -96,6 +103,10 @@ public struct EngineControl: Sendable {
                     code: "forbidden",
                     message: "fault injection is off in this agent"
                 )
+            }
+            let why = try await self.engine.why(name)
+            guard [.starting, .started, .ready].contains(why.state) else {
+                throw Failure(code: "try again", message: "\(why.name) cannot fail while it does not run: \(why.reason)")
             }
             try await self.engine.fail(name, InjectedFault())
         case .bounce: try await self.engine.bounce(name)

@@ -18,7 +18,7 @@ package enum EngineMethod: String, CaseIterable, Sendable {
     package var fields: [EngineRequest.CodingKeys] {
         switch self {
         case .report, .plugins: []
-        case .graph: [.format, .focus, .edges, .nested]
+        case .graph: [.format, .focus, .edges, .nested, .workers]
         case .timeline: [.window, .format]
         case .signal: [.name, .signal]
         case .why, .impact, .fail, .bounce, .park, .resume: [.name]
@@ -34,6 +34,7 @@ package struct EngineRequest: Codable, Sendable, Hashable {
     package var focus: String?
     package var edges: String?
     package var nested: String?
+    package var workers: String?
     package var window: String?
     /// The name of a signal.
     package var signal: String?
@@ -44,6 +45,7 @@ package struct EngineRequest: Codable, Sendable, Hashable {
         focus: String? = nil,
         edges: String? = nil,
         nested: String? = nil,
+        workers: String? = nil,
         window: String? = nil,
         signal: String? = nil
     ) {
@@ -52,12 +54,13 @@ package struct EngineRequest: Codable, Sendable, Hashable {
         self.focus = focus
         self.edges = edges
         self.nested = nested
+        self.workers = workers
         self.window = window
         self.signal = signal
     }
 
     package enum CodingKeys: String, CodingKey {
-        case name, format, focus, edges, nested, window, signal
+        case name, format, focus, edges, nested, workers, window, signal
     }
 }
 

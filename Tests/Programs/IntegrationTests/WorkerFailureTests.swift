@@ -19,7 +19,8 @@ import Testing
             let clients = try await Self.connections(100, to: target, of: cluster)
             let failing = try await cluster.connect(target)
             let before = try await failing.startCount(of: worker)
-            _ = try await failing.engine("Fail", worker)
+            // A new leader starts some workers only after a moment.
+            try await eventually { (try? await failing.engine("Fail", worker)) != nil }
             try await eventually("\(worker) runs again and a claim is granted") {
                 guard try await failing.startCount(of: worker) > before else { return false }
                 let why = try await failing.engine("Why", worker)
@@ -65,6 +66,24 @@ import Testing
             return status == 0 && output.contains("parked") ? output : nil
         }
         #expect(answer.contains("apiserver"))
+    }
+
+    @Test("the graph shows observers only if they are down or requested, and commands reject wrong names and idle workers")
+    func observers() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                await 'holdfast engine graph >graph && ! grep -E "metrics|overview|health-monitor" graph'
+                grep operation-hub graph
+                holdfast engine graph --all | grep overview
+                holdfast engine graph --focus metrics | grep metrics
+                holdfast engine park metrics
+                holdfast engine graph | grep metrics
+                fails holdfast engine fail metrics
+                holdfast engine why raftforwarder 2>&1 | grep 'did you mean raft-forwarder?'
+                """
+            )
+        }
     }
 
     private static func connections(_ count: Int, to id: UInt64, of cluster: TestCluster) async throws -> [RPCClient] {

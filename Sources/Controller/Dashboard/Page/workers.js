@@ -31,6 +31,7 @@ export function workersView(connection, signal, parameters) {
   }
   const engine = (method, params) => connection.call('Engine', method, params)
   let workers = [], graph, selected, error, version, readAt
+  let showsObservers = false
   let refreshing = Promise.resolve()
 
   function refresh() {
@@ -38,7 +39,7 @@ export function workersView(connection, signal, parameters) {
       if (signal.aborted) return
       const name = selected?.name
       const [report, drawing, why, timeline] = await Promise.all([
-        engine('Report'), engine('Graph', { format: 'svg' }), name && engine('Why', { name }), name && engine('Timeline')])
+        engine('Report'), engine('Graph', { format: 'svg', ...showsObservers && { workers: 'all' } }), name && engine('Why', { name }), name && engine('Timeline')])
       ;[workers, graph, readAt, error] = [report.manifolds, drawing.text, Date.now(), null]
       if (name && selected?.name === name) selected = { name, why: why.text, timeline: timeline.timeline }
     }).catch(failed => { error = failed }).then(show)
@@ -99,12 +100,18 @@ export function workersView(connection, signal, parameters) {
     refresh()
   }
 
+  function toggleObservers() {
+    showsObservers = !showsObservers
+    refresh()
+  }
+
   function show() {
     if (signal.aborted) return
     update($('#view'),
       card('Workers of this controller only', quiet('An arrow leads to the worker that needs the other one. On a follower, leader-flag is only started and global-clock-updater waits.'), failure(error), graph
-        ? h('div', { class: 'graph', tabindex: 0, role: 'group', 'aria-label': 'Graph of the workers. The table below has the same workers.' }, graphElement(graph, workers, select))
-        : quiet('Loading…')),
+        ? h('div', { class: 'graph', tabindex: 0, role: 'group', 'aria-label': 'Graph of the workers. The table below lists all workers.' }, graphElement(graph, workers, select))
+        : quiet('Loading…'),
+      button(`${showsObservers ? 'Hide' : 'Show'} the workers that only observe`, toggleObservers)),
       card('States', table(workers, {
         Worker: worker => button(worker.name, () => select(worker.name), { class: 'link' }),
         State: state,

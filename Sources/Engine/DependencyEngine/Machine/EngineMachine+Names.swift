@@ -125,7 +125,7 @@ extension EngineMachine {
     }
 
     /// Returns the name that needs the fewest changes to become `name`, or nil if none is similar.
-    private static func mostSimilar(to name: String, in names: some Sequence<String>) -> String? {
+    package static func mostSimilar(to name: String, in names: some Sequence<String>) -> String? {
         let letters = Array(name.lowercased().utf8)
         let limit = min(max(2, letters.count / 2), letters.count - 1)
         var best: (name: String, changes: Int)?
