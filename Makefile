@@ -1,10 +1,14 @@
 # The commands for users and developers. Each command first installs the system packages that it needs. See CONTRIBUTING.md.
 
-SWIFT_RELEASE := swift build -c release
+# The targets and scripts rely on the products and folders of this build system, which is not the default of every Swift.
+export SWIFT_BUILD_SYSTEM := --build-system native
+SWIFT_BUILD := swift build $(SWIFT_BUILD_SYSTEM)
+SWIFT_TEST := swift test $(SWIFT_BUILD_SYSTEM)
+SWIFT_RELEASE := $(SWIFT_BUILD) -c release
 # SwiftPM can build only one target in a call. This target depends on the three programs that we ship.
 PROGRAMS := --target HoldfastClusterPrograms
 # Builds the tests in some folders of Tests/, and only the modules that they need.
-build_tests = HOLDFAST_TESTS='$(1)' swift build --product holdfastPackageTests
+build_tests = HOLDFAST_TESTS='$(1)' $(SWIFT_BUILD) --product holdfastPackageTests
 RUN_BUILD := $(if $(filter-out 0,$(RELEASE)),release,debug)
 SEEDS ?= 300
 EXAMPLES ?= all
@@ -20,7 +24,7 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 COMPUTING := ^(CoreTests|ToolTests)[.]|[.](LogStore|LostData)
 PROCESSES := ^IntegrationTests[.]
 # The tests with real processes that `make test` runs. `make test-all` also runs the others.
-CLUSTER := $(PROCESSES)(BusyHolderTests|CommandTests|ElectionTests|FailoverTests|PluginServicesTests|ReadmeTests|SessionTests|TransportTests)
+CLUSTER := $(PROCESSES)(BusyHolderTests|CommandTests|ElectionTests|FailoverTests|HealthTests|PluginServicesTests|ReadmeTests|SessionTests|TransportTests)
 # The suites that run systemd in every test. They run separately, because Linux can give each of their services as much processor
 # time as all other tests get together (see "The autogroup feature" in sched(7)). The other tests would then lose leases.
 SYSTEMD := $(PROCESSES)(AgentTests|ServiceComparisonTests|ServiceRecipeTests|SupervisorTests|SystemdLibraryTests)
@@ -35,7 +39,7 @@ WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin
 
 NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
 	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-consumer test-release test-packages \
-	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs test-tools test-daemons
+	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs test-tools test-daemons test-sanitized test-compiler-messages
 
 .PHONY: setup clean-run lint format test-engine $(NEED_SETUP)
 
@@ -55,7 +59,7 @@ else
 run: setup
 	@[ $(RUN_BUILD) = release ] || echo "Using the debug build, which 'make test' shares. For measurements, use 'make run RELEASE=1'."
 	@[ -x .build/$(RUN_BUILD)/holdfastd ] || echo "The first build takes several minutes. Later starts take seconds."
-	swift build -c $(RUN_BUILD) $(PROGRAMS)
+	$(SWIFT_BUILD) -c $(RUN_BUILD) $(PROGRAMS)
 	@Scripts/run-cluster $(RUN_BUILD)
 
 build: setup
@@ -72,7 +76,7 @@ image: deb
 
 # Tests the package and the image on new installations of Debian. `make test-all` tests only a debug build, and only on this system.
 test-debian: image build-tests
-	swift build --product HoldfastSystemdProcess
+	$(SWIFT_BUILD) --product HoldfastSystemdProcess
 	Packaging/test-debian holdfast.deb holdfast-image.tar
 
 # Tests an upgrade from the commit PREVIOUS, and the downgrade to it.
@@ -83,8 +87,8 @@ plugin-sdk: build
 	@Scripts/plugin-sdk --build .build/release --output plugin-sdk
 
 simulate: setup
-	$(SWIFT_RELEASE) --product holdfast-simulate
-	@Tests/Tools/simulate $(SEEDS)
+	nice -n 19 $(SWIFT_RELEASE) --product holdfast-simulate
+	@nice -n 19 Tests/Tools/simulate $(SEEDS)
 
 # Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests busy hosts, outages,
 # thousands of standbys, faulty disks and slow links, and checks the history of a loaded cluster's clients.
@@ -103,49 +107,54 @@ faults: build
 	Tests/Faults/rolling-restarts
 	Tests/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
 
-TEST_STEPS := lint build-tests test-logic test-modules test-cluster
+TEST_STEPS := build-tests test-logic test-modules test-cluster
+# The results of the additional steps depend on the version of Swift, so users do not run them.
+STRICT_STEPS := lint $(TEST_STEPS) test-compiler-messages
 
 test: setup
-	@Scripts/steps $(TEST_STEPS)
+	@Scripts/steps $(if $(filter 1,$(HOLDFAST_STRICT)),$(STRICT_STEPS),$(TEST_STEPS))
 
+# The tests for Python and the browser mostly wait, so the simulator uses the idle time.
 test-all: setup
-	@SEEDS=100 EXAMPLES=small Scripts/steps $(TEST_STEPS) test-processes test-python test-browser test-tools simulate examples
+	@SEEDS=100 EXAMPLES=small Scripts/steps $(STRICT_STEPS) test-processes test-python+test-browser+simulate examples
 
-# The slow checks of packaging, the website and outside builds. Run them before a release, and after a change of Package.swift.
+# The slow checks of packaging, the tools, the website and outside builds. Run them before a release, and after a change of Package.swift.
 test-release: setup
-	@Scripts/steps build-tests test-packages docs examples test-consumer
+	@Scripts/steps build-tests test-packages test-tools docs examples test-consumer
 
 build-tests: setup
-	swift build $(PROGRAMS)
+	$(SWIFT_BUILD) $(PROGRAMS)
 	$(call build_tests,$(filter-out Load,$(notdir $(wildcard Tests/*))))
 
 test-logic: build-tests
-	swift test --skip-build --filter '$(COMPUTING)'
+	$(SWIFT_TEST) --skip-build --filter '$(COMPUTING)'
+
+test-compiler-messages: build-tests
+	@Tests/Engine/CompilerMessages/check
 
 test-modules: build-tests
-	@Tests/Engine/CompilerMessages/check
-	$(FEW_AT_ONCE) swift test --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'
+	$(FEW_AT_ONCE) $(SWIFT_TEST) --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'
 
 test-cluster: build-tests
-	swift test --skip-build --filter '$(CLUSTER)'
+	$(SWIFT_TEST) --skip-build --filter '$(CLUSTER)'
 
 test-processes: build-tests
-	for program in generate-manual holdfast-shop HoldfastSystemdProcess; do swift build --product $$program || exit 1; done
+	for program in generate-manual holdfast-shop HoldfastSystemdProcess; do $(SWIFT_BUILD) --product $$program || exit 1; done
 	@Scripts/test-setup
 	@Packaging/monitoring/test-alerts
 	@Tests/Programs/JujuClient/install
-	swift test --skip-build --filter '$(SYSTEMD)'
-	$(FEW_AT_ONCE) swift test --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)' --skip '$(SYSTEMD)' --skip '$(PACKAGES)'
+	$(SWIFT_TEST) --skip-build --filter '$(SYSTEMD)'
+	$(FEW_AT_ONCE) $(SWIFT_TEST) --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)' --skip '$(SYSTEMD)' --skip '$(PACKAGES)'
 
 test-packages: build-tests
-	swift build --product generate-manual
-	swift test --skip-build --filter '$(PACKAGES)'
+	$(SWIFT_BUILD) --product generate-manual
+	$(SWIFT_TEST) --skip-build --filter '$(PACKAGES)'
 
 # Compares Debian's daemons under Holdfast and under systemd.
 test-daemons: build-tests
 	@unshare --mount true || { echo "test-daemons needs root"; exit 1; }
-	swift build --product generate-manual
-	HOLDFAST_DAEMONS=1 swift test --skip-build --filter ServiceComparisonTests/daemon
+	$(SWIFT_BUILD) --product generate-manual
+	HOLDFAST_DAEMONS=1 $(SWIFT_TEST) --skip-build --filter ServiceComparisonTests/daemon
 
 # The tests mostly wait for leases, so three files run at a time.
 test-python: build-tests
@@ -158,7 +167,11 @@ test-browser: build-tests
 
 # Builds the benchmarks and all other programs, and tests the load generator.
 test-tools: setup
-	HOLDFAST_TESTS=Load swift test
+	HOLDFAST_TESTS=Load $(SWIFT_TEST)
+
+test-sanitized: setup
+	Scripts/test-sanitized
+	Scripts/test-sanitized core
 
 test-consumer: setup
 	@Scripts/test-consumer
@@ -170,7 +183,7 @@ docs: setup
 # Checks the manifests in Examples/, and builds and tests their sources as a part of this package; see Package.swift.
 examples: setup
 	for package in Examples/*/Package.swift; do swift package --package-path "$${package%/*}" describe >/dev/null || exit 1; done
-	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= PATH="$(CURDIR)/.build/debug:$$PATH" swift test
+	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= PATH="$(CURDIR)/.build/debug:$$PATH" $(SWIFT_TEST)
 	[ $(EXAMPLES) != all ] || Examples/Bookmarks/restarts .build/debug/Bookmarks
 
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of
@@ -206,7 +219,7 @@ bench-api: build
 
 # Fuzzes each parser of external input for DURATION seconds. ONLY= selects targets.
 fuzz: setup
-	swift build --scratch-path .build-fuzz --product holdfast-fuzz -Xswiftc -sanitize=fuzzer -Xswiftc -DFUZZING
+	$(SWIFT_BUILD) --scratch-path .build-fuzz --product holdfast-fuzz -Xswiftc -sanitize=fuzzer -Xswiftc -DFUZZING
 	Tests/Tools/Fuzzing/run $(DURATION) $(ONLY)
 
 endif
@@ -214,8 +227,7 @@ endif
 # Needs no system library.
 test-engine:
 	$(call build_tests,Engine)
-	@Tests/Engine/CompilerMessages/check
-	$(FEW_AT_ONCE) swift test --skip-build
+	$(FEW_AT_ONCE) $(SWIFT_TEST) --skip-build
 
 lint:
 	swift format lint --strict --recursive $(FORMATTED)

@@ -1,14 +1,15 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
+/// Contributors and CI set this variable. Without it, a new warning of a newer compiler does not stop the build.
+let isStrict = Context.environment["HOLDFAST_STRICT"] == "1"
+
 let settings: [SwiftSetting] = [
     .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("MemberImportVisibility"),
     .enableUpcomingFeature("InternalImportsByDefault"),
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
-    // Packages that use only the libraries disable this trait. New warnings of a compiler then do not break their build.
-    .treatAllWarnings(as: .error, .when(traits: ["Controller"])),
-]
+] + (isStrict ? [.treatAllWarnings(as: .error, .when(traits: ["Controller"]))] : [])
 
 // MARK: Dependencies by the name of their product
 

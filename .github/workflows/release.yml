@@ -26,4 +26,10 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: apt-get update && apt-get install -y --no-install-recommends make procps zstd
-      - run: make test-release
+      - run: HOLDFAST_STRICT=1 make test-release
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs
+          path: .build-logs
+          include-hidden-files: true

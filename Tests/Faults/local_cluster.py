@@ -1,5 +1,7 @@
 """Three real controllers and faulty links to them, for scripts and tests in Python. `holdfastd` must be on the PATH."""
-import contextlib, json, random, select, socket, subprocess, threading, time
+import contextlib, json, pathlib, random, select, shutil, socket, subprocess, sys, threading, time
+
+LOGS = pathlib.Path(__file__).resolve().parents[2] / ".build-logs"
 
 
 def wait_for(description, condition, seconds=40, interval=0.02):
@@ -52,11 +54,13 @@ class Link:
 class Cluster:
     """Starts the controllers 1 to 3, which the exit stack `cleanup` kills. `options` are passed to `holdfastd bootstrap`.
 
-    `plugins` has the declarations of program plugins by their names.
+    `plugins` has the declarations of program plugins by their names. `name` labels the kept logs, and is by default that of the script.
     """
 
-    def __init__(self, folder, cleanup, *options, hosts=("127.0.0.1",) * 3, plugins=None):
+    def __init__(self, folder, cleanup, *options, hosts=("127.0.0.1",) * 3, plugins=None, name=None):
         self.folder, self.cleanup, self.controllers = folder, cleanup, [None] * 3
+        self.name = name or pathlib.Path(sys.argv[0]).name
+        cleanup.callback(self.keep_logs)
         with contextlib.ExitStack() as sockets:
             ports = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(6)]
         self.ports, self.peer_ports = ports[:3], ports[3:]
@@ -70,6 +74,13 @@ class Cluster:
                 file.write_text(json.dumps(json.loads(file.read_text()) | {"plugin-directory": "../plugins"}))
         for id in (1, 2, 3):
             self.start(id)
+
+    def keep_logs(self):
+        """Copies the logs to `.build-logs`. Scripts/steps deletes them there if the step succeeds."""
+        target = LOGS / f"{self.name}-{time.strftime('%H%M%S')}-{self.ports[0]}"
+        target.mkdir(parents=True, exist_ok=True)
+        for log in self.folder.glob("*.log"):
+            shutil.copy(log, target)
 
     def write_plugins(self, plugins):
         for name, plugin in plugins.items():

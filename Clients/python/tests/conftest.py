@@ -16,7 +16,7 @@ import holdfast
 
 class Cluster(local_cluster.Cluster):
     def __init__(self, folder, cleanup):
-        super().__init__(folder, cleanup)
+        super().__init__(folder, cleanup, name=os.environ["PYTEST_CURRENT_TEST"].split(".py")[0].split("/")[-1])
         self.folder, self.user_file = folder, folder / "app.json"
         self.admin("lease", "run", "ready", "--", "true")
         self.admin("account", "add", "app", "--role", "user", "--save", self.user_file)

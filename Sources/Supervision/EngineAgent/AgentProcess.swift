@@ -109,7 +109,7 @@ public struct AgentProcess: Sendable {
             }
         }
         Task(executorPreference: Engine.threads) {
-            guard try await self.terminal.waitForHangUp() else { return }
+            guard (try? await self.terminal.waitForHangUp()) == true else { return }
             self.logger.notice("the terminal was closed")
             agent.control.engine.shutdown()
         }

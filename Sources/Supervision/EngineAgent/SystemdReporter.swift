@@ -16,17 +16,20 @@ struct SystemdReporter: Sendable {
     private var engine: Engine { self.agent.control.engine }
 
     /// Starts tasks that run until the process ends. The engine's thread ends their sleeps, so they fall silent if it is blocked.
+    /// Their only error is a cancellation.
     func start() {
         let events = self.engine.observe()
-        Task(executorPreference: Engine.threads) { try await self.reportStatus() }
-        Task(executorPreference: Engine.threads) { try await self.reportStop(events) }
+        Task(executorPreference: Engine.threads) { try? await self.reportStatus() }
+        Task(executorPreference: Engine.threads) { try? await self.reportStop(events) }
         guard let timeout = self.notifier.watchdogTimeout else { return }
-        Task(executorPreference: Engine.threads) {
-            while true {
-                await self.agent.respond()
-                self.notifier.notify(.watchdog)
-                try await self.engine.clock.sleep(for: timeout / 4)
-            }
+        Task(executorPreference: Engine.threads) { try? await self.notifyWatchdog(every: timeout / 4) }
+    }
+
+    private func notifyWatchdog(every interval: Duration) async throws {
+        while true {
+            await self.agent.respond()
+            self.notifier.notify(.watchdog)
+            try await self.engine.clock.sleep(for: interval)
         }
     }
 

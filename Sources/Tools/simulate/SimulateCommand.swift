@@ -31,6 +31,10 @@ struct SimulateCommand: AsyncParsableCommand {
     var jobs = 2
     @Flag(help: "Run without random faults.")
     var calm = false
+    @Option(help: "Add this many milliseconds to each write to a disk.")
+    var writeDelay: UInt16 = 0
+    @Option(help: "Add this many milliseconds to each message of Raft.")
+    var linkDelay: UInt16 = 0
     @Flag(
         help:
             "Also run programs that use the client library. They freeze, lose their controller, and are cancelled or killed."
@@ -85,6 +89,7 @@ struct SimulateCommand: AsyncParsableCommand {
             runsPrograms: self.programs
         )
         options.changesMembers = self.members
+        options.slowness = Slowness(write: UInt64(self.writeDelay), link: UInt64(self.linkDelay))
         return options
     }
 
@@ -96,6 +101,8 @@ struct SimulateCommand: AsyncParsableCommand {
         if let workaroundsOff { command += " --guards-off \(workaroundsOff.argument)" }
         if let sabotage { command += " --sabotage \(sabotage.rawValue)" }
         if self.calm { command += " --calm" }
+        if self.writeDelay > 0 { command += " --write-delay \(self.writeDelay)" }
+        if self.linkDelay > 0 { command += " --link-delay \(self.linkDelay)" }
         if self.programs { command += " --programs" }
         if self.members { command += " --members" }
         return command

@@ -266,6 +266,14 @@ class DashboardTests(unittest.TestCase):
         self.cluster.holdfast("engine", "fail", "leader-flag", "--controller", "1")
         self.page.expect("Last error\nfailed on request", "#details")
 
+    def test_the_graph_shows_observers_on_request(self):
+        self.log_in()
+        self.page.click("Workers")
+        self.page.click("Show the workers that only observe")
+        self.page.expect("health-monitor", "#view .card")
+        self.page.click("Hide the workers that only observe")
+        self.page.expect("health-monitor", "#view .card", is_shown=False)
+
     def test_a_keyboard_opens_and_closes_details_and_keeps_its_focus_during_updates(self):
         self.claim("db")
         self.log_in()

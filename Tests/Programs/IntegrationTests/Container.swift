@@ -40,7 +40,7 @@ enum Container {
 
     private static let functions = #"""
         #!/bin/bash
-        trap 'echo "FAILED: $BASH_COMMAND"; journalctl -n 30 | cut -c -200; exit 1' ERR
+        trap 'echo "FAILED: $BASH_COMMAND"; journalctl >/test/journal.log; journalctl -n 30 | cut -c -200; exit 1' ERR
         \#(Self.assertions)
         # Prints a property of the unit $2, by default of the first controller.
         show() { systemctl show --value --property $1 ${2:-holdfastd@1}; }
@@ -68,7 +68,7 @@ enum Container {
     {
         let directory = program("container-\(UUID())")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: false)
-        defer { try? FileManager.default.removeItem(at: directory) }
+        defer { TestLogs().keepLogsAndRemove(directory.path) }
         let package = try #require(
             await self.package.value,
             "cannot create the package: 'make test-processes' builds and installs what it needs"

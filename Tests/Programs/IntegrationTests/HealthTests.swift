@@ -1,3 +1,5 @@
+import HoldfastClusterIdentity
+import NIOHTTP1
 import Foundation
 import HoldfastJSON
 import HoldfastMetricsClient
@@ -19,9 +21,9 @@ import Testing
             try await cluster.holdfast("status").output.contains("yes, but its worker lease-manager is parked")
         }
         try await cluster.leader()
-        #expect(try await cluster.get("/health", of: 1).status == 503)
+        #expect(try await cluster.get("/health", of: 1).status == .serviceUnavailable)
         _ = try await control.engine("Resume", "lease-manager")
-        try await eventually { try await cluster.get("/health", of: 1).status == 200 }
+        try await eventually { try await cluster.get("/health", of: 1).status == .ok }
     }
 
     @Test("a leader hands over to a follower that can lead", arguments: ["raft-forwarder", "global-clock-updater"])
@@ -33,7 +35,7 @@ import Testing
         }
         try await eventually { try await cluster.leader() == successor }
         for id in cluster.controllers.map(\.id) {
-            try await eventually { try await cluster.get("/health", of: id).status == 200 }
+            try await eventually { try await cluster.get("/health", of: id).status == .ok }
         }
     }
 }

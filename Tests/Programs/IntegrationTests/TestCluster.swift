@@ -16,6 +16,7 @@ final class TestCluster {
     let directory: String
     var controllers: [ClusterController]
     private var processes: [UInt64: Process] = [:]
+    private let logs = TestLogs()
     private var credentials: Credentials
 
     private struct Credentials {
@@ -61,7 +62,7 @@ final class TestCluster {
 
     deinit {
         for process in self.processes.values where process.isRunning { kill(process.processIdentifier, SIGKILL) }
-        try? FileManager.default.removeItem(atPath: self.directory)
+        self.logs.keepLogsAndRemove(self.directory)
     }
 
     var clientFile: String { "\(self.directory)/client.json" }

@@ -60,7 +60,7 @@ extension APIServices {
     fileprivate func clusterStatus(for client: APIClient) -> ClusterStatus {
         let health = self.health
         // The accounts of Juju's units cannot see the dashboard either.
-        let overview = client.role >= .user ? self.overview?.current : nil
+        let overview = client.role.includes(.user) ? self.overview?.current : nil
         let alarms = overview?.alarms(showsErrors: client.operatesCluster) { client.models.find($0) != nil }
         let status = self.raft.current?.status
         let identity = self.identity

@@ -236,7 +236,7 @@ struct LeaseRun: ClusterCommand {
             let commandGuard = try GuardConnection()
             let signals = try self.signals()
             let unit = UnitReporter(startTime: self.startTimeout?.duration, isProbed: self.probe != nil)
-            Task { try await unit?.run() }
+            Task { try? await unit?.run() }
             let run = Task { try await withClient { try await self.run($0, commandGuard, unit, stage) } }
             Task {
                 for await (number, isForGroup) in signals {

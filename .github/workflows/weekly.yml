@@ -1,0 +1,36 @@
+name: Long tests
+
+on:
+  schedule:
+    - cron: "17 3 * * 0"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [faults, test-sanitized, fuzz, simulate, test-release, test-daemons, test-upgrade, test-debian]
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container:
+      image: swift:6.3.1-bookworm
+      # The tests start systemd in namespaces, and need an init process that reaps orphans.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # test-upgrade builds the previous commit.
+          fetch-depth: 2
+      - run: git config --global --add safe.directory "$PWD"
+      - run: apt-get update && apt-get install -y --no-install-recommends make procps
+      - run: HOLDFAST_STRICT=1 make ${{ matrix.target }}
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs-${{ matrix.target }}
+          path: .build-logs
+          include-hidden-files: true
