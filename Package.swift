@@ -4,12 +4,13 @@ import PackageDescription
 /// Contributors and CI set this variable. Without it, a new warning of a newer compiler does not stop the build.
 let isStrict = Context.environment["HOLDFAST_STRICT"] == "1"
 
-let settings: [SwiftSetting] = [
-    .enableUpcomingFeature("ExistentialAny"),
-    .enableUpcomingFeature("MemberImportVisibility"),
-    .enableUpcomingFeature("InternalImportsByDefault"),
-    .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
-] + (isStrict ? [.treatAllWarnings(as: .error, .when(traits: ["Controller"]))] : [])
+let settings: [SwiftSetting] =
+    [
+        .enableUpcomingFeature("ExistentialAny"),
+        .enableUpcomingFeature("MemberImportVisibility"),
+        .enableUpcomingFeature("InternalImportsByDefault"),
+        .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
+    ] + (isStrict ? [.treatAllWarnings(as: .error, .when(traits: ["Controller"]))] : [])
 
 // MARK: Dependencies by the name of their product
 
@@ -82,7 +83,12 @@ func name(of path: String) -> String {
     return (folder.first?.isLowercase == true ? "holdfast-" : "Holdfast") + folder
 }
 
-func library(_ path: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [], linking: [LinkerSetting] = []) -> Target {
+func library(
+    _ path: String,
+    _ dependencies: [Target.Dependency] = [],
+    exclude: [String] = [],
+    linking: [LinkerSetting] = []
+) -> Target {
     .target(
         name: name(of: path),
         dependencies: ["HoldfastUtilities"] + dependencies,

@@ -89,7 +89,9 @@ struct HealthMonitorWorker: Worker {
             }
         }
         if let leader = self.overview.current?.leaderWithoutForwarder, leader != status?.id {
-            down.append(WorkerOutage(.forwarder, ofLeader: leader, problem: "the leader's worker raft-forwarder is down"))
+            down.append(
+                WorkerOutage(.forwarder, ofLeader: leader, problem: "the leader's worker raft-forwarder is down")
+            )
         }
         return down
     }

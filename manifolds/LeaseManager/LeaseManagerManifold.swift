@@ -15,7 +15,13 @@ extension Manifold {
             transport,
             raft,
             monitor in
-            LeaseManagerWorker(operations: operations, transport: transport, raft: raft, monitor: monitor, clock: .engine)
+            LeaseManagerWorker(
+                operations: operations,
+                transport: transport,
+                raft: raft,
+                monitor: monitor,
+                clock: .engine
+            )
         } provides: {
             $0
         }

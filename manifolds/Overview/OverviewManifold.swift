@@ -85,7 +85,14 @@ struct OverviewWorker: Worker, ClusterOverview {
     func alarms(showsErrors: Bool, showsModel: (String) -> Bool) -> [AlarmSummary] {
         let alarms = self.view.watched.current?.visibleAlarms(showsErrors: showsErrors, showsModel: showsModel) ?? []
         return alarms.map {
-            AlarmSummary(alert: $0.alert, critical: $0.isCritical, controller: $0.controller, text: $0.text, detail: $0.detail, remedy: $0.remedy)
+            AlarmSummary(
+                alert: $0.alert,
+                critical: $0.isCritical,
+                controller: $0.controller,
+                text: $0.text,
+                detail: $0.detail,
+                remedy: $0.remedy
+            )
         }
     }
 

@@ -1,5 +1,5 @@
-import HoldfastAPIMessages
 import ArgumentParser
+import HoldfastAPIMessages
 import HoldfastClient
 import HoldfastCommandLineSupport
 import HoldfastJSON

@@ -106,7 +106,10 @@ public struct EngineControl: Sendable {
             }
             let why = try await self.engine.why(name)
             guard [.starting, .started, .ready].contains(why.state) else {
-                throw Failure(code: "try again", message: "\(why.name) cannot fail while it does not run: \(why.reason)")
+                throw Failure(
+                    code: "try again",
+                    message: "\(why.name) cannot fail while it does not run: \(why.reason)"
+                )
             }
             try await self.engine.fail(name, InjectedFault())
         case .bounce: try await self.engine.bounce(name)

@@ -1,10 +1,10 @@
-import HoldfastClusterIdentity
-import NIOHTTP1
 import Foundation
+import HoldfastClusterIdentity
 import HoldfastJSON
 import HoldfastMetricsClient
 import HoldfastRPC
 import HoldfastTestSupport
+import NIOHTTP1
 import Testing
 
 @Suite struct HealthTests {
@@ -14,7 +14,9 @@ import Testing
         let control = try await cluster.connect(cluster.leader())
         _ = try await control.engine("Park", "operation-hub")
         let problem = "its worker raft needs operation-hub, which is parked"
-        try await eventually { try await cluster.holdfast("status").output.contains("cannot serve, because \(problem)") }
+        try await eventually {
+            try await cluster.holdfast("status").output.contains("cannot serve, because \(problem)")
+        }
         _ = try await control.engine("Park", "lease-manager")
         _ = try await control.engine("Resume", "operation-hub")
         try await eventually {

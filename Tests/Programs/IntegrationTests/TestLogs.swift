@@ -17,7 +17,9 @@ struct TestLogs {
         for path in (try? files.subpathsOfDirectory(atPath: directory)) ?? []
         where path.hasSuffix("log") || path == "output" {
             let source = "\(directory)/\(path)"
-            guard (try? files.attributesOfItem(atPath: source))?[.type] as? FileAttributeType == .typeRegular else { continue }
+            guard (try? files.attributesOfItem(atPath: source))?[.type] as? FileAttributeType == .typeRegular else {
+                continue
+            }
             try? files.createDirectory(at: self.folder, withIntermediateDirectories: true)
             try? files.copyItem(atPath: source, toPath: "\(self.folder.path)/\(path.replacing("/", with: "-"))")
         }

@@ -68,7 +68,9 @@ import Testing
         #expect(answer.contains("apiserver"))
     }
 
-    @Test("the graph shows observers only if they are down or requested, and commands reject wrong names and idle workers")
+    @Test(
+        "the graph shows observers only if they are down or requested, and commands reject wrong names and idle workers"
+    )
     func observers() async throws {
         try await Shell.with { shell in
             try await shell.expect(
