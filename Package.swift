@@ -204,14 +204,19 @@ let package = Package(
         .target(name: "HoldfastCCrash", path: "Sources/Support/C/CCrash"),
         .target(name: "HoldfastCFileIdentity", path: "Sources/Support/C/CFileIdentity"),
         .target(name: "HoldfastCProcess", path: "Sources/Support/C/CProcess"),
-        .target(name: "HoldfastUtilities", path: "Sources/Support/Utilities", swiftSettings: settings),
+        .target(
+            name: "HoldfastUtilities",
+            dependencies: [heap],
+            path: "Sources/Support/Utilities",
+            swiftSettings: settings
+        ),
         library("Sources/Support/APIMessages"),
         library("Sources/Support/Fairness", [deque, heap]),
         library("Sources/Support/CommandLineSupport", [argumentParser]),
         library("Sources/Support/JSON", [nioCore]),
         library("Sources/Support/Listening", [logging, nioCore, nioPosix]),
         library("Sources/Support/Processes", ["HoldfastCProcess"]),
-        library("Sources/Support/Timing", [heap]),
+        library("Sources/Support/Timing"),
         library("Sources/Support/Prometheus", [metrics]),
         library("Sources/Support/RPC", ["HoldfastJSON", nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]),
         library(
@@ -227,7 +232,7 @@ let package = Package(
         // Engine
         library(
             "Sources/Engine/DependencyEngine",
-            ["HoldfastCCrash", deque, heap, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
+            ["HoldfastCCrash", deque, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
         ),
         library("Sources/Engine/DependencyEngineTools", ["DependencyEngine", heap]),
         library("Sources/Engine/DependencyEngineTesting", ["DependencyEngine", logging]),
@@ -265,7 +270,7 @@ let package = Package(
 
         // Core: no I/O, clock, task, lock or logger
         library("Sources/Core/Leases", [deque, heap]),
-        library("Sources/Core/Holding"),
+        library("Sources/Core/Holding", [deque]),
         library("Sources/Core/FlowControl", ["HoldfastConsensus", "HoldfastFairness", "HoldfastLeases", heap]),
         library("Sources/Core/Consensus", [deque, raft], linking: forRaft),
 
@@ -338,7 +343,7 @@ let package = Package(
         ),
         manifold("LeaderFlag"),
         manifold("GlobalClockUpdater", ["HoldfastLeases"]),
-        manifold("LeaseManager", ["HoldfastFlowControl", "HoldfastLeases", deque, heap, nioCore, nioPosix]),
+        manifold("LeaseManager", ["HoldfastFlowControl", "HoldfastLeases", deque, nioCore, nioPosix]),
         manifold(
             "LeaseTransport",
             ["HoldfastFlowControl", "HoldfastLeaseRoutes", "HoldfastLeases", "HoldfastPeerLink"]

@@ -1,5 +1,4 @@
 import DequeModule
-import HeapModule
 import HoldfastLeases
 import HoldfastResources
 import HoldfastUtilities
@@ -20,6 +19,7 @@ struct WaitQueue: Sendable {
         /// Identifies this waiter. Clients that begin to wait later have larger numbers.
         var number: UInt64
         var condition: WaitCondition
+        var timer: TimerID?
         var cancellation: CancellationToken?
         /// Receives the result. `nil` if the client already has its result. `takeCompletion` later removes this waiter
         /// from `waiters`.
@@ -57,16 +57,8 @@ struct WaitQueue: Sendable {
         }
     }
 
-    private struct Deadline: Sendable, Comparable {
-        var instant: Uptime
-        var key: LeaseKey
-        var number: UInt64
-
-        static func < (left: Self, right: Self) -> Bool { left.instant < right.instant }
-    }
-
     private var queues: [LeaseKey: Queue] = [:]
-    private var deadlines: Heap<Deadline> = []
+    private var deadlines = TimerHeap<(key: LeaseKey, number: UInt64)>()
     /// The cancellation tokens of the waiters, and how many waiters have each of them. Waiters of one connection share a token.
     private var tokens: [ObjectIdentifier: (token: CancellationToken, waiters: Int)] = [:]
     /// The leases that `removeAbandoned` still has to check.
@@ -97,18 +89,19 @@ struct WaitQueue: Sendable {
         let waiter = Waiter(
             number: self.lastNumber,
             condition: condition,
+            timer: deadline.map { self.deadlines.insert((key, self.lastNumber), at: $0) },
             cancellation: cancellation,
             completion: completion
         )
         self.queues[key, default: Queue()].waiters.append(waiter)
         self.queues[key]?.count += 1
         self.changeWaiters(of: cancellation, by: 1)
-        if let deadline { self.deadlines.insert(Deadline(instant: deadline, key: key, number: self.lastNumber)) }
         return self.lastNumber
     }
 
     private mutating func remove(_ key: LeaseKey, at index: Int) -> Completion? {
         let cancellation = self.queues[key]?.waiters[index].cancellation
+        self.deadlines.cancel(self.queues[key]?.waiters[index].timer)
         guard let completion = self.queues[key]?.takeCompletion(at: index) else { return nil }
         self.count -= 1
         self.changeWaiters(of: cancellation, by: -1)
@@ -149,13 +142,12 @@ struct WaitQueue: Sendable {
     // MARK: Removing waiters
 
     /// The next time at which a deadline passes.
-    var nextInstant: Uptime? { self.deadlines.min?.instant }
+    var nextInstant: Uptime? { self.deadlines.nextTime }
 
     /// Removes the clients whose deadline has passed.
     mutating func expire(now: Uptime) -> [Delivery] {
         var deliveries: [Delivery] = []
-        while let deadline = self.deadlines.min, deadline.instant <= now {
-            self.deadlines.removeMin()
+        while let deadline = self.deadlines.popDue(now: now) {
             if let index = self.queues[deadline.key]?.index(of: deadline.number),
                 let completion = self.remove(deadline.key, at: index)
             {
@@ -183,9 +175,6 @@ struct WaitQueue: Sendable {
                 deliveries.append(Delivery(completion: completion, result: .failure(.abandoned)))
             }
         }
-        if self.deadlines.count > 64 + 2 * self.count {
-            self.deadlines = Heap(self.deadlines.unordered.filter { self.queues[$0.key]?.index(of: $0.number) != nil })
-        }
         return deliveries
     }
 
@@ -198,6 +187,7 @@ struct WaitQueue: Sendable {
         defer {
             self.queues = [:]
             self.tokens = [:]
+            self.deadlines = TimerHeap()
             self.count = 0
         }
         return self.queues.values.flatMap { $0.waiters }.compactMap(\.completion).map {

@@ -50,7 +50,7 @@ final class ClientLoop: TaskExecutor {
 
     /// Calls `action` on this loop when `delay` has passed.
     @discardableResult
-    func schedule(after delay: Duration, _ action: @escaping @Sendable () -> Void) -> Timers.ID {
+    func schedule(after delay: Duration, _ action: @escaping @Sendable () -> Void) -> TimerID {
         self.timers.schedule(at: .sinceBoot() + delay, action)
     }
 
@@ -59,7 +59,7 @@ final class ClientLoop: TaskExecutor {
         self.steps.add(step, isHolder: isHolder, on: self.eventLoop)
     }
 
-    func cancel(_ timer: Timers.ID) { self.timers.cancel(timer) }
+    func cancel(_ timer: TimerID) { self.timers.cancel(timer) }
 
     /// Suspends the current task, which can run on any executor. Throws `CancellationError`.
     func sleep(for duration: Duration) async throws {

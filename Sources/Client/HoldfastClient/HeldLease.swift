@@ -16,7 +16,7 @@ public final class HeldLease: Sendable {
     private struct State {
         var status: Status
         var observers: [Int: @Sendable () -> Void] = [:]
-        var timer: Timers.ID?
+        var timer: TimerID?
         var lastObserver = 0
     }
 

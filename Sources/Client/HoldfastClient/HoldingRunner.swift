@@ -24,7 +24,7 @@ actor HoldingRunner {
     private var isKeptByPin = false
     /// Receives the lease or an error. Nil as soon as `hold` has its result.
     private var acquisition: FirstResult<HeldLease>?
-    private var timer: (id: Timers.ID, deadline: Uptime)?
+    private var timer: (id: TimerID, deadline: Uptime)?
     private var wait: Task<Void, Never>?
     /// The attempts that wait for a connection, or that resolve a claim.
     private var attempts: [Int: Task<Void, Never>] = [:]

@@ -22,7 +22,7 @@ actor SearchRunner {
     /// The latest error of each address in the current search.
     private var errors: [String: LeaseClientError] = [:]
     private var callers: [FirstResult<ControllerConnection>] = []
-    private var timer: Timers.ID?
+    private var timer: TimerID?
     private var isClosed = false
     private nonisolated let current = Locked<ControllerConnection?>(nil)
 

@@ -83,11 +83,11 @@ public final class LogSink: Sendable {
     public func flush() { Self.flush() }
 
     private static func flush() {
-        let done = DispatchSemaphore(value: 0)
+        let done = MonotonicSemaphore()
         Self.queue.async { done.signal() }
-        guard done.wait(timeout: .now() + 1.5) == .timedOut else { return }
+        if done.wait(upTo: .milliseconds(1_500)) { return }
         Self.skipsOutput.store(true, ordering: .relaxed)
-        _ = done.wait(timeout: .now() + 0.5)
+        done.wait(upTo: .milliseconds(500))
         Self.skipsOutput.store(false, ordering: .relaxed)
     }
 

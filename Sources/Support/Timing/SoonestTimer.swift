@@ -11,7 +11,7 @@ package final class SoonestTimer: Sendable {
     private struct State: Sendable {
         /// The time at which the current timer fires. `nil` if there is no timer.
         var armed: Uptime?
-        var id: Timers.ID?
+        var id: TimerID?
         /// Identifies the latest timer. When an older timer fires, it must not reset `armed`.
         var number: UInt64 = 0
     }
@@ -39,7 +39,7 @@ package final class SoonestTimer: Sendable {
             self?.fired(number)
             action()
         }
-        let unneeded = self.state.withLock { state -> Timers.ID? in
+        let unneeded = self.state.withLock { state -> TimerID? in
             // If another thread has armed an earlier timer in the meantime, cancel the timer of this call. Otherwise
             // cancel the timer that this call has replaced.
             guard state.number == number else { return id }

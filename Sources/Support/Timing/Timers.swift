@@ -1,4 +1,3 @@
-import HeapModule
 package import HoldfastUtilities
 
 /// A collection of timers that share one task. Thread-safe.
@@ -6,23 +5,8 @@ package import HoldfastUtilities
 /// Timers fire while `run()` is running. Their actions run on the task that called `run()`, one after the other, and
 /// must not block. `close()` runs the remaining actions.
 package final class Timers: Sendable {
-    package struct ID: Hashable, Sendable {
-        fileprivate var rawValue: UInt64
-    }
-
-    private struct Entry: Comparable, Sendable {
-        var instant: Uptime
-        var id: UInt64
-
-        static func < (left: Self, right: Self) -> Bool { (left.instant, left.id) < (right.instant, right.id) }
-    }
-
     private struct State: Sendable {
-        var nextID: UInt64 = 0
-        /// All timers, with the earliest first. A cancelled timer is removed when its time comes, or earlier if there
-        /// are many cancelled timers.
-        var order: Heap<Entry> = []
-        var actions: [UInt64: @Sendable () -> Void] = [:]
+        var actions = TimerHeap<@Sendable () -> Void>()
         /// The time at which the task in `run()` wakes up. `nil` if it does not wait for a timer.
         var armed: Uptime?
         var sleeper: CheckedContinuation<Void, Never>?
@@ -45,53 +29,33 @@ package final class Timers: Sendable {
     /// True if no timer is due and no action is running.
     package var isSettled: Bool {
         let now = self.clock.now
-        return self.state.withLock { state in
-            !state.isFiring
-                && !state.order.unordered.contains { $0.instant <= now && state.actions[$0.id] != nil }
-        }
+        return self.state.withLock { state in !state.isFiring && state.actions.nextTime.map { $0 > now } ?? true }
     }
 
     /// Calls `action` once at `instant` or soon after, unless the timer is cancelled. After `close()`, calls `action`
     /// immediately.
     @discardableResult
-    package func schedule(at instant: Uptime, _ action: @escaping @Sendable () -> Void) -> ID {
-        let (id, sleeper) = self.state.withLock { state -> (UInt64?, CheckedContinuation<Void, Never>?) in
-            guard !state.isClosed else { return (nil, nil) }
-            let id = state.nextID
-            state.nextID += 1
-            state.actions[id] = action
-            state.order.insert(Entry(instant: instant, id: id))
-            if let armed = state.armed, armed <= instant { return (id, nil) }
-            return (id, state.takeSleeper())
+    package func schedule(at instant: Uptime, _ action: @escaping @Sendable () -> Void) -> TimerID {
+        let (id, sleeper, isClosed) = self.state.withLock { state in
+            let isEarlier = state.armed.map { instant < $0 } ?? true
+            let id = state.actions.insert(action, at: instant)
+            if state.isClosed { state.actions.cancel(id) }
+            return (id, isEarlier ? state.takeSleeper() : nil, state.isClosed)
         }
         sleeper?.resume()
-        guard let id else {
-            action()
-            return ID(rawValue: .max)
-        }
-        return ID(rawValue: id)
+        if isClosed { action() }
+        return id
     }
 
     /// Runs the actions of all remaining timers immediately, even if their time has not come. Timers that are scheduled
     /// later also run their action immediately. Call this after `run()` has returned.
     package func close() {
-        let actions = self.state.withLock { state in
-            state.isClosed = true
-            state.order = []
-            defer { state.actions = [:] }
-            return state.actions
-        }
-        for (_, action) in actions.sorted(by: { $0.key < $1.key }) { action() }
+        self.state.withLock { $0.isClosed = true }
+        while let action = self.state.withLock({ $0.actions.cancel($0.actions.first?.id) }) { action() }
     }
 
     /// Cancels a timer. If its time has already come, the action may still run.
-    package func cancel(_ id: ID) {
-        self.state.withLock { state in
-            state.actions[id.rawValue] = nil
-            guard state.order.count > 64 + 2 * state.actions.count else { return }
-            state.order = Heap(state.order.unordered.filter { state.actions[$0.id] != nil })
-        }
-    }
+    package func cancel(_ id: TimerID) { _ = self.state.withLock { $0.actions.cancel(id) } }
 
     /// Runs the action of each timer when its time comes, until the task is cancelled.
     package func run() async {
@@ -99,7 +63,7 @@ package final class Timers: Sendable {
             for action in self.takeDue() { action() }
             let next = self.state.withLock { state in
                 state.isFiring = false
-                state.armed = state.order.min?.instant
+                state.armed = state.actions.nextTime
                 return state.armed
             }
             if let next, next <= self.clock.now { continue }
@@ -111,10 +75,7 @@ package final class Timers: Sendable {
         let now = self.clock.now
         return self.state.withLock { state in
             var due: [@Sendable () -> Void] = []
-            while let first = state.order.min, first.instant <= now {
-                state.order.removeMin()
-                if let action = state.actions.removeValue(forKey: first.id) { due.append(action) }
-            }
+            while let action = state.actions.popDue(now: now) { due.append(action) }
             state.isFiring = !due.isEmpty
             return due
         }
@@ -140,7 +101,7 @@ package final class Timers: Sendable {
                     if Task.isCancelled { return true }
                     // Return immediately if `schedule` has added an earlier timer since `instant` was determined.
                     // `schedule` could not wake this task, because `sleeper` was still `nil`.
-                    if let first = state.order.min?.instant, instant.map({ first < $0 }) ?? true { return true }
+                    if let first = state.actions.nextTime, instant.map({ first < $0 }) ?? true { return true }
                     state.sleeper = continuation
                     return false
                 }

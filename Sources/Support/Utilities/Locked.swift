@@ -22,7 +22,7 @@ import Glibc
 extension Locked: @unchecked Sendable where State: Sendable {}
 
 @usableFromInline struct PosixMutex: ~Copyable {
-    private let pointer = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
+    let pointer = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
 
     @usableFromInline init() {
         let status = pthread_mutex_init(self.pointer, nil)

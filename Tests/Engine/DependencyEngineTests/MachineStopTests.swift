@@ -1,3 +1,4 @@
+import HoldfastUtilities
 import Logging
 import Testing
 

@@ -1,4 +1,5 @@
 import DependencyEngineTesting
+import HoldfastUtilities
 import Logging
 import Testing
 
@@ -20,7 +21,7 @@ import Testing
         // Add the delayed calls on the thread itself, so that none of them can run before all are added.
         EngineThread.shared.call {
             let thread = EngineThread.shared
-            var timers: [UInt64] = []
+            var timers: [TimerID] = []
             for seconds in [-1, -3, -2] {
                 timers.append(thread.call(after: .seconds(seconds)) { journal.append("cancelled") })
                 _ = thread.call(after: .seconds(seconds)) { journal.append("\(seconds)") }

@@ -1,3 +1,5 @@
+import HoldfastUtilities
+
 /// The clock of an engine. Its time begins when the engine is created.
 ///
 /// Workers should use this clock instead of `Task.sleep`, for two reasons. A test can move its time forward, see
@@ -101,7 +103,7 @@ extension EngineClock: CallingClock {
 
 /// A call that `EngineClock` makes later, unless it is cancelled before.
 enum DelayedCall {
-    case timer(UInt64)
+    case timer(TimerID)
     case test(cancel: @Sendable () -> Void)
     case task(Task<Void, Never>)
 

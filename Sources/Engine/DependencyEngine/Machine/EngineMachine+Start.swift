@@ -1,3 +1,5 @@
+import HoldfastUtilities
+
 extension EngineMachine {
     /// Starts the manifold if its required inputs are ready and nothing else keeps it down. Does nothing otherwise.
     ///
@@ -145,7 +147,7 @@ extension EngineMachine {
     /// extend it.
     mutating func beginSettling(_ id: ManifoldID) {
         guard self.nodes[id].settleTimer == nil else { return }
-        let timer = self.timers.insert(at: self.now + self.configuration.settleWindow, for: id)
+        let timer = self.timers.insert(id, at: self.now + self.configuration.settleWindow)
         self.changeNode(id) { $0.settleTimer = timer }
     }
 

@@ -45,7 +45,8 @@ package struct EngineMachine: Sendable {
     /// The time at which the current message is processed, as the duration since the engine was created.
     package var now = Duration.zero
     var actions: [MachineAction] = []
-    var timers = TimerQueue()
+    /// A timer counts only while its id is stored in its `MachineNode`.
+    var timers = TimerHeap<ManifoldID>()
     /// Earlier changes of the manifolds' states, for timelines and impact analysis. `EngineMachine` itself never reads
     /// them.
     package var history = TransitionHistory()
@@ -127,7 +128,7 @@ package struct EngineMachine: Sendable {
         // The delay began at the failure, so it may have passed while the worker was still stopping. Then the manifold
         // may start immediately.
         self.setState(id, .down(until > self.now ? hold : nil))
-        if until > self.now { self.nodes[id].stateTimer = self.timers.insert(at: until, for: id) }
+        if until > self.now { self.nodes[id].stateTimer = self.timers.insert(id, at: until) }
     }
 }
 
@@ -136,8 +137,8 @@ package struct EngineMachine: Sendable {
 extension EngineMachine {
     /// The time at which the engine must send the next `EngineMessage.timer`. Nil if there is no deadline.
     package mutating func nextDeadline() -> Duration? {
-        while let timer = self.timers.first, !self.isSet(timer) { self.timers.popFirst() }
-        var next = self.timers.first?.at
+        while let timer = self.timers.first, !self.isSet(timer) { self.timers.cancel(timer.id) }
+        var next = self.timers.nextTime
         if let at = self.shutdown.nextDeadline, at < next ?? .longestDelay { next = at }
         if let at = self.missingNamesCheckAt, at < next ?? .longestDelay { next = at }
         return next
@@ -149,12 +150,12 @@ extension EngineMachine {
                 self.warnAboutMissingNames()
                 continue
             }
-            guard let timer = self.timers.first, timer.at == deadline else {
+            guard let timer = self.timers.first, timer.time == deadline else {
                 self.handleShutdownDeadline(deadline)
                 continue
             }
-            self.timers.popFirst()
-            let id = timer.manifold
+            self.timers.cancel(timer.id)
+            let id = timer.value
             if self.nodes[id].settleTimer == timer.id {
                 self.settleWindowEnded(id)
             } else {
@@ -164,20 +165,20 @@ extension EngineMachine {
         }
     }
 
-    private func isSet(_ timer: TimerQueue.Timer) -> Bool {
-        let id = timer.manifold
+    private func isSet(_ timer: TimerHeap<ManifoldID>.Timer) -> Bool {
+        let id = timer.value
         return self.nodes[id].stateTimer == timer.id || self.nodes[id].settleTimer == timer.id
     }
 
     /// Sets the timer for the current state of a manifold. The manifold gets the trigger `timeout` if it is still in
     /// this state after `time`.
     mutating func setStateTimer(_ id: ManifoldID, after time: Duration) {
-        self.nodes[id].stateTimer = self.timers.insert(at: self.now + time, for: id)
+        self.nodes[id].stateTimer = self.timers.insert(id, at: self.now + time)
         // Cancelled timers usually stay in the queue until their time has come. If the queue has become large, remove
         // them now.
         if self.timers.count > 256, self.timers.count > 8 * self.nodes.count {
             let machine = self
-            self.timers.removeAll { !machine.isSet($0) }
+            self.timers.cancelAll { !machine.isSet($0) }
         }
     }
 

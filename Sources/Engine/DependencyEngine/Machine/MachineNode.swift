@@ -1,3 +1,5 @@
+import HoldfastUtilities
+
 /// The index of a name in `EngineMachine.nodes`. A name keeps its index for as long as it is installed or needed.
 package typealias ManifoldID = Int
 
@@ -87,9 +89,9 @@ package struct MachineNode: Sendable {
     var state = State.down(nil)
     /// The timer that limits the current state. It fires when a start or a stop takes too long, or when the delay after
     /// a failure is over.
-    var stateTimer: TimerQueue.TimerID?
+    var stateTimer: TimerID?
     /// The timer for the end of the settle window, a short time in which changes of optional inputs are collected.
-    var settleTimer: TimerQueue.TimerID?
+    var settleTimer: TimerID?
     /// How many inputs of running workers use the output of this manifold. After a failure, some of these workers may
     /// still run while the manifold itself is down.
     var userCount = 0

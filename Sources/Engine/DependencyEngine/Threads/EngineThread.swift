@@ -1,5 +1,3 @@
-import Dispatch
-import HeapModule
 import HoldfastUtilities
 
 /// The thread on which all engines of the process run, with their timers.
@@ -19,28 +17,15 @@ final class EngineThread: SerialExecutor {
         case call(@Sendable () -> Void)
     }
 
-    private struct Timer: Comparable {
-        let at: ContinuousClock.Instant
-        /// Increases with each timer. Of two timers with the same time, the one with the lower id fires first.
-        let id: UInt64
-
-        static func < (left: Timer, right: Timer) -> Bool {
-            left.at != right.at ? left.at < right.at : left.id < right.id
-        }
-    }
-
     private struct State {
         var thread: ThreadID?
         var isSleeping = false
         var work: [Work] = []
-        var timers = Heap<Timer>()
-        /// What the timers call. Cancelled timers are removed from here, but usually stay in `timers` until their time.
-        var calls: [UInt64: @Sendable () -> Void] = [:]
-        var lastTimer: UInt64 = 0
+        var timers = TimerHeap<@Sendable () -> Void>()
     }
 
     private let state = Locked(State())
-    private let wakeUp = DispatchSemaphore(value: 0)
+    private let wakeUp = MonotonicSemaphore()
 
     private init() {
         startThread(name: "engine") { self.run() }
@@ -59,26 +44,15 @@ final class EngineThread: SerialExecutor {
     /// Calls `body` on this thread when `delay` has passed.
     ///
     /// - Returns: The id for `cancel`.
-    func call(after delay: Duration, _ body: @escaping @Sendable () -> Void) -> UInt64 {
-        let at = ContinuousClock.now.advanced(by: min(delay, .longestDelay))
-        return self.change { state in
-            state.lastTimer += 1
-            state.timers.insert(Timer(at: at, id: state.lastTimer))
-            state.calls[state.lastTimer] = body
-            return state.lastTimer
-        }
+    func call(after delay: Duration, _ body: @escaping @Sendable () -> Void) -> TimerID {
+        let time = Uptime.sinceBoot() + min(delay, .longestDelay)
+        return self.change { $0.timers.insert(body, at: time) }
     }
 
     /// Prevents a delayed call. Has no effect if the call has already begun.
-    func cancel(_ timer: UInt64) {
+    func cancel(_ timer: TimerID) {
         // `withLock` returns the closure, so that it is destroyed only after the lock was released.
-        _ = self.state.withLock { state in
-            let call = state.calls.removeValue(forKey: timer)
-            if state.timers.count > 64, state.timers.count > 4 * state.calls.count {
-                state.timers = Heap(state.timers.unordered.filter { state.calls[$0.id] != nil })
-            }
-            return call
-        }
+        _ = self.state.withLock { $0.timers.cancel(timer) }
     }
 
     func isIsolatingCurrentContext() -> Bool? {
@@ -110,7 +84,8 @@ final class EngineThread: SerialExecutor {
                 }
             }
             work.removeAll(keepingCapacity: work.capacity <= 1_024)
-            if let sleep, self.wakeUp.wait(timeout: .now() + sleep.inSeconds) == .timedOut { self.endSleep() }
+            // A signal that arrives just after the time-out only ends the next sleep early.
+            if let sleep { self.wakeUp.wait(upTo: sleep) }
         }
     }
 
@@ -121,26 +96,13 @@ final class EngineThread: SerialExecutor {
         self.state.withLock { state in
             swap(&state.work, &work)
             var pause = Self.longestSleep
-            if !state.timers.isEmpty {
-                let now = ContinuousClock.now
-                while let timer = state.timers.min, timer.at <= now {
-                    state.timers.removeMin()
-                    if let call = state.calls.removeValue(forKey: timer.id) { work.append(.call(call)) }
-                }
-                if let next = state.timers.min { pause = min(now.duration(to: next.at), pause) }
+            if state.timers.nextTime != nil {
+                let now = Uptime.sinceBoot()
+                while let call = state.timers.popDue(now: now) { work.append(.call(call)) }
+                if let next = state.timers.nextTime { pause = min(next - now, pause) }
             }
             state.isSleeping = work.isEmpty
             return state.isSleeping ? pause : nil
         }
-    }
-
-    /// Called when the time of a sleep has passed. Another thread may have tried to wake this one at the same moment.
-    /// Then the semaphore has a signal, which must be consumed.
-    private func endSleep() {
-        let wasWoken = self.state.withLock { state in
-            defer { state.isSleeping = false }
-            return !state.isSleeping
-        }
-        if wasWoken { self.wakeUp.wait() }
     }
 }

@@ -3,6 +3,7 @@ import FoundationEssentials
 import Glibc
 import HoldfastClient
 import HoldfastCommandLineSupport
+import HoldfastUtilities
 
 /// The contents of the file for `lease run --status-file`. `docs/leases/lease-run.md` describes it.
 struct RunStatus: Encodable {
@@ -71,8 +72,8 @@ enum Notices {
 
     /// Blocks until all messages are printed, but at most for a second. Call this immediately before the process ends.
     static func flush() {
-        let done = DispatchSemaphore(value: 0)
+        let done = MonotonicSemaphore()
         Self.queue.async { done.signal() }
-        _ = done.wait(timeout: .now() + 1)
+        done.wait(upTo: .seconds(1))
     }
 }

@@ -1,3 +1,5 @@
+import HoldfastUtilities
+
 @testable import DependencyEngine
 
 /// Checks that the `EngineMachine` in a `RandomWorld` follows its rules.
