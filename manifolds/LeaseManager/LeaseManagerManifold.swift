@@ -143,6 +143,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
         self.retryIndexedReads()
         self.waiters.removeAbandoned()
         self.redirectClients()
+        if let status = self.raft.current?.status { self.waiters.update(lastMemberID: status.lastMemberID) }
         let requests = self.eventRequests.load(ordering: .sequentiallyConsistent)
         let isQuiet = self.waiters.count == 0 && self.watchers.count == 0
         self.quietRequests.store(isQuiet ? requests : .max, ordering: .sequentiallyConsistent)

@@ -10,6 +10,7 @@ final class LeaseWaiters: Sendable {
         /// Leases that may be free. The leader was asked whether they are, but the request has failed and must be
         /// repeated.
         var unconfirmedKeys: Set<LeaseKey> = []
+        var lastMemberID: UInt64?
         var isClosed = false
     }
 
@@ -92,6 +93,16 @@ final class LeaseWaiters: Sendable {
     var lastNumber: UInt64 { self.state.withLock { $0.queue.lastNumber } }
 
     func removeAbandoned() { self.change { $0.queue.removeAbandoned() } }
+
+    /// Ends the waits of holders and standbys if a controller was added since the last call. These clients send little else, so only
+    /// the response makes them learn its address in time.
+    func update(lastMemberID id: UInt64) {
+        self.change { state in
+            let previous = state.lastMemberID ?? id
+            state.lastMemberID = max(previous, id)
+            return id > previous ? state.queue.expireConditionalWaits() : []
+        }
+    }
 
     /// Sends an error to all waiting clients. With the reason `stopping`, also rejects later ones.
     func endAll(because reason: Rejection.Reason) {

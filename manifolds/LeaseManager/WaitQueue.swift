@@ -148,13 +148,24 @@ struct WaitQueue: Sendable {
     mutating func expire(now: Uptime) -> [Delivery] {
         var deliveries: [Delivery] = []
         while let deadline = self.deadlines.popDue(now: now) {
-            if let index = self.queues[deadline.key]?.index(of: deadline.number),
-                let completion = self.remove(deadline.key, at: index)
-            {
-                deliveries.append(Delivery(completion: completion, result: .success(.timedOut)))
-            }
+            if let delivery = self.timeOut(deadline.key, number: deadline.number) { deliveries.append(delivery) }
         }
         return deliveries
+    }
+
+    /// Removes the clients that wait for a grant or a change, as if their deadline had passed.
+    mutating func expireConditionalWaits() -> [Delivery] {
+        let waits = self.queues.flatMap { key, queue in
+            queue.waiters.filter { $0.condition != .free }.map { (key: key, number: $0.number) }
+        }
+        return waits.compactMap { self.timeOut($0.key, number: $0.number) }
+    }
+
+    private mutating func timeOut(_ key: LeaseKey, number: UInt64) -> Delivery? {
+        guard let index = self.queues[key]?.index(of: number), let completion = self.remove(key, at: index) else {
+            return nil
+        }
+        return Delivery(completion: completion, result: .success(.timedOut))
     }
 
     /// Removes clients that have disconnected.

@@ -170,6 +170,7 @@ extension RaftShell {
         (status.health, status.isCaughtUp) = (self.health, self.isCaughtUp)
         status.isStable = self.stability.isStable
         status.standbys = self.node.configuration.servers.filter { !$0.isVoter }.map(\.id.rawValue)
+        status.lastMemberID = self.members?.lastID ?? 0
         status.cursorBase = self.node.machine.replica.cursorBase
         status.accountsVersion = self.node.machine.replica.accountsVersion.load(ordering: .acquiring)
         self.parts.status.publish(status)

@@ -171,7 +171,12 @@ class Runner:
                 item = item | {"revoking": True}
             is_standby = wait.token and not self.lease
             with self.controllers.limiting_silence(self.claim.terms.longest_silence if is_standby else inf):
-                has_happened = await connection.wait(item)
+                try:
+                    has_happened = await connection.wait(item)
+                except TryAgainError as error:
+                    # A delay shows that a limit was reached. Without one, the controller cannot serve.
+                    if not error.retry_after:
+                        self.controllers.replace(connection, is_urgent=False)
         self.handle(WaitEnded(wait, has_happened))
 
     def _send(self, attempt: Attempt) -> None:

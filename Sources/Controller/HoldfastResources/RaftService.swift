@@ -33,6 +33,8 @@ package struct RaftStatus: Sendable, Hashable {
     package var isStable = true
     /// The members that do not vote.
     package var standbys: [UInt64] = []
+    /// The largest id that the cluster has used, or 0 if its members have never changed.
+    package var lastMemberID: UInt64 = 0
 
     package init(
         id: UInt64,

@@ -240,8 +240,11 @@ enum LeaseReads {
             switch result {
             case .success(let outcomes):
                 let globalTime = call.services.globalTime
+                let lastID = call.services.currentIdentity.lastID
                 reply.succeed {
-                    $0.writeResults(zip(waits, outcomes), invalid, globalTime: globalTime) { text, item in
+                    $0.writeResults(zip(waits, outcomes), invalid, globalTime: globalTime, lastID: lastID) {
+                        text,
+                        item in
                         text.writeMember("{\"lease\":", item.0.key.name)
                         // The outcome is `free` for every event. The field `event` tells them apart.
                         text.writeMember(",\"outcome\":", item.1 == .timedOut ? "held" : "free")

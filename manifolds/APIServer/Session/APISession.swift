@@ -220,7 +220,14 @@ final class APISession: RPCHandler {
                 throw error
             }
             guard case .success(let client?) = result else {
-                guard !isSecondCheck else { throw accounts.loginFailed() }
+                if isSecondCheck {
+                    let failure = accounts.loginFailed()
+                    guard failure == .wrongCredentials, !self.services.health.canServe else { throw failure }
+                    throw .tryAgain(
+                        "this controller does not know the account or its token, but may be out of date",
+                        retryAfter: nil
+                    )
+                }
                 // This controller may not have applied a new account or model yet. Only a valid token can make it ask the leader.
                 if case .failure = result {
                     return self.services.updateAccounts(on: self.connection.eventLoop) { failure in
