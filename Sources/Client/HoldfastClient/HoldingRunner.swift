@@ -13,7 +13,9 @@ actor HoldingRunner {
     private let operations: any HoldingOperations
     private let context: HoldingContext
     private let executor: any SerialExecutor
-    private let onWait: @Sendable (WaitReason) -> Void
+    /// Nil as soon as the lease is held. The closure can refer to the owner of the `HeldLease`, which would be a reference cycle.
+    private var onWait: (@Sendable (WaitReason) -> Void)?
+    private let onResult: (@Sendable (LeaseResult) -> Void)?
     private var start: ContinuousClock.Instant { self.context.start }
     private var holding: LeaseHolding
     private var held: HeldLease?
@@ -35,13 +37,15 @@ actor HoldingRunner {
     /// The calls of `release` that wait for the end.
     private var releases: [(result: FirstResult<Bool>, limit: Uptime)] = []
 
+    /// - Parameter onResult: receives the result of each operation until `hold` has the lease or gives up.
     init(
         _ claim: ClaimRequest,
         _ terms: HoldingTerms,
         waiting: Duration?,
         _ operations: any HoldingOperations,
         _ context: HoldingContext,
-        onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
+        onWait: @escaping @Sendable (WaitReason) -> Void = { _ in },
+        onResult: (@Sendable (LeaseResult) -> Void)? = nil
     ) {
         var claim = claim
         // The holder must not lose its lease to a client that does not wait for it.
@@ -52,6 +56,7 @@ actor HoldingRunner {
         self.context = context
         self.executor = context.loop.eventLoop.executor
         self.onWait = onWait
+        self.onResult = onResult
         self.holding = LeaseHolding(
             terms: terms,
             waiting: waiting,
@@ -83,6 +88,7 @@ actor HoldingRunner {
             guard await !self.release(within: LeaseClient.defaultTimeout) else { throw error }
             let warning = self.context.monitor.withdrawalFailed(for: self.claim.lease)
             guard var failure = error as? LeaseClientError else { throw error }
+            failure.mayBeGranted = true
             failure.message += "; \(warning)"
             throw failure
         }
@@ -154,6 +160,7 @@ actor HoldingRunner {
                 context: self.context
             ) { _, limit in await self.release(within: limit) }
             self.held = held
+            self.onWait = nil
             self.acquisition.take()?.complete(.success(held))
         case .reportRevoking:
             guard let held = self.held, !held.isRevoked else { return }
@@ -203,20 +210,8 @@ actor HoldingRunner {
         case .extend(let token):
             (claim.token, claim.operation, claim.mayWait) = (token, .forOneAttempt(), attempt.mayWait)
             self.send(.extend(claim), for: attempt)
-        case .revoke:
-            // A claim that still waits for a connection would be sent together with the revoke, and could be applied after it.
-            for earlier in self.attempts.values { earlier.cancel() }
-            self.send(
-                .revoke(
-                    RevokeRequest(
-                        claim.lease,
-                        holder: claim.holder,
-                        instance: claim.instance,
-                        operation: .forOneAttempt()
-                    )
-                ),
-                for: attempt
-            )
+        case .revoke: self.revoke(token: nil, for: attempt)
+        case .withdraw(let token): self.revoke(token: token, for: attempt)
         case .resolve(let number):
             // The claim must not be sent if it still waits for a connection.
             self.attempts[number]?.cancel()
@@ -229,12 +224,26 @@ actor HoldingRunner {
         }
     }
 
+    private func revoke(token: UInt64?, for attempt: LeaseHolding.Attempt) {
+        // A claim that still waits for a connection would be sent together with the revoke, and could be applied after it.
+        for earlier in self.attempts.values { earlier.cancel() }
+        let request = RevokeRequest(
+            self.claim.lease,
+            holder: self.claim.holder,
+            instance: self.claim.instance,
+            token: token,
+            operation: .forOneAttempt()
+        )
+        self.send(.revoke(request), for: attempt)
+    }
+
     private func send(_ request: HoldingRequest, for attempt: LeaseHolding.Attempt) {
         let completion = { @Sendable (result: Result<LeaseResult, any Error>) in
             self.enqueue { runner in
                 if case .claim = request, case .success(let result) = result {
                     runner.isKeptByPin = result.isPinned && result.expiresIn == .zero && result.holder != ""
                 }
+                if runner.acquisition != nil, case .success(let result) = result { runner.onResult?(result) }
                 runner.receive(result.map(\.answer), for: attempt)
             }
         }
@@ -296,7 +305,7 @@ actor HoldingRunner {
     private func report(_ reason: WaitReason) {
         guard self.acquisition != nil, reason != self.waitReason else { return }
         self.waitReason = reason
-        self.onWait(reason)
+        self.onWait?(reason)
     }
 }
 
@@ -304,7 +313,7 @@ extension LeaseResult {
     /// Whether the operation cannot be applied later. The cluster forgets a result only after the operation's time limit.
     var isFinal: Bool { self.outcome != .unknown || self.reason == "forgotten" }
 
-    fileprivate var answer: LeaseHolding.Answer {
+    var answer: LeaseHolding.Answer {
         switch (self.outcome, self.reason) {
         case (.applied, _):
             guard let token = self.token, let remaining = self.expiresIn else { return .notHeld }

@@ -26,13 +26,6 @@ public struct Contender: Sendable, Hashable {
     public var grace: Duration?
     /// A text that other clients can read during the tenure; see `ClaimRequest.value`.
     public var value: String?
-    package var instance = Instance.random
-
-    package enum Instance: Sendable, Hashable {
-        case random
-        /// For a tenure that several processes share.
-        case fixed(String?)
-    }
 
     /// Creates a contender. The values are checked when it claims a lease.
     public init(
@@ -60,7 +53,7 @@ public struct Contender: Sendable, Hashable {
         return terms
     }
 
-    /// Returns a claim, by default with a new instance. So two programs with the same name never hold the lease at the same time.
+    /// Returns a claim with a new instance. So two programs with the same name never hold the lease at the same time.
     func claim(of lease: Lease) throws(LeaseClientError) -> ClaimRequest {
         if let grace = self.grace, grace < .zero || grace > self.duration / 4 {
             throw LeaseClientError(.notValid, "the grace period must be at most a quarter of the lease's duration")
@@ -73,7 +66,6 @@ public struct Contender: Sendable, Hashable {
             priority: self.priority
         )
         (claim.requestsHandover, claim.value) = (self.requestsHandover, self.value)
-        if case .fixed(let instance) = self.instance { claim.instance = instance }
         return claim
     }
 }
@@ -142,21 +134,46 @@ extension LeaseClient {
         _ claim: ClaimRequest,
         terms: HoldingTerms,
         waiting: Duration?,
-        onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
+        onWait: @escaping @Sendable (WaitReason) -> Void = { _ in },
+        onResult: (@Sendable (LeaseResult) -> Void)? = nil
     ) async throws -> HeldLease {
         var (claim, terms) = (claim, terms)
         terms.expectsOtherHolder = self.contended.withLock { $0.remove(claim.lease) != nil }
         claim.holder = self.configuration.resolving(holder: claim.holder)
         let operations = ControllerOperations(client: self)
-        return try await HoldingRunner(claim, terms, waiting: waiting, operations, self.context) {
-            [lease = claim.lease] reason in
+        let report = { @Sendable [lease = claim.lease] (reason: WaitReason) in
             onWait(reason)
             guard case .held = reason else { return }
             self.contended.withLock { leases in
                 if leases.count >= 1_024 { leases.removeAll() }
                 leases.insert(lease)
             }
-        }.hold()
+        }
+        return try await HoldingRunner(
+            claim,
+            terms,
+            waiting: waiting,
+            operations,
+            self.context,
+            onWait: report,
+            onResult: onResult
+        ).hold()
+    }
+
+    /// Reads what a contender needs to know before its claim. Like `hold`, it keeps trying through an outage until `deadline`.
+    func check(_ leases: [Lease], until deadline: ContinuousClock.Instant?, onWait: (WaitReason) -> Void) async throws
+        -> [LeaseStatus]
+    {
+        var isReported = false
+        while true {
+            do { return try await self.check(leases.map { CheckRequest($0) }) } catch let error as LeaseClientError
+                where error.mayEndLater
+            {
+                if let deadline, deadline <= .now { throw error }
+                if !exchange(&isReported, with: true) { onWait(.unavailable(error.message)) }
+                try await self.loop.sleep(for: error.retryAfter ?? .milliseconds(500))
+            }
+        }
     }
 
     /// Claims a lease, runs `body`, and then revokes the lease.
@@ -188,4 +205,9 @@ extension LeaseClient {
         )
         return try await self.hold(lease, as: contender, waiting: waiting).run(body)
     }
+}
+
+extension ContinuousClock.Instant {
+    /// The time until this instant, or zero if it has passed.
+    package var timeLeft: Duration { max(self - .now, .zero) }
 }

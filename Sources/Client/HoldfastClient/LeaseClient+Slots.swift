@@ -19,11 +19,26 @@ extension LeaseClient {
         waiting: Duration? = nil,
         onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
     ) async throws -> HeldLease {
-        let (slots, deadline) = (try lease.slots(count), waiting.map { ContinuousClock.now + $0 })
+        try await self.holdAny(of: lease.slots(count), waiting: waiting, onWait: onWait) { slot, waiting, onWait in
+            try await self.hold(slot, as: contender, waiting: waiting, onWait: onWait)
+        }
+    }
+
+    /// Returns the first slot that `hold` gets, and releases all others.
+    func holdAny(
+        of slots: [Lease],
+        waiting: Duration?,
+        onWait: @escaping @Sendable (WaitReason) -> Void,
+        hold:
+            @escaping @Sendable (Lease, _ waiting: Duration?, _ onWait: @escaping @Sendable (WaitReason) -> Void)
+            async throws -> HeldLease
+    ) async throws -> HeldLease {
+        guard slots.count > 1 else { return try await hold(slots[0], waiting, onWait) }
+        let deadline = waiting.map { ContinuousClock.now + $0 }
         // Try one slot at a time. Otherwise, this call would briefly hold several slots, and others would find none.
-        var failure = LeaseClientError(.leaseHeld, "all \(count) slots of \(lease) are held")
+        var failure = LeaseClientError(.leaseHeld, "all \(slots.count) slots of \(slots[0]) are held")
         for slot in slots where failure.code == .leaseHeld {
-            do { return try await self.hold(slot, as: contender, waiting: .zero) } catch let error as LeaseClientError
+            do { return try await hold(slot, .zero) { _ in } } catch let error as LeaseClientError
                 where [.timedOut, .leaseHeld].contains(error.code)
             {
                 if error.code == .timedOut { failure = error }
@@ -33,8 +48,8 @@ extension LeaseClient {
         return try await withThrowingTaskGroup(of: HeldLease.self) { group in
             for slot in slots {
                 group.addTask {
-                    try await self.hold(slot, as: contender, waiting: deadline.map { max($0 - .now, .zero) }) {
-                        if slot == lease { onWait($0) }
+                    try await hold(slot, deadline?.timeLeft) {
+                        if slot == slots[0] { onWait($0) }
                     }
                 }
             }
@@ -72,8 +87,18 @@ extension LeaseClient {
     public func slot(of lease: Lease, count: Int, heldBy holder: String, instance: String? = nil) async throws -> Lease?
     {
         let holder = self.configuration.resolving(holder: holder)
-        return try await self.check(lease.slots(count).map { CheckRequest($0) }).first {
-            $0.holder == holder && $0.instance == instance
+        return try await self.check(lease.slots(count).map { CheckRequest($0) }).slot(
+            heldBy: holder,
+            instance: instance
+        )
+    }
+}
+
+extension [LeaseStatus] {
+    /// Returns the holder's slot with the most time left. A holder that has waited can have others, which expire within seconds.
+    func slot(heldBy holder: String, instance: String?) -> Lease? {
+        self.filter { $0.holder == holder && $0.instance == instance }.max {
+            $0.expiresIn ?? .zero < $1.expiresIn ?? .zero
         }?.lease
     }
 }

@@ -42,6 +42,8 @@ public struct LeaseClientError: Error, Sendable, CustomStringConvertible {
     var retryAfter: Duration?
     /// Whether the log-in has failed although an earlier one has worked. A new token or certificate can fix that.
     var needsNewConfiguration = false
+    /// Whether the client has given up a claim that the cluster may have granted.
+    package var mayBeGranted = false
 
     /// Creates an error.
     public init(_ code: Code, _ message: String, protocolCode: String? = nil, cause: (any Error)? = nil) {

@@ -22,6 +22,9 @@ package struct HoldingTerms: Sendable, Hashable {
     package var claimsDirectly = true
     /// Whether another client probably holds the lease. The first claim is then a candidacy.
     package var expectsOtherHolder = false
+    /// Whether other processes can use the same holder and instance. A revoke could then end a tenure on which one of them relies,
+    /// so the client only withdraws its candidacy, and lets its grants expire.
+    package var sharesInstance = false
     /// If the lease cannot be extended, the program is asked to stop this long before the end of the safe time.
     package let grace: Duration
     /// The time from one extension to the next. The rest of the duration is available for outages.

@@ -19,6 +19,8 @@ package struct LeaseHolding: Sendable {
         case resolve(attempt: Int)
         /// Ends the tenure or the candidacy.
         case revoke
+        /// Ends the candidacy while another holder has this token. Unlike `revoke`, it never ends a tenure.
+        case withdraw(token: UInt64)
 
         fileprivate var isStandby: Bool { if case .standby = self { true } else { false } }
     }
@@ -223,6 +225,9 @@ package struct LeaseHolding: Sendable {
             request = .extend(token: token)
             (interval, timeout) = (self.terms.attemptInterval, self.terms.attemptInterval * 4)
             mayWait = interval >= .milliseconds(500) && now + interval * 3 <= self.safeUntil - self.terms.grace
+        case .releasing where self.terms.sharesInstance:
+            guard let tenure = self.otherTenure else { return nil }
+            request = self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .withdraw(token: tenure.token)
         case .releasing:
             // After a tenure, revoke first, because an overloaded cluster may refuse to resolve.
             let revokesFirst = self.safeUntil > .zero && self.lastEarlyRevoke == 0
@@ -298,6 +303,7 @@ package struct LeaseHolding: Sendable {
         case (.granted(let token), .extend(let extended)), (.holding(let token), .extend(let extended)):
             guard token == extended else { return [] }
         case (.releasing, .revoke) where attempt.number > self.lastEarlyRevoke: return self.end(isFree: true)
+        case (.releasing, .withdraw): return self.end(isFree: true)
         case (.releasing, _) where attempt.number == self.attempts:
             // The next attempt has waited for this answer.
             (self.nextAttempt, self.lacksAnswer) = (now, false)
@@ -402,6 +408,7 @@ package struct LeaseHolding: Sendable {
     private mutating func release(now: Uptime) -> [Action] {
         if case .releasing = self.phase { return [] }
         guard self.effectiveClaims > 0 else { return self.end(isFree: true) }
+        if self.terms.sharesInstance, self.otherTenure == nil { return self.end(isFree: false) }
         if self.phase == .claiming, self.lacksAnswer {
             // Wait briefly for the answer to the claim. Otherwise, the revoke could be applied before the claim.
             self.nextAttempt = min(self.nextAttempt, now + Self.interval)

@@ -219,39 +219,15 @@ struct Claim: ClusterCommand {
             guard let timeout = self.timeout else {
                 return try await self.options.print(self.attempt(request, client), done: "granted to")
             }
-            let deadline = ContinuousClock.now + timeout.duration
-            var first: LeaseResult?
             do {
-                let result = try await self.attempt(request, client)
-                first = result
-                if result.outcome == .applied || result.error != nil || .now >= deadline {
-                    return try self.options.print(result, done: "granted to")
+                let result = try await client.claim(request, slots: self.slots.slots, waiting: timeout.duration) {
+                    if !self.quiet { Terminal.printError("waiting for \(self.options.lease): \($0)") }
                 }
-            } catch let error as LeaseClientError where error.isTransient && .now < deadline {}
-            let held: HeldLease?
-            do {
-                held = try await self.waitForTurn(request, timeout: max(deadline - .now, .zero), client)
-            } catch let error as LeaseClientError where error.code == .timedOut {
-                // The outage has lasted, so the first attempt decides the exit status.
-                Terminal.printError("\(error)")
-                if first?.outcome == .unknown {
-                    Terminal.printError("the first attempt may have been granted to \(request.holder)")
-                }
-                return first?.outcome == .unknown
-                    ? ExitStatus.unknown : first?.outcome == .refused ? ExitStatus.refused : ExitStatus.failure
+                return try self.options.print(result, done: "granted to")
+            } catch let error as LeaseClientError where error.code == .timedOut && error.mayBeGranted {
+                Terminal.printError("\(error). Its holder would be \(request.holder)")
+                return ExitStatus.unknown
             }
-            guard let held else {
-                // A last attempt finds the current holder.
-                request.operation = OperationID()
-                return try await self.options.print(self.attempt(request, client), done: "granted to")
-            }
-            var grant = LeaseResult(held.lease, .applied, operation: request.operation)
-            (grant.holder, grant.instance, grant.token) = (request.holder, request.instance, held.token)
-            grant.expiresIn = held.safeUntil - .now
-            _ = try self.options.print(grant, done: "granted to")
-            // Exit without closing the client, which would release the lease.
-            defer { withExtendedLifetime(held) {} }
-            Self.exit()
         }
     }
 
@@ -263,19 +239,6 @@ struct Claim: ClusterCommand {
         // The user needs the name to repeat the claim.
         if result.outcome == .unknown { result.holder = request.holder }
         return result
-    }
-
-    /// Waits as a candidate. Returns `nil` if another holder still has the lease after the time-out.
-    private func waitForTurn(_ request: ClaimRequest, timeout: Duration, _ client: LeaseClient) async throws
-        -> HeldLease?
-    {
-        var contender = Contender(holder: request.holder, for: self.holding.duration.duration, value: request.value)
-        contender.instance = .fixed(request.instance)
-        do {
-            return try await client.hold(request.lease, slots: self.slots.slots, as: contender, waiting: timeout) {
-                if !self.quiet { Terminal.printError("waiting for \(request.lease): \($0)") }
-            }
-        } catch let error as LeaseClientError where error.code == .leaseHeld { return nil }
     }
 }
 

@@ -33,12 +33,12 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
     func run(_ context: WorkerContext) async throws {
         try await self.runProgram(context)
         if self.isJob, !context.stop.isDraining { context.ready() }
-        self.process.withLock { $0 = nil }
         context.finishedDraining()
         await context.stop.wait()
     }
 
     private func runProgram(_ context: WorkerContext) async throws {
+        defer { self.process.withLock { $0 = nil } }
         guard let acquire = self.program.acquirePermit else { return try await self.supervise(permit: nil, context) }
         let permit = try await context.untilDraining {
             try await withTaskCancellationHandler {

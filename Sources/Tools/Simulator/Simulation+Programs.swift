@@ -296,6 +296,9 @@ extension Simulation {
             }
             command = .resolve(key, claim.id, notAfter: claim.notAfter)
         case .revoke: command = .revoke(key, holder: holder, force: false)
+        case .withdraw(let expected):
+            command = .revoke(key, holder: holder, force: false)
+            token = FencingToken(expected)
         }
         let operation = LeaseOperation(
             id: id,

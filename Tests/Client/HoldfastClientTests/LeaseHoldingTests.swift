@@ -86,6 +86,20 @@ struct LeaseHoldingTests {
         #expect(mayWait.starts(with: [false, expected]) && mayWait.last == false)
     }
 
+    @Test(
+        "a client that shares its instance withdraws its candidacy, but never revokes",
+        arguments: [("held 7", "send 2 withdraw 7"), ("granted 7 4000", "end"), ("unknown 0", "end")]
+    )
+    func sharedInstance(first: String, expected: String) throws {
+        var terms = HoldingTerms(duration: .seconds(30))
+        (terms.sharesInstance, terms.expectsOtherHolder) = (true, true)
+        var holding = LeaseHolding(terms: terms, waiting: nil, seed: 1, now: .zero)
+        for case .send(let attempt) in holding.handle(.timer, now: .zero) {
+            _ = holding.handle(.answered(attempt, try answer(first.split(separator: " "))), now: .zero)
+        }
+        #expect(holding.handle(.release, now: .zero).map(\.text) == [expected])
+    }
+
     @Test("the first claim is a candidacy if another holder is expected")
     func expectedHolder() {
         var terms = HoldingTerms(duration: .seconds(30))
@@ -134,6 +148,7 @@ extension LeaseHolding.Request {
         case .extend(let token): "extend \(token)"
         case .resolve(let attempt): "resolve \(attempt)"
         case .revoke: "revoke"
+        case .withdraw(let token): "withdraw \(token)"
         }
     }
 }

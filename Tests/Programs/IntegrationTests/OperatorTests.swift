@@ -179,6 +179,26 @@ import Testing
         )
     }
 
+    @Test("a claim with a time-out keeps the holder's slot, takes only one, and withdraws when it gives up")
+    func waitingClaim() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                claim='holdfast lease claim db --slots 2 --for 1h --holder'
+                $claim a --timeout 1m | grep 'db: granted to a'
+                $claim b --timeout 1m | grep 'db#2: granted to b'
+                $claim c --timeout 3s >held || [ $? = 3 ]
+                grep 'held by' held
+                holdfast lease check db >check
+                fails grep waiting check
+                holdfast lease revoke db --holder a
+                $claim b --timeout 1m --value new | grep 'db#2: granted to b.*has not changed'
+                $claim c --timeout 1m | grep 'db: granted to c'
+                """
+            )
+        }
+    }
+
     @Test("the history tells a release from an operator's revoke")
     func releases() async throws {
         try await Shell.with { shell in

@@ -1,0 +1,88 @@
+import HoldfastHolding
+import HoldfastUtilities
+
+extension LeaseClient {
+    /// Waits for a lease or one of its slots, and leaves it held for the duration of the request, without extending it.
+    ///
+    /// Other processes can use the same holder and instance, so this call never ends a tenure.
+    ///
+    /// - Returns: the grant, or the last result if the lease was still held or the claim was still refused after `waiting`.
+    package func claim(
+        _ request: ClaimRequest,
+        slots count: Int,
+        waiting: Duration,
+        onWait: @escaping @Sendable (WaitReason) -> Void
+    ) async throws -> LeaseResult {
+        let deadline = ContinuousClock.now + waiting
+        let results = Locked(ClaimResults())
+        let holdShared: SharedHolding = { lease, duration, waiting, onWait in
+            var claim = request
+            (claim.lease, claim.duration, claim.priority) = (lease, duration, 0)
+            var terms = HoldingTerms(duration: duration)
+            terms.sharesInstance = true
+            return try await self.hold(claim, terms: terms, waiting: waiting, onWait: onWait) { result in
+                results.withLock { $0.add(result) }
+            }
+        }
+        do {
+            let lease = try await self.chooseSlot(for: request, of: count, until: deadline, onWait: onWait, holdShared)
+            let held = try await holdShared(lease, request.duration, deadline.timeLeft, onWait)
+            // This only ends the extensions.
+            await held.release()
+            guard var grant = results.withLock({ $0.grants[held.token] }) else {
+                preconditionFailure("a lease is held without a grant")
+            }
+            (grant.holder, grant.instance) = (held.holder, request.instance)
+            return grant
+        } catch let error as LeaseClientError where [.leaseHeld, .timedOut].contains(error.code) {
+            guard let (last, time) = results.withLock({ $0.last }),
+                error.code == .leaseHeld ? last.outcome == .held : last.outcome == .refused && !error.mayBeGranted
+            else { throw error }
+            var result = last
+            result.expiresIn = last.expiresIn.map { (time + $0).timeLeft }
+            return result
+        }
+    }
+
+    private typealias SharedHolding =
+        @Sendable (
+            Lease, _ duration: Duration, _ waiting: Duration?, _ onWait: @escaping @Sendable (WaitReason) -> Void
+        ) async throws -> HeldLease
+
+    /// Returns the slot that the holder already has, or else waits for one.
+    private func chooseSlot(
+        for request: ClaimRequest,
+        of count: Int,
+        until deadline: ContinuousClock.Instant,
+        onWait: @escaping @Sendable (WaitReason) -> Void,
+        _ hold: @escaping SharedHolding
+    ) async throws -> Lease {
+        guard count != 1 else { return request.lease }
+        let slots = try request.lease.slots(count)
+        let statuses = try await self.check(slots, until: deadline, onWait: onWait)
+        if let own = statuses.slot(heldBy: request.holder, instance: request.instance) { return own }
+        // Several slots can become free at once. Hold them only briefly, so that those which are not needed expire soon.
+        let duration = HoldingTerms(duration: request.duration).claimDuration
+        let first = try await self.holdAny(of: slots, waiting: deadline.timeLeft, onWait: onWait) {
+            try await hold($0, duration, $1, $2)
+        }
+        await first.release()
+        return first.lease
+    }
+}
+
+/// The results from which a waiting claim chooses the one that it reports.
+private struct ClaimResults {
+    private(set) var last: (result: LeaseResult, time: ContinuousClock.Instant)?
+    /// The latest grant of each tenure, by its token.
+    private(set) var grants: [UInt64: LeaseResult] = [:]
+
+    mutating func add(_ result: LeaseResult) {
+        self.last = (result, .now)
+        guard result.outcome == .applied, let token = result.token else { return }
+        var grant = result
+        // Only a claim has the reason `value-unchanged`, but an extension can follow it.
+        grant.reason = result.reason ?? self.grants[token]?.reason
+        self.grants[token] = grant
+    }
+}
