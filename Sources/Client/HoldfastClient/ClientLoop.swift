@@ -11,6 +11,8 @@ final class ClientLoop: TaskExecutor {
     private static let all = Locked<(loops: [ClientLoop], turn: Int)>(([], 0))
     /// The loop for leases that are held without a `LeaseClient`, as those of a controller's plugins are.
     static let withoutClient = ClientLoop()
+    /// The loop that cancels work when its lease runs out. It sends no requests, so no backlog can delay it.
+    static let deadlines = ClientLoop()
 
     let eventLoop: any EventLoop
     /// Most timers are cancelled long before their time. SwiftNIO would search all of its timers for each of them.

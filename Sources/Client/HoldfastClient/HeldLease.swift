@@ -161,10 +161,10 @@ public final class HeldLease: Sendable {
     /// Ends the lease `grace` before `safeUntil`. The timer checks the time again, because an extension may have made it later.
     private func endWhenUnsafe() {
         let isUnsafe = self.state.withLock { state in
-            state.timer.take().map(self.context.loop.cancel)
+            state.timer.take().map(ClientLoop.deadlines.cancel)
             let timeLeft = state.status.safeUntil - self.grace - .now
             guard state.status.endReason == nil, timeLeft > .zero else { return true }
-            state.timer = self.context.loop.schedule(after: timeLeft) { self.endWhenUnsafe() }
+            state.timer = ClientLoop.deadlines.schedule(after: timeLeft) { self.endWhenUnsafe() }
             return false
         }
         if isUnsafe { self.end(because: self.expiryReason) }
@@ -194,7 +194,7 @@ public final class HeldLease: Sendable {
     private func change(_ body: (inout Status) -> Void) {
         let observers = self.state.withLock { state in
             body(&state.status)
-            if state.status.endReason != nil { state.timer.take().map(self.context.loop.cancel) }
+            if state.status.endReason != nil { state.timer.take().map(ClientLoop.deadlines.cancel) }
             return state.observers.values
         }
         for observer in observers { observer() }

@@ -96,8 +96,12 @@ struct ControllerOperations: HoldingOperations {
     }
 
     private func needsGlobalTime(_ request: HoldingRequest) -> Bool {
-        guard case .claim(let claim) = request else { return false }
-        return !claim.operation.isLimitChosen && self.client.connector.globalTime.isOutdated()
+        let operation =
+            switch request {
+            case .claim(let request), .extend(let request): request.operation
+            case .revoke(let request): request.operation
+            }
+        return !operation.isLimitChosen && self.client.connector.globalTime.isOutdated()
     }
 
     private func connection() async throws -> ControllerConnection {

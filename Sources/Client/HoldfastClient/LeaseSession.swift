@@ -11,15 +11,6 @@ import HoldfastUtilities
 /// }
 /// ```
 public final class LeaseSession: Sendable {
-    private struct State {
-        var leases = SessionLeases()
-        /// Whether a task repeats the revocations that have not succeeded yet.
-        var isRepeatingRevocations = false
-    }
-
-    /// The maximum number of leases in one call to a controller.
-    private static let leasesPerCall = 1_000
-
     /// The name of the holder of all leases in this session.
     public var holder: String { self.own.holder }
     /// A random text that identifies the session. It distinguishes this holder from others with the same name.
@@ -28,16 +19,17 @@ public final class LeaseSession: Sendable {
     /// The lease in the namespace `session` that represents this session.
     let own: HeldLease
     private let duration: Duration
-    private let state = Locked(State())
+    private let runner: SessionRunner
 
-    fileprivate init(_ client: LeaseClient, _ own: HeldLease, duration: Duration) {
+    fileprivate init(_ client: LeaseClient, _ own: HeldLease, terms: HoldingTerms) {
         self.client = client
         self.own = own
-        self.duration = duration
+        self.duration = terms.duration
+        self.runner = SessionRunner(client, own, terms: terms)
     }
 
     /// The leases that this session holds.
-    public var held: [HeldLease] { self.state.withLock { $0.leases.held } }
+    public var held: [HeldLease] { self.runner.held.withLock { Array($0.values) } }
 
     // MARK: Claiming
 
@@ -72,7 +64,7 @@ public final class LeaseSession: Sendable {
         priority: Int = 0,
         requestsHandover: Bool = false,
         value: String? = nil,
-        onWait: @Sendable (WaitReason) -> Void = { _ in }
+        onWait: @escaping @Sendable (WaitReason) -> Void = { _ in }
     ) async throws -> HeldLease {
         var request = self.request(for: lease)
         request.value = value
@@ -80,73 +72,34 @@ public final class LeaseSession: Sendable {
         if waiting != .zero || priority != 0 {
             (request.priority, request.requestsHandover) = (priority, requestsHandover && waiting != .zero)
         }
-        let deadline = waiting.map { ContinuousClock.now + $0 }
-        try await self.beginClaim(of: lease, until: deadline)
-        // Whether the latest claim may still be applied.
-        var isUnknown = false
-        var previous: WaitReason?
-        var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(2))
-        do {
-            while true {
-                try self.checkIsOpen()
-                // Keep the id while the outcome is unknown. Otherwise, that claim could be applied after the release.
-                if !isUnknown { request.operation = OperationID() }
-                var (reason, pause) = (WaitReason.unavailable(""), backoff.next())
-                do {
-                    // Wait for the result even if the current task is cancelled, so that the revoke follows the claim.
-                    let result = try await self.client.loop.task { [request] in
-                        try await self.client.claim([request])[0].validated()
-                    }
-                    .value
-                    isUnknown = !result.isFinal
-                    try Task.checkCancellation()
-                    if let held = self.add(request, result) { return held }
-                    reason =
-                        result.outcome == .held
-                        ? .held(by: result.holder ?? "", token: result.token ?? 0) : .unavailable(result.explanation)
-                    pause = max(pause, result.retryAfter ?? .zero)
-                } catch let error as LeaseClientError where error.mayEndLater {
-                    reason = .unavailable(error.message)
-                }
-                let remaining = deadline.map { $0 - .now } ?? self.duration
-                guard remaining > .zero else { throw reason.error(for: lease) }
-                if exchange(&previous, with: reason) != reason { onWait(reason) }
-                if case .held = reason {
-                    let expected = CheckRequest(lease, holder: request.holder, instance: request.instance)
-                    if (try? await self.client.wait(for: expected, timeout: min(remaining, self.duration))) != nil {
-                        continue
-                    }
-                }
-                try await self.client.loop.sleep(for: min(pause, remaining))
-            }
-        } catch {
-            self.state.withLock { $0.leases.abandonClaim(request, isUnknown: isUnknown) }
-            await self.sendRevocations()
-            throw error
-        }
-    }
-
-    /// Reserves a lease for a claim. If the session still has to revoke the lease, waits for that.
-    private func beginClaim(of lease: Lease, until deadline: ContinuousClock.Instant?) async throws {
-        while true {
-            let (hasBegun, isRevoking) = self.state.withLock {
-                ($0.leases.beginClaim(of: lease), $0.leases.isRevoking(lease))
-            }
-            if hasBegun { return }
-            guard isRevoking else { throw LeaseClientError(.notValid, "the session already uses the lease \(lease)") }
-            if let deadline, deadline <= .now {
-                throw WaitReason.unavailable("the previous claim is not revoked yet").error(for: lease)
-            }
-            try self.checkIsOpen()
-            try await self.client.loop.sleep(for: .milliseconds(100))
-        }
-    }
-
-    private func checkIsOpen() throws {
+        let claimant = SessionRunner.Claimant(request: request, onWait: onWait)
         try Task.checkCancellation()
-        if let reason = self.own.status.endReason {
-            throw LeaseClientError(.leaseLost, "the session has ended: \(reason)")
+        await self.runner.claim([claimant], waiting: waiting, inUse: .notValid)
+        return try await self.results(of: [claimant], ignoring: [])[0]
+    }
+
+    /// Waits until each claim has ended, and returns the granted leases. After a cancellation or an error, gives up all of them.
+    private func results(of claimants: [SessionRunner.Claimant], ignoring ignored: [LeaseClientError.Code]) async throws
+        -> [HeldLease]
+    {
+        var granted: [HeldLease] = []
+        var failure: (any Error)?
+        await withTaskCancellationHandler {
+            for claimant in claimants {
+                do { granted.append(try await claimant.result.value()) } catch {
+                    if let code = (error as? LeaseClientError)?.code, ignored.contains(code) { continue }
+                    guard failure == nil else { continue }
+                    failure = error
+                    await self.runner.cancel(claimants)
+                }
+            }
+        } onCancel: {
+            self.runner.enqueue { $0.cancel(claimants) }
         }
+        if failure == nil, !Task.isCancelled { return granted }
+        await self.revoke(granted)
+        await self.runner.untilFreed(claimants.map(\.request.lease), within: .seconds(2))
+        throw failure ?? CancellationError()
     }
 
     /// Claims several leases in this session at once.
@@ -157,79 +110,28 @@ public final class LeaseSession: Sendable {
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`. The leases that this call has claimed are then revoked.
     public func claim(_ leases: [Lease], timeout: Duration = LeaseClient.defaultTimeout) async throws -> [HeldLease] {
-        let (known, open) = self.state.withLock { state in
-            (leases.compactMap { state.leases[$0] }, leases.filter { state.leases.beginClaim(of: $0) })
+        try Task.checkCancellation()
+        let deadline = ContinuousClock.now + timeout
+        let held = self.runner.held.withLock { $0 }
+        let known = leases.compactMap { held[$0] }
+        let claimants = leases.filter { held[$0] == nil }.map { SessionRunner.Claimant(request: self.request(for: $0)) }
+        // Pass on the claims in parts, so that the client's thread can extend leases in between.
+        let size = SessionRunner.Holding.mostInFlight
+        for start in stride(from: 0, to: claimants.count, by: size) {
+            await self.runner.claim(
+                claimants[start...].prefix(size),
+                waiting: .zero,
+                timeout: deadline.timeLeft,
+                inUse: .leaseHeld
+            )
         }
-        var granted: [HeldLease] = []
-        do {
-            try await self.claim(open, until: .now + timeout, into: &granted)
-            try Task.checkCancellation()
-        } catch {
-            await self.revoke(granted)
-            throw error
-        }
-        self.repeatRevocations()
-        return known + granted
-    }
-
-    private func claim(_ leases: [Lease], until deadline: ContinuousClock.Instant, into held: inout [HeldLease])
-        async throws
-    {
-        var open = leases
-        defer { self.state.withLock { state in for lease in open { state.leases.denied(lease) } } }
-        var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
-        while !open.isEmpty {
-            try Task.checkCancellation()
-            let requests = open.prefix(Self.leasesPerCall).map(self.request)
-            // Wait for the results even if the current task is cancelled. Otherwise, the session could hold leases without a
-            // user.
-            let claims = self.client.loop.task {
-                try await self.client.claim(requests, timeout: max(deadline - .now, .milliseconds(1)))
-            }
-            let results = try await claims.value
-            open.removeFirst(requests.count)
-            var pause = Duration.zero
-            for (request, result) in zip(requests, results) {
-                if let lease = self.add(request, result) {
-                    held.append(lease)
-                } else if result.outcome == .refused, result.error == nil {
-                    // An overloaded cluster accepts only some claims at a time, so try this one again.
-                    open.append(request.lease)
-                    pause = max(pause, result.retryAfter ?? .zero)
-                } else {
-                    self.state.withLock { state in
-                        if result.outcome == .applied || result.outcome == .unknown {
-                            state.leases.abandonClaim(request, isUnknown: result.outcome == .unknown)
-                        } else {
-                            state.leases.denied(request.lease)
-                        }
-                    }
-                }
-            }
-            if open.isEmpty { break }
-            pause = pause > .zero ? max(pause, backoff.next()) : .zero
-            if ContinuousClock.now + pause >= deadline { break }
-            try await self.client.loop.sleep(for: pause)
-        }
+        return try await known + self.results(of: claimants, ignoring: [.leaseHeld, .timedOut])
     }
 
     private func request(for lease: Lease) -> ClaimRequest {
         var request = ClaimRequest(lease, holder: self.holder, instance: self.instance, for: self.duration)
         request.isInSession = true
         return request
-    }
-
-    /// Adds the lease of a successful claim. Returns `nil` if it was not granted, or if its granted time has passed.
-    private func add(_ request: ClaimRequest, _ result: LeaseResult) -> HeldLease? {
-        guard let token = result.token, let safeUntil = result.safeUntil else { return nil }
-        let status = HeldLease.Status(safeUntil: safeUntil, sessionVersion: result.sessionVersion)
-        let held = HeldLease(request, token: token, status, grace: self.own.grace, context: self.client.context) {
-            [weak self] held, _ in await self?.revoke([held]) ?? true
-        }
-        self.state.withLock { $0.leases.granted(held) }
-        // The session may have been extended or lost since the claim was sent.
-        self.update([held])
-        return held
     }
 
     // MARK: Revoking
@@ -240,121 +142,19 @@ public final class LeaseSession: Sendable {
     @discardableResult
     public func revoke(_ held: [HeldLease]) async -> Bool {
         for lease in held { lease.end(because: "it was released", isLoss: false) }
-        self.state.withLock { state in for lease in held { state.leases.release(lease) } }
-        await self.sendRevocations()
-        return self.state.withLock { state in !held.contains { state.leases.isRevoking($0.lease) } }
-    }
-
-    /// Revokes the leases that are no longer used.
-    private func sendRevocations() async {
-        // This task is not cancelled with the current one, so that the leases become free.
-        await self.client.loop.start {
-            await self.revokeUnused()
-            if await self.resolveClaims() { await self.revokeUnused() }
-        }.value
-        self.repeatRevocations()
-    }
-
-    private func revokeUnused() async {
-        let requests = self.state.withLock { $0.leases.revocations }
-        for start in stride(from: 0, to: requests.count, by: Self.leasesPerCall) {
-            let some = Array(requests[start..<min(start + Self.leasesPerCall, requests.count)])
-            guard let results = try? await self.client.revoke(some, timeout: .seconds(2)) else { return }
-            self.state.withLock { state in
-                for (request, result) in zip(some, results) { state.leases.revoked(request, result) }
-            }
-        }
-    }
-
-    /// Ensures that abandoned claims are not applied after their revokes. Returns false if there are none.
-    private func resolveClaims() async -> Bool {
-        let claims = self.state.withLock { $0.leases.unresolvedClaims }.prefix(Self.leasesPerCall)
-        let sent = claims.filter { $0.operation.sentLimit != nil }
-        let results = try? await self.client.resolve(sent.map { ($0.lease, $0.operation) })
-        self.state.withLock { state in
-            for claim in claims where claim.operation.sentLimit == nil { state.leases.resolved(claim) }
-            for (claim, result) in zip(sent, results ?? []) where result.isFinal { state.leases.resolved(claim) }
-        }
-        return !claims.isEmpty
-    }
-
-    /// Calls `sendRevocations` after a second, if there are leases to revoke.
-    private func repeatRevocations() {
-        let isNeeded = self.state.withLock {
-            !($0.leases.revocations.isEmpty && $0.leases.unresolvedClaims.isEmpty)
-                && !exchange(&$0.isRepeatingRevocations, with: true)
-        }
-        guard isNeeded, self.own.status.endReason == nil else { return }
-        self.client.loop.start {
-            try? await self.client.loop.sleep(for: .seconds(1))
-            self.state.withLock { $0.isRepeatingRevocations = false }
-            await self.sendRevocations()
-        }
+        return await self.runner.release(held, within: LeaseClient.defaultTimeout)
     }
 
     // MARK: Extending
 
     /// Runs `body`, and passes each change of the session on to the leases in it. Ends these leases when `body` returns.
-    fileprivate func run<Value>(_ body: (LeaseSession) async throws -> Value) async rethrows -> Value {
-        let observer = self.own.observe { self.update(self.held) }
-        defer {
-            self.own.removeObserver(observer)
-            let isLoss = self.own.status.endReason != nil
-            for held in self.held { held.end(because: "the session has ended", isLoss: isLoss) }
-        }
-        return try await body(self)
-    }
-
-    /// Makes leases safe for as long as the session. If the version of the session has changed, the cluster must first
-    /// confirm each lease.
-    private func update(_ leases: [HeldLease]) {
-        let session = self.own.status
-        var unconfirmed: [HeldLease] = []
-        for held in leases {
-            if let reason = session.endReason {
-                held.end(because: "the session was lost: \(reason)")
-            } else if held.status.sessionVersion >= session.sessionVersion {
-                held.extend(until: session.safeUntil, version: session.sessionVersion)
-            } else {
-                unconfirmed.append(held)
-            }
-        }
-        guard !unconfirmed.isEmpty else { return }
-        self.client.loop.start { [unconfirmed] in
-            await self.confirm(unconfirmed, until: session.safeUntil, version: session.sessionVersion)
-        }
-    }
-
-    /// Finds out which leases this session still holds. If it holds a lease now, it also held the lease when the session was
-    /// extended. So this extension makes the lease safe until `safeUntil`.
-    private func confirm(
-        _ unconfirmed: [HeldLease],
-        until safeUntil: ContinuousClock.Instant,
-        version: Int64
-    ) async {
-        var open = unconfirmed[...]
-        var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
-        while !open.isEmpty, ContinuousClock.now < safeUntil, self.own.isSafe {
-            let some = open.prefix(Self.leasesPerCall)
-            let requests = some.map {
-                CheckRequest($0.lease, holder: $0.holder, instance: $0.instance, token: $0.token)
-            }
-            guard let statuses = try? await self.client.check(requests) else {
-                do { try await self.client.loop.sleep(for: backoff.next()) } catch { return }
-                continue
-            }
-            open = open.dropFirst(Self.leasesPerCall)
-            for (held, status) in zip(some, statuses) {
-                if !status.matches {
-                    self.state.withLock { $0.leases.lost(held) }
-                    held.end(because: status.holder.map { "\($0) holds it now" } ?? "it was revoked")
-                } else if status.sessionVersion > 0 {
-                    held.extend(until: safeUntil, version: version)
-                } else {
-                    held.markRevoked()
-                }
-            }
-        }
+    fileprivate func run<Value>(_ body: (LeaseSession) async throws -> Value) async throws -> Value {
+        let observer = self.own.observe { self.runner.enqueue { $0.sessionChanged() } }
+        let result: Result<Value, any Error>
+        do { result = .success(try await body(self)) } catch { result = .failure(error) }
+        self.own.removeObserver(observer)
+        await self.runner.end(because: "the session has ended", isLoss: self.own.status.endReason != nil)
+        return try result.get()
     }
 }
 
@@ -387,8 +187,8 @@ extension LeaseClient {
             instance: instance,
             for: duration
         )
-        return try await self.hold(claim, terms: terms, waiting: LeaseClient.defaultTimeout).run { own in
-            try await LeaseSession(self, own, duration: duration).run(body)
+        return try await self.hold(claim, terms: terms, waiting: LeaseClient.defaultTimeout).run { [terms] own in
+            try await LeaseSession(self, own, terms: terms).run(body)
         }
     }
 }

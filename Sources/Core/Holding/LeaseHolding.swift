@@ -394,11 +394,16 @@ package struct LeaseHolding: Sendable {
 
     // MARK: Ending
 
+    /// How long a client that would wait this long for another holder tries to reach the cluster.
+    static func timeForAnswer(waiting: Duration) -> Duration {
+        waiting <= .zero ? Self.answerTimeout : max(waiting, Self.interval)
+    }
+
     /// When the client stops waiting for the lease, or stops trying to revoke it.
     private var timeLimit: Uptime? {
         switch self.phase {
         case .claiming where self.isHeldByOther: self.waiting.map { self.start + $0 }
-        case .claiming: self.waiting.map { self.start + ($0 == .zero ? Self.answerTimeout : max($0, Self.interval)) }
+        case .claiming: self.waiting.map { self.start + Self.timeForAnswer(waiting: $0) }
         case .granted: self.waiting.map { self.start + max($0, Self.answerTimeout) + Self.answerTimeout }
         case .releasing(let limit): limit
         case .holding, .ended: nil

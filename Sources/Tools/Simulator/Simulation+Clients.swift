@@ -88,7 +88,7 @@ extension Simulation {
         }
     }
 
-    private func candidate(_ key: LeaseKey, _ holder: Holder, milliseconds: UInt64) -> LeaseCommand {
+    func candidate(_ key: LeaseKey, _ holder: Holder, milliseconds: UInt64) -> LeaseCommand {
         .candidate(
             key,
             holder: holder,

@@ -12,6 +12,7 @@ final class SimulatedProgram {
         case timer(number: Int)
         case reply(OperationID, Simulation.Reply)
         case input(LeaseHolding.Event)
+        case session(SimulatedSession.Event)
         case search(ControllerSearch.Event)
         /// A standby that has begun the wait with this number finds out whether its controller answers.
         case ping(wait: Int)
@@ -26,6 +27,8 @@ final class SimulatedProgram {
     let terms: HoldingTerms
     let clock: SimulatedClock
     var holding: LeaseHolding
+    /// Set when the program has got its lease, if that is a session.
+    var session: SimulatedSession?
     var latency = LatencyEstimate()
     /// All attempts. The position of each is part of its operation's id.
     var attempts: [LeaseHolding.Attempt] = []
@@ -67,7 +70,7 @@ final class SimulatedProgram {
     ) {
         self.index = index
         self.holder = Holder(name, instance: "run-\(index)")
-        self.key = key
+        self.key = key.isSession ? LeaseKey(namespace: key.namespace, model: key.model, name: "run-\(index)") : key
         var terms = HoldingTerms(duration: .seconds(key == Self.longLease ? 45 : random.choose([2, 5, 5, 8, 12])))
         if claimsWholeDuration { terms.longestClaim = terms.duration }
         terms.claimsDirectly = random.chance(permille: 800)
@@ -94,10 +97,13 @@ final class SimulatedProgram {
 
 extension Simulation {
     /// The cluster has recovered from its faults at this time. The faults of programs continue.
-    private var healthyAt: UInt64 { self.healAt + 5_000 }
+    var healthyAt: UInt64 { self.healAt + 5_000 }
 
     func startPrograms() {
         for number in 0..<2 { self.startProgram("program-\(number)", SimulatedProgram.longLease) }
+        for _ in 0..<3 where self.options.sabotage != .omitInstance {
+            self.startProgram("sessions", LeaseKey(namespace: LeaseNamespace.session, model: "simulated", name: "any"))
+        }
         for number in 0..<6 {
             self.startProgram(
                 "program-\(number % 2)",
@@ -135,6 +141,12 @@ extension Simulation {
         case .search(let event):
             self.search(program, event)
             try self.drive(program, .timer)
+        case .session(let event): return try self.handle(event, inSessionOf: program)
+        case .reply(let id, let reply) where id.low >= SimulatedSession.firstID:
+            return try self.handle(
+                .answer(attempt: Int(id.low - SimulatedSession.firstID), reply.answer),
+                inSessionOf: program
+            )
         case .reply(let id, let reply):
             if case .granted = reply.answer { program.hasSeenGrant = true }
             let attempt = program.attempts[Int(id.low)]
@@ -212,7 +224,9 @@ extension Simulation {
                 program.wait = wait
                 program.waitNumber += 1
                 self.schedulePing(program)
-            case .hold(let token, let safeUntil, _): try self.use(token, until: program.virtualTime(safeUntil), program)
+            case .hold(let token, let safeUntil, let version):
+                try self.use(token, until: program.virtualTime(safeUntil), program)
+                if program.key.isSession { try self.extendSession(of: program, until: safeUntil, version: version) }
             case .lose:
                 try self.checkLoss(program)
                 self.end(program)
@@ -354,6 +368,7 @@ extension Simulation {
     /// Call this when a controller has applied a log entry. Ends the waits at this controller, and checks the programs.
     func updatePrograms(_ controller: SimulatedController) throws(Violation) {
         guard self.now < self.quietAt else { return }
+        if controller.lastApplied == self.lastCommand { try self.updateSessions(controller) }
         for program in self.programs where program.endedAt == nil {
             if self.now + UInt64(program.terms.grace.wholeMilliseconds) >= program.tenure?.safeUntil ?? .max {
                 try self.checkLoss(program)
@@ -362,7 +377,9 @@ extension Simulation {
                 controller.index != program.lostController
             else { continue }
             if let lease = controller.node?.machine.state.lease(program.key) {
-                if case .changed(let token) = wait, lease.token.rawValue <= token { continue }
+                if case .changed(let token) = wait, max(lease.token.rawValue, lease.sessionVersion) <= token {
+                    continue
+                }
                 if wait == .granted, lease.holder != program.holder { continue }
             }
             program.wait = nil
@@ -405,7 +422,7 @@ extension Simulation.Reply {
             .granted(
                 token: grant.token.rawValue,
                 remaining: .milliseconds(grant.remainingMilliseconds),
-                sessionVersion: 0
+                sessionVersion: grant.sessionVersion
             )
         case .applied(.held(let grant)):
             .held(by: grant.holder.name, token: grant.token.rawValue, isPinned: grant.isPinned)

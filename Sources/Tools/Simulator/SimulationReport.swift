@@ -82,6 +82,10 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case keepController = "keep-controller"
     /// Standbys do not check whether their controller answers.
     case omitPings = "omit-pings"
+    /// Sessions do not resolve an operation whose outcome is unknown.
+    case omitResolves = "omit-resolves"
+    /// Sessions do not confirm their leases after a change of their version.
+    case omitConfirmations = "omit-confirmations"
 }
 
 /// The error that a check throws when a guarantee is violated.
@@ -136,6 +140,8 @@ package struct SimulationTotals: Sendable, Hashable {
         case delayedRenewals = "delayed renewals"
         case pipelinedEntries = "pipelined entries"
         case programTenures = "tenures of programs"
+        case sessionTenures = "tenures in sessions of programs"
+        case confirmations
         case standbyClaims = "claims of standbys"
         case failedStandbys = "killed or frozen standbys"
         case cancelledPrograms = "cancelled programs"
