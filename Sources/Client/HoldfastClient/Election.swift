@@ -20,16 +20,18 @@ public struct Election: Sendable {
     /// The lease whose holder is the leader.
     public let lease: Lease
     private let client: LeaseClient
-    /// Waits until this program holds the lease.
-    package let hold: @Sendable (_ onWait: @escaping @Sendable (WaitReason) -> Void) async throws -> HeldLease
+    private let contender: Contender
+    private let session: LeaseSession?
 
     /// Creates an election in which this program takes part as `contender`.
     ///
-    /// After tenures of less than two minutes, the contender waits longer and longer before it requests a hand-over again.
+    /// If a contender that requests hand-overs fails or is killed while it leads, the next one with its name has no priority for 15 s.
+    /// That time doubles with each failure in a row.
     public init(_ lease: Lease, client: LeaseClient, as contender: Contender = Contender()) {
         self.lease = lease
         self.client = client
-        self.hold = { try await client.holdForService(lease, as: contender, onWait: $0) }
+        self.contender = contender
+        self.session = nil
     }
 
     /// Creates an election that lasts as long as a session.
@@ -39,12 +41,49 @@ public struct Election: Sendable {
     public init(_ lease: Lease, session: LeaseSession, priority: Int = 0, value: String? = nil) {
         self.lease = lease
         self.client = session.client
-        self.hold = { try await session.hold(lease, priority: priority, value: value, onWait: $0) }
+        self.contender = Contender(priority: priority, value: value)
+        self.session = session
+    }
+
+    /// Waits until this program holds the lease.
+    package func hold(after penalty: FailurePenalty, onWait: @escaping @Sendable (WaitReason) -> Void) async throws
+        -> HeldLease
+    {
+        try await penalty.hold(as: self.contender) { contender, waiting in
+            guard let session = self.session else {
+                return try await self.client.hold(self.lease, as: contender, waiting: waiting, onWait: onWait)
+            }
+            return try await session.hold(
+                self.lease,
+                waiting: waiting,
+                priority: contender.priority,
+                value: contender.value,
+                onWait: onWait
+            )
+        }
+    }
+
+    /// Waits until this program holds the lease, for work whose failure can end the process. The caller must end the record.
+    package func beginTenure(onWait: @escaping @Sendable (WaitReason) -> Void) async throws -> (
+        held: HeldLease, record: FailureRecord?
+    ) {
+        let record =
+            self.contender.requestsHandover
+            ? try await FailureRecord(
+                of: self.lease,
+                holder: self.contender.holder,
+                client: self.client,
+                onWait: onWait
+            ) : nil
+        let held = try await self.hold(after: record?.penalty ?? FailurePenalty(failures: 0), onWait: onWait)
+        record?.serviceStarted()
+        return (held, record)
     }
 
     /// Runs `lead` whenever this program is the leader.
     ///
-    /// If the leadership is lost, `lead` is cancelled. When it has returned, the program becomes a candidate again. If `lead`
+    /// If the leadership is lost, or an operator or a candidate with a higher priority requests it, `lead` is cancelled.
+    /// When it has returned, the program becomes a candidate again. If `lead`
     /// ends by itself or the task is cancelled, the program gives up the leadership and this method ends. Outages of the
     /// cluster do not end it. Neither does a rejected token, because `LeaseClient.update` can replace the token.
     ///
@@ -63,13 +102,15 @@ public struct Election: Sendable {
                 group.addTask { try await self.client.follow(self.lease) { onEvent(.leader($0)) } }
             }
             while true {
-                let held = try await self.hold { _ in }
+                let (held, record) = try await self.beginTenure { _ in }
                 onEvent?(.startedLeading(token: held.token))
                 defer { onEvent?(.stoppedLeading(reason: held.status.endReason ?? "")) }
                 // Errors of `lead` are returned as a value, so that `run` throws only if this lease was lost.
-                let result = try? await held.run { held -> Result<Void, any Error> in
+                let result = try? await held.run(obeysRequests: true) { held -> Result<Void, any Error> in
                     do { return .success(try await lead(held)) } catch { return .failure(error) }
                 }
+                let hasFailed = if case .failure = result { !Task.isCancelled } else { false }
+                await record?.serviceEnded(hasFailed: hasFailed)
                 if let result { return try result.get() }
             }
         }

@@ -70,7 +70,7 @@ public final class HeldLease: Sendable {
     }
 
     /// Whether an operator has revoked the lease, or a candidate with a higher priority has requested it. The lease cannot be
-    /// extended any more. Finish your work before `safeUntil`.
+    /// extended any more. Finish your work before `safeUntil`. `untilRequested()` waits for this.
     public var isRevoked: Bool { self.status.isRevoked }
 
     /// Waits until the process must stop using the lease, and returns the reason.
@@ -85,6 +85,22 @@ public final class HeldLease: Sendable {
         for await _ in self.changes() { if let reason = self.status.endReason { return reason } }
         throw CancellationError()
     }
+
+    /// Waits until an operator or a candidate with a higher priority requests the lease, and returns the reason.
+    ///
+    /// Finish your work then and release the lease, so that the next holder does not have to wait until it expires. This method also
+    /// returns whenever `untilLost()` does.
+    ///
+    /// - Throws: `CancellationError`.
+    @discardableResult
+    public func untilRequested() async throws -> String {
+        self.endWhenUnsafe()
+        for await _ in self.changes() { if let reason = self.reasonToHandOver { return reason } }
+        throw CancellationError()
+    }
+
+    /// Why a holder that obeys requests must stop, or nil if it can continue.
+    private var reasonToHandOver: String? { self.status.endReason ?? (self.isRevoked ? self.expiryReason : nil) }
 
     /// Stops extending the lease and revokes it, so that others can claim it.
     ///
@@ -110,10 +126,16 @@ public final class HeldLease: Sendable {
     }
 
     /// Runs `body`, and cancels it if the lease is lost. Releases the lease after `body` has returned.
-    package func run<Value: Sendable>(_ body: @escaping @Sendable (HeldLease) async throws -> Value) async throws
+    ///
+    /// - Parameter obeysRequests: whether a request for the lease counts as its loss.
+    package func run<Value: Sendable>(
+        obeysRequests: Bool = false,
+        _ body: @escaping @Sendable (HeldLease) async throws -> Value
+    ) async throws
         -> Value
     {
         self.endWhenUnsafe()
+        let stopReason = { @Sendable in obeysRequests ? self.reasonToHandOver : self.status.endReason }
         let task = Task {
             // In a busy program, this task can wait for a thread until the lease is lost.
             self.endIfUnsafe()
@@ -122,14 +144,15 @@ public final class HeldLease: Sendable {
             defer { self.endIfUnsafe() }
             return try await body(self)
         }
-        let observer = self.observe { if self.status.endReason != nil { task.cancel() } }
+        let observer = self.observe { if stopReason() != nil { task.cancel() } }
         let result = await withTaskCancellationHandler {
             await task.result
         } onCancel: {
             task.cancel()
         }
         self.removeObserver(observer)
-        let lossReason = self.status.endReason
+        let lossReason = stopReason()
+        if let lossReason { self.end(because: lossReason, isLoss: false) }
         await self.release()
         guard let lossReason else { return try result.get() }
         let lost = self.lease.namespace == "session" ? "session of \(self.holder)" : "lease \(self.lease)"

@@ -10,7 +10,7 @@ extension Manifold {
     /// Manifold("scheduler", needs: .leadership) { lease in Scheduler(token: lease.token) }
     /// ```
     ///
-    /// If the lease is lost or the engine shuts down, the engine first stops the workers that need the resource. Then the
+    /// If the lease is lost or requested, or the engine shuts down, the engine first stops the workers that need the resource. Then the
     /// lease is released. After a loss, it cancels those that still run when half of `Contender.grace` has passed. At the end of that time,
     /// only the fencing token protects
     /// what they change. While another program leads, the manifold is a healthy standby, and `Engine.why` names the leader.
@@ -40,30 +40,33 @@ extension Manifold {
 private struct LeadershipWorker: StandbyWorker {
     let beginsAsStandby = true
     let election: Election
-    let held = Locked<HeldLease?>(nil)
+    let tenure = Locked<(held: HeldLease, record: FailureRecord?)?>(nil)
 
     /// The engine reads this only when the worker is ready.
     var lease: HeldLease {
-        guard let held = self.held.withLock({ $0 }) else { preconditionFailure("the worker is not ready") }
+        guard let held = self.tenure.withLock({ $0?.held }) else { preconditionFailure("the worker is not ready") }
         return held
     }
 
     func run(_ context: WorkerContext) async throws {
         context.waits(for: "the lease \(self.election.lease)")
         try await context.untilStopped {
-            let held = try await self.election.hold {
+            let (held, record) = try await self.election.beginTenure {
                 context.waits(for: "the lease \(self.election.lease): \($0)", isActiveElsewhere: $0.hasHolder)
             }
-            self.held.withLock { $0 = held }
+            self.tenure.withLock { $0 = (held, record) }
             context.endStandby()
             context.ready()
-            context.bounce("the lease \(held.lease) was lost: \(try await held.untilLost())")
+            context.bounce("the lease \(held.lease) was lost: \(try await held.untilRequested())")
+            try await held.untilLost()
             // The dependents have the first half of the grace period to stop, and the second half to react to their cancellation.
             try await context.clock.sleep(for: min(held.grace, held.safeUntil - .now) - held.grace / 2)
             context.cancelDependents()
         }
         // The engine stops this worker after the workers that use the lease.
         await context.stop.wait()
-        await self.held.withLock { $0 }?.release()
+        let tenure = self.tenure.withLock { $0 }
+        await tenure?.held.release()
+        await tenure?.record?.serviceEnded(hasFailed: false)
     }
 }

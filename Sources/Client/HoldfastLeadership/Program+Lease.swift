@@ -17,16 +17,22 @@ extension Program {
     /// The program starts when the lease is granted, with `HOLDFAST_LEASE`, `HOLDFAST_HOLDER` and `HOLDFAST_TOKEN` in its environment.
     /// While another holder has it, the manifold is a healthy standby. The program ends before the lease does, even if the agent is frozen. The lease is
     /// released when the last process has ended. If it is lost earlier, the manifold waits again, and `run` throws a `ProgramError`.
-    public func holding(_ election: Election) -> Program { self.holding(election.lease, hold: election.hold) }
+    ///
+    /// After a failure, the manifold waits without its priority for 15 s. That time doubles with each failure in a row.
+    public func holding(_ election: Election) -> Program {
+        self.holding(election.lease) { try await election.hold(after: FailurePenalty(failures: $0), onWait: $1) }
+    }
 
     package func holding(
         _ lease: Lease,
-        hold: @escaping @Sendable (_ onWait: @escaping @Sendable (WaitReason) -> Void) async throws -> HeldLease
+        hold:
+            @escaping @Sendable (_ failures: Int, _ onWait: @escaping @Sendable (WaitReason) -> Void) async throws ->
+            HeldLease
     ) -> Program {
         var program = self
-        program.acquirePermit = { onWait in
+        program.acquirePermit = { failures, onWait in
             onWait("the lease \(lease)", false)
-            let held = try await hold { onWait("the lease \(lease): \($0)", $0.hasHolder) }
+            let held = try await hold(failures) { onWait("the lease \(lease): \($0)", $0.hasHolder) }
             Logger.current.info("holding the lease \(lease) with token \(held.token)")
             return LeasePermit(held: held)
         }

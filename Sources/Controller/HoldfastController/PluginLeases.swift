@@ -32,7 +32,9 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
     func program(_ program: Program, holding name: String, for duration: Duration) -> Program {
         let lease = HoldfastClient.Lease(name, namespace: Self.namespace)
         let contender = Contender(holder: "controller-\(self.identity.id)", for: duration)
-        return program.holding(lease) { try await self.hold(lease, as: contender, waiting: nil, onWait: $0) }
+        return program.holding(lease) { _, onWait in
+            try await self.hold(lease, as: contender, waiting: nil, onWait: onWait)
+        }
     }
 
     func withLease<Value: Sendable>(

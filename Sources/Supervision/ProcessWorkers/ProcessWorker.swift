@@ -43,7 +43,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
         let permit = try await context.untilDraining {
             try await withTaskCancellationHandler {
                 // Each host must run a job itself, so a job that waits for its lease does not count as healthy.
-                try await acquire { context.waits(for: $0, isActiveElsewhere: $1 && !self.isJob) }
+                try await acquire(context.attempt - 1) { context.waits(for: $0, isActiveElsewhere: $1 && !self.isJob) }
             } onCancel: {
                 context.extendTimeLimit(by: Self.releaseTime)
             }

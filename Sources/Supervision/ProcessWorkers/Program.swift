@@ -45,9 +45,10 @@ public struct Program: Sendable {
     public var hasRawOutput: Bool
     /// Throws an error if the program must not start.
     package var checkBeforeStart: @Sendable () throws -> Void = {}
-    /// Waits until the program may start. Its argument receives what the program waits for, and whether another copy is active.
+    /// Waits until the program may start. `failures` is the number of its failures in a row.
+    /// `onWait` receives what the program waits for, and whether another copy is active.
     package var acquirePermit:
-        (@Sendable (_ onWait: @escaping @Sendable (String, Bool) -> Void) async throws -> any Permit)?
+        (@Sendable (_ failures: Int, _ onWait: @escaping @Sendable (String, Bool) -> Void) async throws -> any Permit)?
 
     /// Describes a program without starting it.
     public init(
@@ -94,7 +95,7 @@ public struct Program: Sendable {
     }
 
     private func run(logLevel: Logger.Level, stopTime: Duration, outputLimit: Int?) async throws -> [UInt8] {
-        let permit = try await self.acquirePermit? { [logger = Logger.current] what, _ in
+        let permit = try await self.acquirePermit?(0) { [logger = Logger.current] what, _ in
             logger.info("waiting for \(what)")
         }
         func run() async throws -> [UInt8] {

@@ -3,6 +3,7 @@ import HoldfastClient
 import HoldfastLeadership
 import HoldfastTestSupport
 import HoldfastUtilities
+import ProcessWorkers
 import Testing
 
 @Suite(.serialized, .timeLimit(.minutes(5))) struct ElectionTests {
@@ -54,6 +55,51 @@ import Testing
             first.task.cancel()
             _ = await first.task.result
             try await eventually { try await client.check("db", timeout: .seconds(60)).holder == nil }
+        }
+    }
+
+    @Test("a leader hands over as soon as a better candidate asks", arguments: [false, true])
+    func handOver(isInSession: Bool) async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            try await client.withSession(for: .seconds(3_600)) { session in
+                let first = Program(
+                    isInSession
+                        ? Election("db", session: session)
+                        : Election("db", client: client, as: Contender(for: .seconds(3_600)))
+                )
+                defer { first.task.cancel() }
+                try await eventually { first.tokens.count == 1 }
+                try await client.withLease("db", priority: 1, requestsHandover: true) { _ in }
+                try await eventually { first.tokens.count == 2 }
+            }
+        }
+    }
+
+    @Test("a leader whose work has failed waits without its priority", arguments: [false, true])
+    func brokenLeader(isProgram: Bool) async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            let healthy = Program(Election("db", client: client))
+            defer { healthy.task.cancel() }
+            try await eventually { healthy.tokens.count == 1 }
+            let election = Election(
+                "db",
+                client: client,
+                as: Contender(holder: "broken", priority: 5, requestsHandover: true)
+            )
+            let engine = try await Engine {
+                Manifold.process("broken") { ProcessWorkers.Program("false").holding(election) }
+            }
+            let broken = Task {
+                if isProgram { return try await engine.run() }
+                for _ in 0..<2 { try? await election.run { _ in throw LeaseClientError(.notValid, "broken") } }
+            }
+            try await eventually {
+                try await client.check("db", timeout: .seconds(60)).firstCandidates.contains {
+                    $0.holder == "broken" && $0.priority == 0
+                }
+            }
+            broken.cancel()
+            _ = await broken.result
         }
     }
 
@@ -114,9 +160,11 @@ import Testing
             try await engine.ready(["job"])
             _ = try await client.revoke("db", force: true)
             try await eventually { steps.withLock { $0.count } == 3 }
+            _ = try await client.revoke("db")
+            try await eventually { steps.withLock { $0.count } == 5 }
             engine.shutdown()
             try await running.value
-            #expect(steps.withLock { $0 } == ["start", "end", "start", "end with lease"])
+            #expect(steps.withLock { $0 } == ["start", "end", "start", "end with lease", "start", "end with lease"])
             try await eventually { try await client.check("db", timeout: .seconds(60)).holder == nil }
         }
     }

@@ -452,19 +452,30 @@ import Testing
         }
     }
 
-    @Test("a preferred host leaves the holder alone if its program is missing, or its last tenures were short")
+    @Test(
+        "a preferred host leaves the holder alone if its program is missing, or its last run has failed or was killed"
+    )
     func brokenPreferredHost() async throws {
         try await Shell.with { shell in
             try await shell.expect(
                 """
-                for _ in 1 2 3 4; do fails holdfast lease run db --holder broken -- false; done
+                for _ in 1 2 3 4; do fails holdfast lease run db --priority 1 --holder broken -- false; done
+                for signal in KILL TERM; do
+                    holdfast lease run db --priority 1 --holder $signal -- work $signal &
+                    await "holdfast lease list --namespace failures | grep $signal"
+                    kill -$signal $!
+                    wait $! || true
+                done
                 \(self.run) -- work main &
                 await '[ -s main ]'
                 preferred='holdfast lease run db --priority 1 --hand-over --holder'
                 [ $($preferred new -- missing || echo $?) = 127 ]
                 [ $($preferred broken --timeout 5s -- true || echo $?) = 3 ]
+                grep 'ignoring --priority for \\(1[12][0-9]\\|[12] *m\\)' output
+                [ $($preferred KILL --timeout 2s -- true || echo $?) = 3 ]
                 grep '"state":"held"' status
-                $preferred new -- true
+                $preferred TERM -- true 2>errors
+                fails grep ignoring errors
                 """
             )
         }

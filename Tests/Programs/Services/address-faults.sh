@@ -33,7 +33,7 @@ broken_preferred() {
     sed -i "s|app/$broken|app/preferred|" /etc/systemd/system/$broken.service
     systemctl daemon-reload
     systemctl restart $broken
-    await '[ $(journalctl -u $broken | grep -c "hand-over only in") -ge 2 ]'
+    await '[ $(journalctl -u $broken | grep -c "ignoring --priority") -ge 2 ]'
     await answers
     [ $(holdfast lease history address | grep -c app/preferred) = 2 ]
 }

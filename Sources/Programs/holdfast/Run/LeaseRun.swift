@@ -328,12 +328,18 @@ struct LeaseRun: ClusterCommand {
             client: client,
             contender: contender,
             deadline: deadline,
-            timeToFail: self.timeToFail,
             isQuiet: self.quiet,
             unit: unit
         )
         let leases = try self.names.flatMap { try self.scope.lease($0).slots(self.slots) }
-        let held = try await claims.hold(leases, areSlots: self.slots > 1)
+        // Without a priority, a run already queues behind the others. Without a fixed name, the next run could not find the record.
+        let record =
+            self.priority > 0 && self.claim.chosenHolder != nil ? try await claims.failureRecord(of: leases[0]) : nil
+        let held = try await claims.hold(
+            leases,
+            areSlots: self.slots > 1,
+            after: record?.penalty ?? FailurePenalty(failures: 0)
+        )
         let slot = 1 + (leases.firstIndex(of: held[0].lease) ?? 0)
         var status = RunStatus(state: .held, leases: held.map { RunStatus.Grant($0, slot: slot) })
         self.report(status)
@@ -362,6 +368,7 @@ struct LeaseRun: ClusterCommand {
             await held.release()
             throw CancellationError()
         }
+        record?.serviceStarted(timeToFail: self.timeToFail)
         let warning = Task { [status] in try await self.reportSurvivors(of: held, status) }
         let probing = Task {
             try await self.stopIfUnhealthy(Self.environment(held, slot: slot), commandGuard, unit, stage)
@@ -393,7 +400,17 @@ struct LeaseRun: ClusterCommand {
         } else {
             await held.release()
         }
+        await record?.serviceEnded(hasFailed: self.hasFailed(status, lastStage))
         return termination
+    }
+
+    /// Whether the command has ended because of a problem on this host. A requested stop and a lost lease do not count.
+    private func hasFailed(_ status: RunStatus, _ lastStage: Stage) -> Bool {
+        guard status.state == .released else { return status.state != .lost }
+        // systemd's watchdog stops a hung service with SIGABRT.
+        if case .running(isStopping: true) = lastStage { return status.commandStatus == 128 + SIGABRT }
+        // A command with one of these options is a service, which should never end by itself.
+        return status.commandStatus != 0 || self.probe != nil || self.deadlineFile != nil
     }
 
     /// Stops the command if it fails its probe, and returns the reason. Returns nil without a probe, or if the user has stopped it first.

@@ -9,16 +9,32 @@ struct RunClaims: Sendable {
     let contender: Contender
     /// When to stop waiting. Nil if there is no limit.
     let deadline: ContinuousClock.Instant?
-    /// See `HandoverBackoff`.
-    let timeToFail: Duration
     let isQuiet: Bool
     let unit: UnitReporter?
     private let lastReason = Locked<WaitReason?>(nil)
 
+    /// Reads whether earlier runs with the same holder have failed.
+    func failureRecord(of lease: Lease) async throws -> FailureRecord {
+        let record = try await FailureRecord(
+            of: lease,
+            holder: self.contender.holder,
+            client: self.client,
+            until: self.deadline,
+            onWait: self.reporter(lease, "the lease \(lease)")
+        )
+        if !self.isQuiet, .now < record.penalty.end {
+            Notices.print(
+                "ignoring --priority for \(seconds(record.penalty.end.timeLeft)), because this holder's last run has failed"
+            )
+        }
+        return record
+    }
+
     /// Waits until this process holds all leases, or one of them if they are slots.
-    func hold(_ leases: [Lease], areSlots: Bool) async throws -> [HeldLease] {
+    func hold(_ leases: [Lease], areSlots: Bool, after penalty: FailurePenalty) async throws -> [HeldLease] {
         do {
-            let held = try await areSlots ? [self.holdAny(leases)] : self.holdAll(leases)
+            let held =
+                try await areSlots ? [self.holdAny(leases, after: penalty)] : self.holdAll(leases, after: penalty)
             // Otherwise, the last line in the log would say that the run is still waiting.
             if self.lastReason.withLock({ $0 }) != nil {
                 Notices.print("holding the lease \(held[0].lease) with token \(held[0].token)")
@@ -32,29 +48,14 @@ struct RunClaims: Sendable {
     }
 
     /// Waits until this process holds all leases, and returns them in the order of `leases`.
-    private func holdAll(_ leases: [Lease]) async throws -> [HeldLease] {
+    private func holdAll(_ leases: [Lease], after penalty: FailurePenalty) async throws -> [HeldLease] {
         try await self.rejectNesting(leases)
         while true {
             var held: [HeldLease] = []
             do {
                 // All runs claim their leases in the same order, so two runs never wait for each other.
                 for lease in leases.sorted(by: { $0.name < $1.name }) {
-                    held.append(
-                        try await self.client.holdForService(
-                            lease,
-                            as: self.contender,
-                            waiting: self.waiting,
-                            timeToFail: self.timeToFail,
-                            onDelay: {
-                                if !self.isQuiet {
-                                    Notices.print(
-                                        "asking for a hand-over only in \(seconds($0)), because this holder's last tenure was short"
-                                    )
-                                }
-                            },
-                            onWait: self.reporter(lease, "the lease \(lease)")
-                        )
-                    )
+                    held.append(try await self.holdAny([lease], after: penalty))
                 }
             } catch {
                 await held.release()
@@ -69,21 +70,22 @@ struct RunClaims: Sendable {
     }
 
     /// Waits until this process holds one of the leases in `slots`, and returns it.
-    private func holdAny(_ slots: [Lease]) async throws -> HeldLease {
-        try await self.client.hold(
-            slots[0],
-            slots: slots.count,
-            as: self.contender,
-            waiting: self.waiting,
-            onWait: self.reporter(slots[0], "one of the \(slots.count) slots of \(slots[0])")
-        )
+    private func holdAny(_ slots: [Lease], after penalty: FailurePenalty) async throws -> HeldLease {
+        let description = slots.count == 1 ? "the lease \(slots[0])" : "one of the \(slots.count) slots of \(slots[0])"
+        return try await penalty.hold(as: self.contender, until: self.deadline) { contender, waiting in
+            try await self.client.hold(
+                slots[0],
+                slots: slots.count,
+                as: contender,
+                waiting: waiting,
+                onWait: self.reporter(slots[0], description)
+            )
+        }
     }
-
-    private var waiting: Duration? { self.deadline.map { max($0 - .now, .zero) } }
 
     /// Returns a function that tells the user why the run waits.
     private func reporter(_ lease: Lease, _ description: String) -> @Sendable (WaitReason) -> Void {
-        { [waiting] reason in
+        { [waiting = self.deadline?.timeLeft] reason in
             guard waiting != .zero else { return }
             self.unit?.waits("waiting for \(description): \(reason)", reason)
             guard !self.isQuiet else { return }

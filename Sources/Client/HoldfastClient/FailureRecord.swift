@@ -1,0 +1,97 @@
+import HoldfastHolding
+import HoldfastUtilities
+
+/// Tells the next process with the same holder name how often its service has failed in a row. Each value is for one tenure.
+///
+/// The record is a lease in the namespace `failures`. It is claimed when the service starts, and revoked only after a planned stop,
+/// so it also remains after a kill. It then expires by itself. If it cannot be written, the next process only keeps its priority.
+package struct FailureRecord: Sendable {
+    private enum Event {
+        case provedHealthy
+        case ended(hasFailed: Bool)
+    }
+
+    /// Earlier failures no longer count after the service has worked for this long.
+    private static let healthyAfter = Duration.seconds(120)
+    /// The record is extended for this much longer than its penalty, so that a service with a long restart delay still finds it.
+    private static let margin = Duration.seconds(300)
+
+    package let penalty: FailurePenalty
+    private let client: LeaseClient
+    private let lease: Lease
+    private let holder: String
+    private let previous: (failures: Int, token: UInt64?)
+    private let events = AsyncStream.makeStream(of: Event.self)
+    private let isWritten = FirstResult<Void>()
+
+    /// Reads the record that an earlier holder of `service` with this name has left.
+    package init(
+        of service: Lease,
+        holder: String,
+        client: LeaseClient,
+        until deadline: ContinuousClock.Instant? = nil,
+        onWait: (WaitReason) -> Void
+    ) async throws {
+        self.client = client
+        self.holder = client.configuration.resolving(holder: holder)
+        // The names together could be longer than the name of a lease may be.
+        let parts = [self.holder, service.namespace, service.name].map {
+            String(decoding: $0.utf8.suffix(160), as: UTF8.self)
+        }
+        self.lease = Lease(parts.joined(separator: ":"), namespace: "failures", model: service.model)
+        let status = try await client.check([self.lease], until: deadline, onWait: onWait)[0]
+        let failures = status.holder == self.holder ? status.value.flatMap { UInt32($0) } : nil
+        self.previous = (Int(failures ?? 0), status.token)
+        self.penalty = FailurePenalty(failures: self.previous.failures, limit: status.expiresIn)
+    }
+
+    /// Writes the record in the background, and keeps it until `serviceEnded` is called.
+    ///
+    /// - Parameter timeToFail: how long a service that never works can keep the lease.
+    package func serviceStarted(timeToFail: Duration = .zero) {
+        self.client.loop.start {
+            let timer = self.client.loop.schedule(after: Self.healthyAfter + timeToFail) {
+                self.events.continuation.yield(.provedHealthy)
+            }
+            await self.remove(token: self.previous.token)
+            var held = await self.write(failures: self.previous.failures + 1)
+            for await event in self.events.stream {
+                // This only ends the extensions.
+                await held?.release()
+                if case .ended(hasFailed: true) = event { break }
+                await self.remove(token: held?.token)
+                guard case .provedHealthy = event else { break }
+                held = await self.write(failures: 1)
+            }
+            self.client.loop.cancel(timer)
+            self.isWritten.complete(.success(()))
+        }
+    }
+
+    /// Keeps or removes the record, and waits for up to two seconds for that. Call this after the release of the service's lease.
+    package func serviceEnded(hasFailed: Bool) async {
+        self.events.continuation.yield(.ended(hasFailed: hasFailed))
+        self.client.loop.schedule(after: .seconds(2)) { self.isWritten.complete(.success(())) }
+        try? await self.isWritten.value()
+    }
+
+    private func write(failures: Int) async -> HeldLease? {
+        var terms = HoldingTerms(duration: FailurePenalty.time(afterFailures: failures) * 1.5 + Self.margin)
+        (terms.longestClaim, terms.sharesInstance) = (terms.duration, true)
+        var claim = ClaimRequest(self.lease, holder: self.holder, for: terms.duration)
+        claim.value = "\(failures)"
+        // The client's log and metrics do not count the record as a lease of the program.
+        let context = HoldingContext(monitor: .none, loop: self.client.loop)
+        return try? await HoldingRunner(
+            claim,
+            terms,
+            waiting: .zero,
+            ControllerOperations(client: self.client),
+            context
+        ).hold()
+    }
+
+    private func remove(token: UInt64?) async {
+        if let token { _ = try? await self.client.revoke(self.lease, holder: self.holder, token: token) }
+    }
+}
