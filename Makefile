@@ -39,7 +39,7 @@ WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin
 
 NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
 	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-consumer test-release test-packages \
-	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs test-tools test-daemons test-sanitized test-compiler-messages
+	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs test-tools test-daemons test-holders test-sanitized test-compiler-messages
 
 .PHONY: setup clean-run lint format test-engine $(NEED_SETUP)
 
@@ -90,17 +90,14 @@ simulate: setup
 	nice -n 19 $(SWIFT_RELEASE) --product holdfast-simulate
 	@nice -n 19 Tests/Tools/simulate $(SEEDS)
 
-# Runs `holdfast lease run`, Python holders and a plugin with random faults, and checks that no two overlap. Then tests busy hosts, outages,
-# thousands of standbys, faulty disks and slow links, and checks the history of a loaded cluster's clients.
+# Runs the table of holders and faults, and then holders in terminals with random signals. Also tests thousands of standbys, faulty disks
+# and rolling restarts, and checks the history of a loaded cluster's clients.
 faults: build
-	Tests/Faults/lease-run-faults --rounds $(ROUNDS)
-	@Clients/python/tests/install
-	$(WITH_PYTHON) Tests/Faults/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
-	PATH="$(CURDIR)/.build/release:$$PATH" .build-tools/python/bin/python Tests/Faults/python-many-leases
-	Tests/Faults/plugin-faults --rounds $$(($(ROUNDS) / 2))
 	$(SWIFT_RELEASE) --product HoldfastBusyHolder
-	$(WITH_PYTHON) Tests/Faults/busy-faults
-	$(WITH_PYTHON) Tests/Faults/outages
+	@Clients/python/tests/install
+	$(WITH_PYTHON) Tests/Faults/holders
+	Tests/Faults/lease-run-faults --rounds $(ROUNDS)
+	$(WITH_PYTHON) Tests/Faults/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
 	Tests/Faults/standbys
 	Tests/Faults/disk-faults
 	Tests/Faults/history-faults
@@ -116,7 +113,7 @@ test: setup
 
 # The tests for Python and the browser mostly wait, so the simulator uses the idle time.
 test-all: setup
-	@SEEDS=100 EXAMPLES=small Scripts/steps $(STRICT_STEPS) test-processes test-python+test-browser+simulate examples
+	@SEEDS=100 EXAMPLES=small Scripts/steps $(STRICT_STEPS) test-processes test-python+test-browser+simulate test-holders examples
 
 # The slow checks of packaging, the tools, the website and outside builds. Run them before a release, and after a change of Package.swift.
 test-release: setup
@@ -161,6 +158,11 @@ test-python: build-tests
 	@Clients/python/tests/install
 	cd Clients/python && export $(WITH_PYTHON) && ruff format --no-cache --check && ruff check --no-cache \
 		&& mypy --strict --cache-dir /dev/null holdfast && ls tests/test_*.py | xargs -n 1 -P 3 pytest -q -p no:cacheprovider
+
+# A part of the table of `make faults`. The commit chooses the columns.
+test-holders: build-tests
+	@Clients/python/tests/install
+	HOLDFAST_PROGRAMS=.build/debug $(WITH_PYTHON) Tests/Faults/holders --sample 3 --jobs 1
 
 test-browser: build-tests
 	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Controller/Dashboard

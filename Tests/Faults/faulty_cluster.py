@@ -6,7 +6,8 @@ import ctypes, fcntl, heapq, itertools, json, os, platform, select, socket, stru
 
 import local_cluster
 
-IDS, CLIENTS = [1, 2, 3], 100  # the last byte of each host's address
+# The last byte of each host's address. This process runs on the host CLIENTS.
+IDS, CLIENTS, OTHER_CLIENTS = [1, 2, 3], 100, [101, 102]
 NEW_NETWORK, TUN_ATTACH, SECCOMP_RECEIVE, SECCOMP_SEND = 0x40000000, 0x400454CA, 0xC0502100, 0xC0182101
 SECCOMP, FSYNC, FDATASYNC = {"x86_64": (317, 74, 75), "aarch64": (277, 82, 83)}[platform.machine()]
 libc, now = ctypes.CDLL(None), time.monotonic
@@ -17,7 +18,7 @@ def wait_for(description, condition): return local_cluster.wait_for(description,
 
 def forward(control, devices):
     """Forwards packets and answers fsync calls until `control` is closed."""
-    isolated, hidden, delay, client_delay = [], [], 0, 0
+    isolated, cuts, delay, client_delay = [], [], 0, 0
     disks, listeners, hung, due, order = {}, {}, [], [], itertools.count()
     hosts, poll = {fd: host for host, fd in devices.items()}, select.epoll()
     for fd in [control.fileno(), *hosts]: poll.register(fd, select.EPOLLIN)
@@ -29,8 +30,8 @@ def forward(control, devices):
                 packet = os.read(fd, 65536)
                 if packet[0] >> 4 != 4 or packet[19] not in devices or hosts[fd] in isolated or packet[19] in isolated: continue
                 ends = {hosts[fd], packet[19]}
-                if CLIENTS in ends and ends.intersection(hidden): continue
-                later(client_delay if CLIENTS in ends else delay, os.write, devices[packet[19]], packet)
+                if ends in cuts: continue
+                later(client_delay if max(ends) >= CLIENTS else delay, os.write, devices[packet[19]], packet)
             elif fd in listeners:
                 if not events & select.EPOLLIN:
                     poll.unregister(fd)
@@ -45,7 +46,7 @@ def forward(control, devices):
                 if not text: return
                 kind, keys, value = json.loads(text)
                 if kind == "isolate": isolated = keys
-                if kind == "hide": hidden = keys
+                if kind == "cut": cuts = [{one, other} for one in keys for other in value]
                 if kind == "link": delay = value
                 if kind == "client link": client_delay = value
                 if kind == "listener":
@@ -65,7 +66,7 @@ def forward(control, devices):
 class Cluster(local_cluster.Cluster):
     def __init__(self, folder, cleanup, **options):
         self.namespaces, devices = {}, {}
-        for host in IDS + [CLIENTS]:
+        for host in IDS + OTHER_CLIENTS + [CLIENTS]:
             assert libc.unshare(NEW_NETWORK) == 0, "cannot create a network namespace"
             self.namespaces[host], devices[host] = os.open("/proc/thread-self/ns/net", os.O_RDONLY), os.open("/dev/net/tun", os.O_RDWR)
             fcntl.ioctl(devices[host], TUN_ATTACH, struct.pack("16sH22x", b"faults", 0x1001))  # IP packets without a prefix
@@ -90,7 +91,7 @@ class Cluster(local_cluster.Cluster):
         super().start(i, preexec_fn=enter, **options)
 
     def on_host(self, i):
-        """Returns options for `subprocess` that start a process on the host of a controller."""
+        """Returns options for `subprocess` that start a process on another host."""
         return {"preexec_fn": lambda: libc.setns(self.namespaces[i], NEW_NETWORK)}
 
     def set_address(self, i, address):
@@ -104,7 +105,7 @@ class Cluster(local_cluster.Cluster):
 
     def set_disks(self, ids, seconds): self.control.send(json.dumps(["disk", ids, seconds]).encode())
     def isolate(self, ids): self.control.send(json.dumps(["isolate", ids, None]).encode())
-    def hide_from_clients(self, ids): self.control.send(json.dumps(["hide", ids, None]).encode())
+    def cut(self, hosts, others): self.control.send(json.dumps(["cut", hosts, others]).encode())  # replaces the previous cut
     def set_client_links(self, seconds): self.control.send(json.dumps(["client link", [], seconds]).encode())
     def set_links(self, seconds): self.control.send(json.dumps(["link", [], seconds]).encode())
 

@@ -5,33 +5,77 @@ import HoldfastLeadership
 import NIOCore
 import NIOPosix
 
-/// Holds a lease while its work occupies all shared threads. Exits with status 75 when the work was cancelled because of a loss.
+/// Keeps competing for leases, and works while it holds them.
 ///
-///     BusyHolder lease|session|election|leadership LEASE SECONDS computing|blocking
+///     BusyHolder lease|session|election|leadership
 @main struct BusyHolder {
     static func main() async throws {
-        let arguments = CommandLine.arguments
-        let (lease, duration) = (Lease(arguments[2]), Duration.seconds(Int(arguments[3]) ?? 0))
+        let duration = Duration.seconds(Settings.seconds)
         let client = try LeaseClient(.loadFromEnvironment())
-        let election = Election(lease, client: client, as: Contender(for: duration))
-        let lead: @Sendable () async -> Void = {
+        let election = { @Sendable (lease: Lease) in Election(lease, client: client, as: Contender(for: duration)) }
+        if !Settings.load.isEmpty {
             for loop in MultiThreadedEventLoopGroup.singleton.makeIterator() { loop.execute { sleep(3_600) } }
-            await work(computes: arguments[4] == "computing")
-            exit(75)
         }
-        switch arguments[1] {
-        case "lease": try await client.withLease(lease, for: duration) { _ in await lead() }
+        switch CommandLine.arguments[1] {
+        case "lease":
+            try await Self.forEachLease { try await client.withLease($0, for: duration, Self.workUntilRequested) }
+        case "election":
+            try await Self.forEachLease { try await election($0).run { await work($0.lease.name, token: $0.token) } }
         case "session":
-            try await client.withSession(for: duration) { try await $0.withLease(lease) { _ in await lead() } }
-        case "election": try await election.run { _ in await lead() }
-        default:
-            let leadership = Resource<HeldLease>("leadership")
-            try await Engine {
-                Manifold.leadership(leadership) { election }
-                Manifold("work", needs: leadership) { _ in
-                    ClosureWorker { _ in await lead() }
+            while true {
+                try? await client.withSession(for: duration) { session in
+                    try await Self.forEachLease { try await session.withLease($0, Self.workUntilRequested) }
                 }
-            }.run()
+            }
+        default: try await Self.runEngine(election)
+        }
+    }
+
+    /// Calls `hold` for each lease in its own task, and again after each tenure.
+    private static func forEachLease(_ hold: @escaping @Sendable (Lease) async throws -> Void) async throws {
+        try await withThrowingDiscardingTaskGroup { group in
+            for name in Settings.leases {
+                group.addTask {
+                    while true {
+                        try await untilStarted()
+                        do { try await hold(Lease(name)) } catch let error as LeaseClientError
+                            where error.code == .leaseLost
+                        {}
+                    }
+                }
+            }
+        }
+    }
+
+    private static func workUntilRequested(_ held: HeldLease) async {
+        await withTaskGroup { group in
+            group.addTask { _ = try? await held.untilRequested() }
+            group.addTask { await work(held.lease.name, token: held.token) }
+            await group.next()
+            group.cancelAll()
+        }
+    }
+
+    private static func runEngine(_ election: @escaping @Sendable (Lease) -> Election) async throws {
+        let engine = Engine()
+        for name in Settings.leases {
+            let leadership = Resource<HeldLease>(name)
+            try await engine.install([
+                .leadership(leadership) { election(Lease(name)) },
+                Manifold("work-\(name)", needs: leadership) { held in
+                    ClosureWorker { context in
+                        try await context.untilStopped { await work(name, token: held.token) }
+                        await context.stop.wait()
+                    }
+                },
+            ])
+        }
+        async let _: Void = engine.run()
+        while true {
+            while !isStopped { try await Task.sleep(for: .milliseconds(100)) }
+            for name in Settings.leases { try await engine.park(name) }
+            try await untilStarted()
+            for name in Settings.leases { try await engine.resume(name) }
         }
     }
 }

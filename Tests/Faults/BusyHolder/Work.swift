@@ -1,19 +1,41 @@
 import Glibc
 
-/// Occupies all of Swift's threads until the current task is cancelled. Appends the time of each step to the file `steps`.
-///
-/// - Parameter computes: whether the threads use the processor. Otherwise they block in short sleeps.
-func work(computes: Bool) async {
-    let file = open("steps", O_WRONLY | O_CREAT | O_APPEND, 0o600)
-    defer { close(file) }
+// The Swift side of Tests/Faults/holder_programs.py, which describes the files and the variables.
+
+enum Settings {
+    static let seconds = Int(Self.variable("LEASE_SECONDS")) ?? 15
+    static let leases = (0..<(Int(Self.variable("LEASE_COUNT")) ?? 1)).map { "\(Self.variable("LEASE_PREFIX"))\($0)" }
+    /// With `computing` or `blocking`, the work occupies all of Swift's threads.
+    static let load = Self.variable("LOAD")
+
+    private static func variable(_ name: String) -> String { getenv(name).map { String(cString: $0) } ?? "" }
+}
+
+private let steps = open("steps", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
+private let pause = Duration.milliseconds(Settings.leases.count > 100 ? 1_000 : 100)
+
+var isStopped: Bool { access("stop", F_OK) == 0 }
+
+/// Waits while the file `stop` exists.
+func untilStarted() async throws {
+    try Task.checkCancellation()
+    while isStopped { try await Task.sleep(for: pause) }
+}
+
+/// Records steps until the current task is cancelled, or the file `stop` exists.
+func work(_ lease: String, token: UInt64) async {
     await withDiscardingTaskGroup { group in
-        for _ in 0..<sysconf(Int32(_SC_NPROCESSORS_ONLN)) {
+        for _ in 0..<(Settings.load.isEmpty ? 1 : sysconf(Int32(_SC_NPROCESSORS_ONLN))) {
             // A preference of nil would keep the executor of an engine's worker.
             group.addTask(executorPreference: globalConcurrentExecutor) {
-                while case let start = seconds(), !Task.isCancelled {
-                    let line = "\(start)\n"
-                    write(file, line, line.utf8.count)
-                    while seconds() < start + 0.02 { if !computes { usleep(20_000) } }
+                while case let start = seconds(), !Task.isCancelled, !isStopped {
+                    let line = "\(lease) \(token) \(start)\n"
+                    write(steps, line, line.utf8.count)
+                    switch Settings.load {
+                    case "computing": while seconds() < start + 0.02 {}
+                    case "blocking": usleep(20_000)
+                    default: try? await Task.sleep(for: pause)
+                    }
                 }
             }
         }

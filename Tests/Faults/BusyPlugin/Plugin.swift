@@ -2,14 +2,21 @@ import ControllerServices
 import DependencyEngine
 import EnginePlugins
 
-/// Holds the lease `plugin` once, and computes on all of Swift's threads meanwhile. `Tests/Faults/busy-faults` adds `Work.swift`.
+/// Keeps competing for a lease, and works while it holds it. `Tests/Faults/holders` adds `Work.swift`.
 enum Plugin: EnginePlugin {
     static func graph(_ context: PluginContext) throws -> Graph {
         Manifold("busy", needs: .leases) { leases in
             ClosureWorker { context in
                 try await context.untilStopped {
-                    try? await leases.withLease("plugin", holder: "plugin", for: .seconds(15), waiting: nil) { _ in
-                        await work(computes: true)
+                    let name = Settings.leases[0]
+                    while true {
+                        try await untilStarted()
+                        try? await leases.withLease(
+                            name,
+                            holder: "plugin",
+                            for: .seconds(Settings.seconds),
+                            waiting: nil
+                        ) { await work(name, token: $0) }
                     }
                 }
                 await context.stop.wait()

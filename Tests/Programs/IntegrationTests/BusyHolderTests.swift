@@ -12,21 +12,23 @@ import Testing
     func busy(kind: String) async throws {
         try await Shell.with { shell throws in
             // The program blocks its threads instead of computing, so that it does not slow down other tests.
-            let holder = try shell.start("exec \(program("HoldfastBusyHolder").path) \(kind) db 15 blocking")
+            try shell.start("LEASE_PREFIX=db LOAD=blocking exec \(program("HoldfastBusyHolder").path) \(kind)")
             try await eventually("the work begins") { !shell.text("steps").isEmpty }
-            let token = try await shell.client.check("db", timeout: .seconds(60)).token
+            let token = try await shell.client.check("db0", timeout: .seconds(60)).token
             #expect(try await shell.cluster.terminate(1) == 0)
             try shell.cluster.start(1)
             // The remaining time grows only with an extension, which needs a new connection.
             var shortest = Duration.seconds(60)
             try await eventually("the lease is extended") {
-                let status = try await shell.client.check("db", timeout: .seconds(60))
+                let status = try await shell.client.check("db0", timeout: .seconds(60))
                 try #require(status.token == token)
                 shortest = min(shortest, status.expiresIn ?? .zero)
                 return status.expiresIn ?? .zero > shortest + .milliseconds(500)
             }
-            _ = try await shell.client.revoke("db", force: true, timeout: .seconds(60))
-            #expect(try await holder.status() == 75)
+            _ = try await shell.client.revoke("db0", force: true, timeout: .seconds(60))
+            try await eventually("the work has ended, and begins again with a new token") {
+                shell.text("steps").split(separator: "\n").last?.contains(" \(token ?? 0) ") == false
+            }
         }
     }
 }

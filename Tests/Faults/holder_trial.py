@@ -1,0 +1,205 @@
+"""Runs one column of the table in `holders`, and judges its cells.
+
+All rows share one cluster. Each has the contenders `a` and `b`, which run on two hosts, or as plugins of the controllers 1 and 2.
+"""
+import collections, contextlib, dataclasses, json, os, pathlib, re, shutil, signal, ssl, struct, subprocess, time, urllib.request
+
+from faulty_cluster import IDS, OTHER_CLIENTS, Cluster, ask, leader, now, wait_for
+
+HOSTS, PLUGIN_CONTROLLERS = dict(zip("ab", OTHER_CLIENTS)), {"a": 1, "b": 2}
+HERE = pathlib.Path(__file__).resolve().parent
+
+
+def holdfast(*arguments):
+    result = subprocess.run(["holdfast", *map(str, arguments), "--format", "json"], capture_output=True, text=True)
+    assert result.returncode == 0, f"{arguments}: {result.stdout}{result.stderr}"
+    return json.loads(result.stdout)
+
+
+@dataclasses.dataclass
+class Tenure:
+    first: float
+    last: float
+
+
+class Contender:
+    def __init__(self, trial, row, side):
+        self.trial, self.row, self.side, self.process = trial, row, side, None
+        self.folder = trial.folder / f"{row.name}-{side}"
+        self.folder.mkdir()
+        self.steps, self.unread, self.tenures = open(self.folder / "steps", "a+"), "", {}
+        self.count = trial.column.counts.get(row.name, 1)
+        self.variables = {"LEASE_PREFIX": row.name.replace("-", "").lower(), "LEASE_COUNT": str(self.count),
+                          "LEASE_SECONDS": str(trial.seconds), "LOAD": trial.column.load if side == "a" else ""}
+        self.lease = self.variables["LEASE_PREFIX"] + "0"
+        # Each contender has its own file, which learns nothing of later changes of the members.
+        self.configuration = pathlib.Path(shutil.copy(trial.folder / "app.json", self.folder))
+
+    def spawn(self, *command):
+        variables = os.environ | self.variables | {"HOLDFAST_CONFIG": str(self.configuration)}
+        # With a normal priority, computing contenders would starve the controllers, which share this machine.
+        priority = ["nice", "-n", "19"] if self.variables["LOAD"] else []
+        with open(self.folder.with_suffix(".log"), "ab") as log:
+            self.process = subprocess.Popen([*priority, *command], cwd=self.folder, env=variables, process_group=0, stdin=subprocess.DEVNULL,
+                                            stdout=log, stderr=log, **self.trial.cluster.on_host(HOSTS[self.side]))
+        self.trial.cleanup.callback(self.kill)
+
+    def kill(self):
+        if self.row.is_plugin: return self.trial.cluster.crash(PLUGIN_CONTROLLERS[self.side])
+        with contextlib.suppress(ProcessLookupError): os.killpg(self.process.pid, signal.SIGKILL)
+
+    def read(self):
+        """Returns the tenures by lease and token."""
+        *lines, self.unread = (self.unread + self.steps.read()).split("\n")
+        for lease, token, moment in map(str.split, lines):
+            tenure = self.tenures.setdefault((lease, int(token)), Tenure(float(moment), 0))
+            tenure.last = max(tenure.last, float(moment))
+        return self.tenures
+
+    def resources(self):
+        """Returns the number of descriptors, and the private memory in kilobytes."""
+        process = pathlib.Path(f"/proc/{(self.process or self.trial.cluster.controllers[PLUGIN_CONTROLLERS[self.side] - 1]).pid}")
+        return len(os.listdir(process / "fd")), int(re.search(r"RssAnon:\s*(\d+)", (process / "status").read_text())[1])
+
+
+class Trial:
+    def __init__(self, column, rows, leader_id, folder, cleanup):
+        self.column, self.rows, self.folder, self.cleanup, self.seconds = column, rows, folder, cleanup, column.seconds
+        self.violations, self.takeovers, self.baselines = collections.defaultdict(list), {}, {}
+        if column.steps_clock: self.preload_clock()
+        self.cluster = Cluster(folder, cleanup, name=f"holders-{column.name}")
+        leader()
+        holdfast("account", "add", "app", "--role", "user", "--save", folder / "app.json")
+        self.contenders = {side: [Contender(self, row, side) for row in rows] for side in "ab"}
+        self.controller_options = {i: {} for i in IDS}
+        for side, i in PLUGIN_CONTROLLERS.items():
+            self.plugins(side).mkdir()
+            settings = folder / f"{i}/holdfastd.json"
+            settings.write_text(json.dumps(json.loads(settings.read_text()) | {"plugin-directory": str(self.plugins(side))}))
+            for contender in self.contenders[side]: contender.row.prepare(contender)
+            self.send(signal.SIGTERM, i)
+            self.cluster.controllers[i - 1].wait()
+            self.restart(i)
+            wait_for("the controller is ready", lambda: self.get(i, "/ready"))
+        holdfast("cluster", "transfer", leader_id)
+        self.begun = now()
+
+    # What a column can do
+
+    def plugins(self, side): return self.folder / f"plugins-{side}"
+    def restart(self, i): self.cluster.start(i, **self.controller_options[i])
+    def shift_clock(self, seconds): os.pwrite(self.offset, struct.pack("l", seconds), 0)
+
+    def send(self, number, *ids):
+        for i in ids: self.cluster.controllers[i - 1].send_signal(number)
+
+    def preload_clock(self):
+        self.offset = os.open(self.folder / "offset", os.O_RDWR | os.O_CREAT)
+        self.shift_clock(0)
+        library = self.folder / "clock.so"
+        subprocess.run(["clang", "-shared", "-fPIC", f'-DOFFSET_FILE="{self.folder}/offset"', "-o", library, HERE / "wall_clock.c"], check=True)
+        os.environ["LD_PRELOAD"] = str(library)
+
+    def start(self, side):
+        for contender in self.contenders[side]: contender.row.start(contender)
+        self.send(signal.SIGHUP, PLUGIN_CONTROLLERS[side])
+
+    def begin(self, sides="ab"):
+        """Makes `a` the holder through controller 1, and `b` a standby through controller 2."""
+        for side in sides:
+            self.cluster.cut([HOSTS[side]], [i for i in IDS if i != PLUGIN_CONTROLLERS[side]])
+            self.start(side)
+            if side == "a": self.expect_work("a", within=lambda row: 60, is_takeover=False)
+            else: self.wait_for_candidates()
+        self.cluster.cut([], [])
+        # Candidates become standbys after their third claim.
+        if "b" in sides: time.sleep(4)
+        self.measure_resources()
+
+    def wait_for_candidates(self):
+        for contender in self.contenders["a"]:
+            if contender.row.releases:
+                wait_for(f"a candidate of {contender.row.name}", lambda: ask("lease", "check", contender.lease).get("candidates"))
+
+    def stop(self, side):
+        for contender in self.contenders[side]: (contender.folder / "stop").touch()
+
+    def resume(self, side):
+        for contender in self.contenders[side]: (contender.folder / "stop").unlink()
+
+    def release(self, within, side="a"):
+        """Lets one side give up its leases, and expects that the other takes over. A lease that cannot be released must expire first."""
+        self.stop(side)
+        self.expect_work("b" if side == "a" else "a", within=lambda row: within if row.releases else self.seconds + within)
+
+    # The checks
+
+    def first_steps(self, row, sides, since):
+        """Returns when each lease was first used after `since`."""
+        times = {}
+        for side in sides:
+            for (lease, _), tenure in self.contenders[side][self.rows.index(row)].read().items():
+                if tenure.last >= since: times[lease] = min(times.get(lease, tenure.first), tenure.first)
+        return times
+
+    def expect_work(self, sides, within, is_takeover=True):
+        """Expects that in each row, one of these sides uses every lease after at most `within(row)` seconds."""
+        start = now()
+        for contender in self.contenders["a"]:
+            row, limit = contender.row, within(contender.row)
+            while len(times := self.first_steps(row, sides, start)) < contender.count and now() < start + limit + 5: time.sleep(0.1)
+            seconds = max([start, *times.values()]) - start
+            if len(times) < contender.count: self.violations[row].append(f"{contender.count - len(times)} leases had no new holder after {limit + 5:.0f} s")
+            elif seconds > limit: self.violations[row].append(f"the takeover took {seconds:.1f} s instead of {limit:.0f}")
+            if is_takeover: self.takeovers[row] = max(self.takeovers.get(row, 0), seconds)
+
+    def expect_no_loss(self, seconds, unless=lambda row: False):
+        """Expects that `a` still works in its first tenures after this time."""
+        time.sleep(seconds)
+        for contender in self.contenders["a"]:
+            tenures = contender.read().values()
+            if not unless(contender.row) and (len(tenures) != contender.count or min(each.last for each in tenures) < now() - 3):
+                self.violations[contender.row].append("the holder has lost a lease needlessly")
+
+    def measure_resources(self):
+        for contender in self.contenders["a"] + self.contenders["b"]:
+            with contextlib.suppress(OSError, TypeError): self.baselines[contender] = contender.resources()
+
+    def check_resources(self, contender):
+        # A killed process has no values. A new connection can replace an old one, so wait for that to close.
+        with contextlib.suppress(KeyError, OSError, TypeError):
+            for _ in range(60):
+                descriptors, memory = (new - old for new, old in zip(contender.resources(), self.baselines[contender]))
+                if descriptors <= self.column.more_descriptors: break
+                time.sleep(0.25)
+            else: self.violations[contender.row].append(f"{contender.side} has {descriptors} more descriptors")
+            if memory > (8_000 if contender.row.is_plugin else 3_000) + 40 * contender.count:
+                self.violations[contender.row].append(f"{contender.side} uses {memory} kB more memory")
+
+    def check_overlaps(self, a, b):
+        tenures = sorted((lease, token, each.first, each.last) for contender in (a, b) for (lease, token), each in contender.read().items())
+        shared = {old[0] for old, new in zip(tenures, tenures[1:]) if old[0] == new[0] and (old[1] == new[1] or old[3] >= new[2])}
+        if shared: self.violations[a.row].append(f"{len(shared)} leases had two holders, such as {min(shared)}")
+        return len(tenures)
+
+    def get(self, i, path):
+        request = urllib.request.Request(f"https://10.9.0.{i}:{self.cluster.ports[i - 1]}{path}",
+                                         headers={"Authorization": f"Bearer {self.cluster.configuration['token']}"})
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=ssl._create_unverified_context()))
+        try: return opener.open(request, timeout=2).read().decode()
+        except OSError: return ""
+
+    def judge(self):
+        """Applies the checks that all columns have. Returns the number of operations that the running controllers have received, by kind."""
+        time.sleep(1)
+        tenures = sum(map(self.check_overlaps, self.contenders["a"], self.contenders["b"]))
+        for contender in self.contenders["a"] + self.contenders["b"]: self.check_resources(contender)
+        operations = collections.Counter()
+        for kind, count in re.findall(r'holdfast_operations_total{operation="(\w+)".*} (\d+)', "".join(self.get(i, "/metrics") for i in IDS)):
+            operations[kind] += int(count)
+        # The controllers do not count by client, so this check applies to all rows together.
+        leases = sum(contender.count for contender in self.contenders["a"])
+        limit = 8 * tenures + leases * (now() - self.begun) * self.column.operations_per_second
+        if operations.total() > limit:
+            for row in self.rows: self.violations[row].append(f"all rows together sent {operations.total()} operations instead of {limit:.0f}")
+        return +operations
