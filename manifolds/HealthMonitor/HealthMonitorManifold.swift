@@ -37,6 +37,7 @@ extension Manifold {
         } provides: {
             $0.health.watched
         }
+        .restart(RestartPolicy(maximumDelay: .seconds(1)))
     }
 }
 
@@ -71,7 +72,7 @@ struct HealthMonitorWorker: Worker {
             self.health.setter.update { $0.outages = outages }
             let health = ControllerHealth(raft: self.raft.current?.status, outages: outages)
             reports.event(for: health)?.log(to: context.logger)
-            if health.outages.contains(where: { $0.leader == nil && $0.worker.isLeaderDuty }) { await self.handOver() }
+            if health.outages.contains(where: \.worker.isLeaderDuty) { await self.handOver() }
             try await context.clock.sleep(for: .seconds(1))
         }
     }

@@ -22,7 +22,7 @@ enum HealthMetrics {
             build.counter("log_dropped_lines", "Lines that the log did not accept.") { $0.droppedLogLines },
             build.gauge("plugins_rejected", "Plugins that were rejected.") { $0.rejectedPlugins.count },
             build.gauge("workers_down", "Workers whose outage keeps this controller from serving.") {
-                ControllerHealth(raft: raft, outages: $0.outages).outages.count { $0.leader == nil }
+                ControllerHealth(raft: raft, outages: $0.outages).outages.count
             },
         ]
     }

@@ -100,7 +100,11 @@ struct ClusterView: Sendable {
         }
     }
 
-    var possibleLeaders: [UInt64] { self.controllers.filter { self.report(of: $0)?.couldLead == true }.map(\.id) }
+    /// The followers that report that they could lead. If there are none, those that send no reports.
+    var possibleLeaders: [UInt64] {
+        let able = self.controllers.filter { self.report(of: $0)?.couldLead == true }
+        return (able.isEmpty ? self.controllers.filter { self.report(of: $0) == nil } : able).map(\.id)
+    }
 
     /// Returns the links that a controller lacks although the controllers at their other ends run.
     func brokenLinks(of id: UInt64) -> [LinkStatus] {

@@ -31,7 +31,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var health: String?
     /// See `ControllerHealth.problem`. Release 0.7 sends only `health`.
     var problem: String?
-    /// The names of the controller's own workers in `ControllerHealth.outages`.
+    /// The names of the workers in `ControllerHealth.outages`.
     var outages: [String]?
     var isCaughtUp: Bool?
     var isStable: Bool?
@@ -61,8 +61,8 @@ struct ControllerReport: Sendable, Codable, Equatable {
     /// Call this after adding Raft's statistics.
     mutating func add(_ health: ControllerHealth) {
         self.problem = health.problem
-        self.outages = health.outages.filter { $0.leader == nil }.map(\.worker.rawValue)
-        if self.outages != [] { self.isCaughtUp = false }
+        self.outages = health.outages.map(\.worker.rawValue)
+        if !health.outages.isEmpty { self.isCaughtUp = false }
     }
 
     /// Whether this is a working follower on which none of the leader's workers is parked or waits for a restart.

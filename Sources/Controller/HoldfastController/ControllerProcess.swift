@@ -61,10 +61,8 @@ private struct ControllerProcess: Supervised {
         var health = await self.control.engine.health(report, essential: [], plugins: self.control.plugins)
         let outages = await self.control.engine.currentValue(of: .health)?.current.outages ?? []
         let controller = ControllerHealth(raft: raft, outages: outages)
-        let activity =
-            controller.state == .failing
-            ? "cannot serve on \(address): \(controller.problem ?? "")" : "serving on \(address)"
-        health.summary = "\(activity); \(role ?? "no leader yet")"
+        let activity = controller.canServe ? "serving on \(address)" : "cannot serve on \(address)"
+        health.summary = [activity, controller.problem, role].compactMap(\.self).joined(separator: "; ")
         return (health.isReady, health.text)
     }
 

@@ -30,7 +30,7 @@ package struct WorkerOutage: Sendable, Equatable {
     }
 
     /// Whether a controller in this state needs the worker.
-    package func affects(_ raft: RaftStatus?) -> Bool {
+    fileprivate func affects(_ raft: RaftStatus?) -> Bool {
         if let leader = self.leader { return raft?.leader?.id == leader }
         if self.worker.isLeaderDuty { return raft?.role == .leader }
         return self.worker != .leaseTransport || raft?.role != .leader
@@ -53,7 +53,7 @@ package struct ControllerHealth: Sendable, Equatable {
     package let state: State
     /// A text for operators, such as "its disk is slow". A controller can have a problem and still serve.
     package let problem: String?
-    /// The outages that keep this controller from serving.
+    /// The outages of this controller's own workers that keep it from serving.
     package let outages: [WorkerOutage]
     /// Whether waits and watches end with `try again`, so that their clients move to another controller.
     package let endsWaits: Bool
@@ -75,7 +75,7 @@ package struct ControllerHealth: Sendable, Equatable {
             self.state = .serving
             self.problem = raft?.health.problem
         }
-        self.outages = outages
+        self.outages = outages.filter { $0.leader == nil }
         // A leader keeps its clients until it has a successor, unless the other controllers can already serve them better.
         let awaitsSuccessor = raft?.role == .leader && outages.allSatisfy(\.worker.isLeaderDuty)
         self.endsWaits = self.state == .failing && !awaitsSuccessor

@@ -72,6 +72,9 @@ import Testing
         cluster.reports[3]?.problems = [.init(worker: "a-plugin", state: .parked, reason: "")]
         cluster.run(seconds: 1)
         #expect(cluster.view.possibleLeaders == [3])
+        cluster.reports[3] = nil
+        cluster.run(seconds: 4)
+        #expect(cluster.view.possibleLeaders == [3])
     }
 
     @Test("six elections raise an alarm for 15 minutes")

@@ -75,7 +75,7 @@ extension APIServices {
             appliedIndex: status?.appliedIndex ?? 0,
             leader: status?.leader.map { MemberAddress(id: $0.id, address: $0.address) },
             problem: health.problem,
-            isCaughtUp: status?.isCaughtUp == true && health.canServe,
+            isCaughtUp: status?.isCaughtUp == true && health.outages.isEmpty,
             isStable: status?.isStable == true,
             controllers: identity.controllers.map {
                 MemberAddress(id: $0.id, address: $0.address, peerAddress: $0.peerAddress)
