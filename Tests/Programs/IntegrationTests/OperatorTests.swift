@@ -199,6 +199,25 @@ import Testing
         }
     }
 
+    @Test(
+        "the journal shows a failure as in the README, and systemd names a worker that stays down",
+        .enabled { await canCreateNamespaces() }
+    )
+    func workerUnderSystemd() async throws {
+        let example = try #require(Project.text("README.md").firstMatch(of: /\$ (journalctl.*)\n +(.*attempt in)/))
+        try await Container.run(
+            """
+            cluster 1
+            systemctl start holdfastd@1
+            holdfast engine fail raft --controller 1
+            await "\(example.1) | grep -F '\(example.2)'"
+            holdfast engine park lease-manager --controller 1
+            await "show StatusText | grep 'cannot serve.*its worker lease-manager is parked'"
+            logged lease-manager EVENT=cannot-serve
+            """
+        )
+    }
+
     @Test("the history tells a release from an operator's revoke")
     func releases() async throws {
         try await Shell.with { shell in
