@@ -22,6 +22,8 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 # `swift test` runs all tests in one process. Those that compute for a long time run separately, so that they do not
 # delay tests with sockets.
 COMPUTING := ^(CoreTests|ToolTests)[.]|[.](LogStore|LostData)
+# The long simulations of the queue and of the lease rules, which `make simulate` runs.
+LONG := ^CoreTests[.](QueueLoad|QueueOverload|LeaseProperty|SharedState)Tests
 PROCESSES := ^IntegrationTests[.]
 # The tests with real processes that `make test` runs. `make test-all` also runs the others.
 CLUSTER := $(PROCESSES)(BusyHolderTests|CommandTests|ElectionTests|FailoverTests|HealthTests|PluginServicesTests|ReadmeTests|SessionTests|TransportTests)
@@ -86,7 +88,8 @@ test-upgrade: build-tests
 plugin-sdk: build
 	@Scripts/plugin-sdk --build .build/release --output plugin-sdk
 
-simulate: setup
+simulate: build-tests
+	nice -n 19 $(SWIFT_TEST) --skip-build --filter '$(LONG)'
 	nice -n 19 $(SWIFT_RELEASE) --product holdfast-simulate
 	@nice -n 19 Tests/Tools/simulate $(SEEDS)
 
@@ -124,7 +127,7 @@ build-tests: setup
 	$(call build_tests,$(filter-out Load,$(notdir $(wildcard Tests/*))))
 
 test-logic: build-tests
-	$(SWIFT_TEST) --skip-build --filter '$(COMPUTING)'
+	$(SWIFT_TEST) --skip-build --filter '$(COMPUTING)' --skip '$(LONG)'
 
 test-compiler-messages: build-tests
 	@Tests/Engine/CompilerMessages/check

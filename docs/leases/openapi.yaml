@@ -325,7 +325,7 @@ paths:
           description: The event has happened.
           content: {application/json: {schema: {$ref: "#/components/schemas/Wait"}}}
         "409":
-          description: The time-out has passed. The outcome is `held`.
+          description: The time-out has passed, or a controller was added during a wait with a holder or a token. The outcome is `held`.
           content: {application/json: {schema: {$ref: "#/components/schemas/Wait"}}}
         "400": {$ref: "#/components/responses/Invalid"}
         "401": {$ref: "#/components/responses/Unauthorized"}
@@ -589,6 +589,7 @@ components:
       properties:
         lease: {type: string}
         outcome: {type: string, enum: [free, granted, changed, held]}
+        last-id: {$ref: "#/components/schemas/Number"}
         global-time-ms: {$ref: "#/components/schemas/Number"}
     List:
       type: object

@@ -50,7 +50,7 @@ import Testing
 
     @Test("invalid requests return errors and leave the connection open")
     func badInput() async throws {
-        let server = try await RunningServer(TestServices(leases: FakeLeases()))
+        let server = try await RunningServer(TestServices(leases: FakeLeases(), raft: FakeRaftService.leading()))
         let client = try await server.client("/model/\(server.agent.identity.model)/api")
         await #expect(throws: RPCFailure.wrongCredentials) { _ = try await client.logIn("wrong") }
         _ = try await client.logIn(server.agent.token)

@@ -23,7 +23,7 @@ import Testing
 
     @Test("new connections use the new identity, and existing connections keep the old one")
     func renewal() async throws {
-        let server = try await RunningServer(TestServices(leases: FakeLeases()))
+        let server = try await RunningServer(TestServices(leases: FakeLeases(), raft: FakeRaftService.leading()))
         let old = server.agent
         let client = try await server.client()
         _ = try await client.logIn(old.setAccount("user-a", .admin), as: "user-a")

@@ -170,7 +170,7 @@ import Testing
         #expect(
             kinds == [
                 "identity": "optional", "lease-manager": "deferred", "raft": "deferred", "metrics": "deferred",
-                "overview": "deferred",
+                "overview": "deferred", "health-monitor": "deferred",
                 "operation-hub": "deferred",
             ]
         )

@@ -49,7 +49,7 @@ import Testing
 
     @Test("a login to an unknown model reports the model as unknown only if the token is correct")
     func unknownModel() async throws {
-        let agent = try TestServices(leases: FakeLeases())
+        let agent = try TestServices(leases: FakeLeases(), raft: FakeRaftService.leading())
         let session = agent.session(.model("0000"))
         #expect(await failure { try await session.logIn("user-admin", "wrong") } == .wrongCredentials)
         let rejection = await failure { try await session.logIn("user-admin", agent.token) }
@@ -69,7 +69,7 @@ import Testing
             as [(String, String?)]
     )
     func wrong(tag: String, token: String?) async throws {
-        let agent = try TestServices()
+        let agent = try TestServices(raft: FakeRaftService.leading())
         let session = agent.session()
         let rejection = await failure { try await session.logIn(tag, token ?? agent.token) }
         #expect(rejection?.code == "unauthorized access")
@@ -110,12 +110,20 @@ import Testing
         _ = try await session.call("Cluster", 1, "Status")
     }
 
+    @Test("a controller that cannot serve does not call an unknown token wrong")
+    func cutOff() async throws {
+        var raft = FakeRaftService.leading()
+        (raft.status.role, raft.status.leader) = (.follower, nil)
+        let session = try TestServices(raft: raft).session()
+        #expect(await failure { try await session.logIn("user-new", "unknown") }?.code == "try again")
+    }
+
     @Test("too many failed logins close the connection")
     func tooMany() async throws {
         var limits = SessionLimits()
         limits.failedLogins = 2
         limits.loginTimeout = .hours(1)
-        let session = try TestServices().session(limits: limits)
+        let session = try TestServices(raft: FakeRaftService.leading()).session(limits: limits)
         for _ in 0..<2 {
             #expect(await failure { try await session.logIn("user-admin", "wrong") } == .wrongCredentials)
         }

@@ -177,7 +177,7 @@ import Testing
     )
     func revocation(newRole: Role?) async throws {
         let leases = FakeLeases { $0.isFree = nil }
-        let agent = try TestServices(leases: leases)
+        let agent = try TestServices(leases: leases, raft: FakeRaftService.leading())
         let (revoked, other) = (try await agent.loggedIn(), try await agent.loggedIn(as: "user-b", .user))
         async let waiting = failure { try await revoked.lease("Wait", self.items(1)) }
         _ = await leases.waits.first { _ in true }

@@ -44,6 +44,19 @@ import Testing
         try await test.stop()
     }
 
+    @Test("a new member ends the waits of candidates, but not those for a free lease")
+    func newMember() async throws {
+        let test = try await self.withHeldLease()
+        let (plain, candidate) = (self.wait(test), self.wait(test, orHeldBy: "candidate"))
+        try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
+        var status = test.raft.status
+        status.lastMemberID = 4
+        test.raft.set(status)
+        try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
+        #expect(plain.all == [] && candidate.all == [false])
+        try await test.stop()
+    }
+
     @discardableResult
     private func wait(
         _ test: ManagerUnderTest,

@@ -20,7 +20,7 @@ import Testing
                 [ "$(grep -oP '^. \\K(operation-hub|raft)(?= )' timeline | xargs)" = 'operation-hub raft' ]
                 \(commands[1])
                 trap "kill $!" EXIT
-                await holdfast lease check demo '|' grep 'held by'
+                await 'holdfast lease check demo | grep "held by"'
                 \(commands[2]) >why
                 grep -E '^raft: backing-off: attempt 4|^raft: stopping|^raft-forwarder: ready' why
                 await_raft
