@@ -87,16 +87,16 @@ def claim():
     holder = ["--holder", f"app/{os.getpid()}"]
 
     def request(lease):
-        """Returns the token, and until when it is safe. One second is reserved for the way of the answer."""
+        """Returns the token, and until when it is safe."""
         command = ["holdfast", "lease", "claim", lease, *holder, "--for", f"{SECONDS}s", "--timeout", "10m", "--format", "json"]
         grant = json.loads(subprocess.run(command, stdout=subprocess.PIPE).stdout)
-        return grant["token"], now() + grant["expires-in-ms"] / 1000 - 1
+        return grant["token"], now() + grant["expires-in-ms"] / 1000
 
     def contend(lease):
         token, end, pending = None, 0, None
         while True:
             if pending and pending.done(): (token, end), pending = pending.result(), None
-            if not pending and not is_stopped() and end - now() < SECONDS * 0.66 - 1: pending = pool.submit(request, lease)
+            if not pending and not is_stopped() and end - now() < SECONDS * 0.65: pending = pool.submit(request, lease)
             if not step(lease, token, lambda: now() < end) and is_stopped() and token and not pending:
                 subprocess.run(["holdfast", "lease", "revoke", lease, *holder, "--token", str(token)])
                 token, end = None, 0

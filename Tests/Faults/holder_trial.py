@@ -25,6 +25,7 @@ class Tenure:
 class Contender:
     def __init__(self, trial, row, side):
         self.trial, self.row, self.side, self.process = trial, row, side, None
+        self.is_killed, self.baseline = False, None
         self.folder = trial.folder / f"{row.name}-{side}"
         self.folder.mkdir()
         self.steps, self.unread, self.tenures = open(self.folder / "steps", "a+"), "", {}
@@ -45,6 +46,7 @@ class Contender:
         self.trial.cleanup.callback(self.kill)
 
     def kill(self):
+        self.is_killed = True
         if self.row.is_plugin: return self.trial.cluster.crash(PLUGIN_CONTROLLERS[self.side])
         with contextlib.suppress(ProcessLookupError): os.killpg(self.process.pid, signal.SIGKILL)
 
@@ -56,16 +58,22 @@ class Contender:
             tenure.last = max(tenure.last, float(moment))
         return self.tenures
 
+    def main_process(self):
+        return self.trial.cluster.controllers[PLUGIN_CONTROLLERS[self.side] - 1] if self.row.is_plugin else self.process
+
     def resources(self):
-        """Returns the number of descriptors, and the private memory in kilobytes."""
-        process = pathlib.Path(f"/proc/{(self.process or self.trial.cluster.controllers[PLUGIN_CONTROLLERS[self.side] - 1]).pid}")
-        return len(os.listdir(process / "fd")), int(re.search(r"RssAnon:\s*(\d+)", (process / "status").read_text())[1])
+        """Returns the id of the process that holds the leases, its number of descriptors, and its private memory in kilobytes."""
+        id = self.main_process().pid
+        try:
+            if self.row.is_restarted: id = pathlib.Path(f"/proc/{id}/task/{id}/children").read_text().split()[0]
+            return id, len(os.listdir(f"/proc/{id}/fd")), int(re.findall(r"RssAnon:\s*(\d+)", pathlib.Path(f"/proc/{id}/status").read_text())[0])
+        except (OSError, IndexError): return None, 0, 0  # the process has ended
 
 
 class Trial:
     def __init__(self, column, rows, leader_id, folder, cleanup):
         self.column, self.rows, self.folder, self.cleanup, self.seconds = column, rows, folder, cleanup, column.seconds
-        self.violations, self.takeovers, self.baselines = collections.defaultdict(list), {}, {}
+        self.violations, self.takeovers = collections.defaultdict(list), {}
         if column.steps_clock: self.preload_clock()
         self.cluster = Cluster(folder, cleanup, name=f"holders-{column.name}")
         leader()
@@ -163,18 +171,23 @@ class Trial:
 
     def measure_resources(self):
         for contender in self.contenders["a"] + self.contenders["b"]:
-            with contextlib.suppress(OSError, TypeError): self.baselines[contender] = contender.resources()
+            if contender.main_process(): contender.baseline = contender.resources()
 
-    def check_resources(self, contender):
-        # A killed process has no values. A new connection can replace an old one, so wait for that to close.
-        with contextlib.suppress(KeyError, OSError, TypeError):
-            for _ in range(60):
-                descriptors, memory = (new - old for new, old in zip(contender.resources(), self.baselines[contender]))
-                if descriptors <= self.column.more_descriptors: break
-                time.sleep(0.25)
-            else: self.violations[contender.row].append(f"{contender.side} has {descriptors} more descriptors")
-            if memory > (8_000 if contender.row.is_plugin else 3_000) + 40 * contender.count:
-                self.violations[contender.row].append(f"{contender.side} uses {memory} kB more memory")
+    def check_process(self, contender):
+        if contender.is_killed or not contender.baseline: return
+        def report(problem): self.violations[contender.row].append(f"{contender.side} {problem}")
+        if (status := contender.main_process().poll()) is not None: return report(f"has ended with status {status}")
+        # The process of a plugin is a controller, which also serves the other rows.
+        factor = 3 if contender.row.is_plugin else 1
+        # A new connection can replace an old one, so wait for that to close.
+        for _ in range(60):
+            id, *values = contender.resources()
+            if id != contender.baseline[0]: return
+            descriptors, memory = (new - old for new, old in zip(values, contender.baseline[1:]))
+            if descriptors <= self.column.more_descriptors * factor: break
+            time.sleep(0.25)
+        else: report(f"has {descriptors} more descriptors")
+        if memory > 3_000 * factor + 40 * contender.count: report(f"uses {memory} kB more memory")
 
     def check_overlaps(self, a, b):
         tenures = sorted((lease, token, each.first, each.last) for contender in (a, b) for (lease, token), each in contender.read().items())
@@ -193,13 +206,13 @@ class Trial:
         """Applies the checks that all columns have. Returns the number of operations that the running controllers have received, by kind."""
         time.sleep(1)
         tenures = sum(map(self.check_overlaps, self.contenders["a"], self.contenders["b"]))
-        for contender in self.contenders["a"] + self.contenders["b"]: self.check_resources(contender)
+        for contender in self.contenders["a"] + self.contenders["b"]: self.check_process(contender)
         operations = collections.Counter()
         for kind, count in re.findall(r'holdfast_operations_total{operation="(\w+)".*} (\d+)', "".join(self.get(i, "/metrics") for i in IDS)):
             operations[kind] += int(count)
         # The controllers do not count by client, so this check applies to all rows together.
         leases = sum(contender.count for contender in self.contenders["a"])
         limit = 8 * tenures + leases * (now() - self.begun) * self.column.operations_per_second
-        if operations.total() > limit:
+        if not 0 < operations.total() <= limit:
             for row in self.rows: self.violations[row].append(f"all rows together sent {operations.total()} operations instead of {limit:.0f}")
         return +operations

@@ -40,7 +40,8 @@ package struct FailureRecord: Sendable {
         }
         self.lease = Lease(parts.joined(separator: ":"), namespace: "failures", model: service.model)
         let status = try await client.check([self.lease], until: deadline, onWait: onWait)[0]
-        let failures = status.holder == self.holder ? status.value.flatMap { UInt32($0) } : nil
+        let isOutdated = client.outdatedRecords.withLock { $0.contains(status.lease) }
+        let failures = status.holder == self.holder && !isOutdated ? status.value.flatMap { UInt32($0) } : nil
         self.previous = (Int(failures ?? 0), status.token)
         self.penalty = FailurePenalty(failures: self.previous.failures, limit: status.expiresIn)
     }
@@ -70,6 +71,9 @@ package struct FailureRecord: Sendable {
 
     /// Keeps or removes the record, and waits for up to two seconds for that. Call this after the release of the service's lease.
     package func serviceEnded(hasFailed: Bool) async {
+        self.client.outdatedRecords.withLock { records in
+            if hasFailed { records.remove(self.lease) } else { records.insert(self.lease) }
+        }
         self.events.continuation.yield(.ended(hasFailed: hasFailed))
         self.client.loop.schedule(after: .seconds(2)) { self.isWritten.complete(.success(())) }
         try? await self.isWritten.value()
@@ -92,6 +96,8 @@ package struct FailureRecord: Sendable {
     }
 
     private func remove(token: UInt64?) async {
-        if let token { _ = try? await self.client.revoke(self.lease, holder: self.holder, token: token) }
+        guard let token, let result = try? await self.client.revoke(self.lease, holder: self.holder, token: token)
+        else { return }
+        if result.outcome == .applied { self.client.outdatedRecords.withLock { _ = $0.remove(self.lease) } }
     }
 }

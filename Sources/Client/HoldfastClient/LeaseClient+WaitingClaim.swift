@@ -33,10 +33,12 @@ extension LeaseClient {
                 preconditionFailure("a lease is held without a grant")
             }
             (grant.holder, grant.instance) = (held.holder, request.instance)
+            // The caller cannot know when the request was sent, so report only the time that is still safe.
+            grant.expiresIn = held.safeUntil.timeLeft
             return grant
         } catch let error as LeaseClientError where [.leaseHeld, .timedOut].contains(error.code) {
             guard let (last, time) = results.withLock({ $0.last }),
-                error.code == .leaseHeld ? last.outcome == .held : last.outcome == .refused && !error.mayBeGranted
+                last.outcome == (error.code == .leaseHeld ? .held : .refused), !error.mayBeGranted
             else { throw error }
             var result = last
             result.expiresIn = last.expiresIn.map { (time + $0).timeLeft }

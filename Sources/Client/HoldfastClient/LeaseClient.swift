@@ -32,6 +32,8 @@ public final class LeaseClient: Sendable {
     let watchCount = Locked(0)
     /// Leases for which the latest call of `hold` had to wait.
     let contended = Locked<Set<Lease>>([])
+    /// The leases of `FailureRecord`s that may still exist although their service has not failed, for example after an outage.
+    let outdatedRecords = Locked<Set<Lease>>([])
 
     /// Creates a client without connecting.
     ///

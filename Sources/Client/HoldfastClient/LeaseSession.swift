@@ -83,11 +83,16 @@ public final class LeaseSession: Sendable {
         -> [HeldLease]
     {
         var granted: [HeldLease] = []
+        var timeouts = 0
         var failure: (any Error)?
         await withTaskCancellationHandler {
             for claimant in claimants {
                 do { granted.append(try await claimant.result.value()) } catch {
-                    if let code = (error as? LeaseClientError)?.code, ignored.contains(code) { continue }
+                    if let code = (error as? LeaseClientError)?.code, ignored.contains(code) {
+                        timeouts += code == .timedOut ? 1 : 0
+                        // If the cluster has answered no claim, an empty result would look as if others held all leases.
+                        if timeouts < claimants.count { continue }
+                    }
                     guard failure == nil else { continue }
                     failure = error
                     await self.runner.cancel(claimants)
@@ -109,6 +114,7 @@ public final class LeaseSession: Sendable {
     /// session is lost.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`. The leases that this call has claimed are then revoked.
+    ///   The code is `timedOut` if the cluster has decided none of the claims.
     public func claim(_ leases: [Lease], timeout: Duration = LeaseClient.defaultTimeout) async throws -> [HeldLease] {
         try Task.checkCancellation()
         let deadline = ContinuousClock.now + timeout

@@ -267,7 +267,9 @@ actor SessionRunner {
         switch result {
         case .success(let result):
             self.unresolved[attempt.key] = result.outcome == .unknown ? result.operation : nil
-            if case .failed = result.answer { hasControllerFailed = result.outcome != .refused }
+            if case .failed = result.answer {
+                hasControllerFailed = result.outcome != .refused && result.reason != "no-session"
+            }
             self.receive(result.answer, for: attempt)
         case .failure(let error):
             hasControllerFailed = (error as? LeaseClientError)?.isTransient == true

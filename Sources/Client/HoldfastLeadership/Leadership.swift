@@ -67,6 +67,6 @@ private struct LeadershipWorker: StandbyWorker {
         await context.stop.wait()
         let tenure = self.tenure.withLock { $0 }
         await tenure?.held.release()
-        await tenure?.record?.serviceEnded(hasFailed: false)
+        await tenure?.record?.serviceEnded(hasFailed: context.stop.hasEngineFailed)
     }
 }

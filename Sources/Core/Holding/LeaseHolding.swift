@@ -402,6 +402,9 @@ package struct LeaseHolding: Sendable {
     /// When the client stops waiting for the lease, or stops trying to revoke it.
     private var timeLimit: Uptime? {
         switch self.phase {
+        // This client could not revoke a late grant, so it waits for the answer.
+        case .claiming where self.terms.sharesInstance && self.unresolvedClaim == self.attempts:
+            self.waiting.map { self.start + $0 + Self.answerTimeout }
         case .claiming where self.isHeldByOther: self.waiting.map { self.start + $0 }
         case .claiming: self.waiting.map { self.start + Self.timeForAnswer(waiting: $0) }
         case .granted: self.waiting.map { self.start + max($0, Self.answerTimeout) + Self.answerTimeout }

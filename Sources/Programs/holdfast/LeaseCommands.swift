@@ -224,7 +224,7 @@ struct Claim: ClusterCommand {
                     if !self.quiet { Terminal.printError("waiting for \(self.options.lease): \($0)") }
                 }
                 return try self.options.print(result, done: "granted to")
-            } catch let error as LeaseClientError where error.code == .timedOut && error.mayBeGranted {
+            } catch let error as LeaseClientError where error.mayBeGranted {
                 Terminal.printError("\(error). Its holder would be \(request.holder)")
                 return ExitStatus.unknown
             }

@@ -75,8 +75,8 @@ import Testing
         }
     }
 
-    @Test("a leader whose work has failed waits without its priority", arguments: [false, true])
-    func brokenLeader(isProgram: Bool) async throws {
+    @Test("a leader whose work has failed waits without its priority", arguments: ["election", "program", "worker"])
+    func brokenLeader(kind: String) async throws {
         try await TestCluster.withClient(size: 1) { client, _ in
             let healthy = Program(Election("db", client: client))
             defer { healthy.task.cancel() }
@@ -86,12 +86,24 @@ import Testing
                 client: client,
                 as: Contender(holder: "broken", priority: 5, requestsHandover: true)
             )
-            let engine = try await Engine {
-                Manifold.process("broken") { ProcessWorkers.Program("false").holding(election) }
-            }
+            let (fault, leadership) = (LeaseClientError(.notValid, "broken"), Resource<HeldLease>("leadership"))
             let broken = Task {
-                if isProgram { return try await engine.run() }
-                for _ in 0..<2 { try? await election.run { _ in throw LeaseClientError(.notValid, "broken") } }
+                while !Task.isCancelled {
+                    switch kind {
+                    case "election": try? await election.run { _ in throw fault }
+                    case "program":
+                        try? await Engine {
+                            Manifold.process("broken") { ProcessWorkers.Program("false").holding(election) }
+                        }.run()
+                    default:
+                        try? await Engine {
+                            Manifold.leadership(leadership) { election }
+                            Manifold("broken", needs: leadership) { _ in
+                                ClosureWorker { _ in throw Verdict.fatal(fault) }
+                            }
+                        }.run()
+                    }
+                }
             }
             try await eventually {
                 try await client.check("db", timeout: .seconds(60)).firstCandidates.contains {

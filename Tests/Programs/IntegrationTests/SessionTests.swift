@@ -1,8 +1,10 @@
 import HoldfastClient
 import HoldfastJSON
+import HoldfastMetricsClient
 import HoldfastRPC
 import HoldfastTestSupport
 import HoldfastUtilities
+import NIOCore
 import Testing
 
 /// Tests sessions and candidates with a real cluster and the client library.
@@ -22,6 +24,19 @@ import Testing
                 #expect(held.filter(\.isSafe).count == leases.count - 1)
             }
             #expect(try await client.list().leases.isEmpty)
+        }
+    }
+
+    @Test("simultaneous releases in a session send about one revoke each")
+    func simultaneousReleases() async throws {
+        try await TestCluster.withClient(size: 1) { client, cluster in
+            try await client.withSession(for: .seconds(3_600)) { session in
+                let held = try await session.claim((0..<300).map { Lease("partition-\($0)") }, timeout: .seconds(60))
+                await withDiscardingTaskGroup { group in for lease in held { group.addTask { await lease.release() } } }
+                try await eventually { try await client.list(ListQuery(prefix: "partition-")).leases.isEmpty }
+            }
+            let metrics = try ScrapedMetrics(String(buffer: await cluster.get("/metrics", of: 1).body))
+            #expect(metrics.sum(of: "holdfast_operations_total", ["operation": "revoke"]) ?? .infinity < 1_500)
         }
     }
 

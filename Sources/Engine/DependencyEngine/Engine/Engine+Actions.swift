@@ -1,3 +1,4 @@
+import HoldfastUtilities
 import Logging
 
 extension Engine {
@@ -14,6 +15,9 @@ extension Engine {
                 for live in self.slots[id].live where live.input == input { self.fill(live.cell, input, of: id) }
             case .drain(let id): self.slots[id].handle?.request(.draining)
             case .stop(let id):
+                if !self.fatalErrors.isEmpty {
+                    self.slots[id].handle?.tasks.state.withLock { $0.hasEngineFailed = true }
+                }
                 self.slots[id].handle?.request(.stopping)
                 for live in self.slots[id].live { live.cell.finish() }
             case .cancelStart(let id): self.slots[id].handle?.cancel(onlyStart: true)

@@ -11,6 +11,9 @@ public struct StopSignal: Sendable {
     /// Whether the worker must not begin new work, because it was asked to drain or to end.
     public var isDraining: Bool { self.state.phase >= .draining }
 
+    /// Whether the worker was asked to end after an error that shuts down the engine.
+    package var hasEngineFailed: Bool { self.state.state.withLock { $0.hasEngineFailed } }
+
     /// Returns when the worker is asked to end, or when the current task is cancelled.
     public func wait() async {
         await self.state.wait(for: .stopping)
@@ -67,6 +70,8 @@ struct WorkerTasks: Sendable {
         var report: (@Sendable @concurrent () async -> [String: String])?
         /// See `WorkerContext.acceptSignals`.
         var sendSignal: (@Sendable (Int32) -> Bool)?
+        /// See `StopSignal.hasEngineFailed`.
+        var hasEngineFailed = false
         /// Whether `report` was called and has not returned yet.
         var isReporting = false
         /// Whether the worker has used a thread for some seconds without a pause.
