@@ -286,15 +286,23 @@ extension ClusterView {
 
 extension Alarm {
     fileprivate init(_ problem: ControllerReport.Problem, of id: UInt64) {
-        let isParked = problem.state == .parked
+        let (state, remedy) =
+            switch problem.state {
+            case .parked:
+                (
+                    "is parked",
+                    "Resume it on that controller's page, or run 'holdfast engine resume \(problem.worker) --controller \(id)'."
+                )
+            case .ready:
+                ("runs again after several failures", "This alarm ends when it has worked for a minute or two.")
+            default: ("fails", "Remove the cause of its error. It restarts by itself.")
+            }
         self.init(
-            alert: isParked ? "HoldfastWorkerParked" : "WorkerRestarting",
+            alert: problem.state == .parked ? "HoldfastWorkerParked" : "WorkerRestarting",
             worker: problem.worker,
-            text: "The worker \(problem.worker) of controller \(id) \(isParked ? "is parked" : "fails").",
+            text: "The worker \(problem.worker) of controller \(id) \(state).",
             detail: problem.reason,
-            remedy: isParked
-                ? "Resume it on that controller's page, or run 'holdfast engine resume \(problem.worker) --controller \(id)'."
-                : "Remove the cause of its error. It restarts by itself."
+            remedy: remedy
         )
     }
 }

@@ -61,7 +61,12 @@ private struct ControllerProcess: Supervised {
         var health = await self.control.engine.health(report, essential: [], plugins: self.control.plugins)
         let outages = await self.control.engine.currentValue(of: .health)?.current.outages ?? []
         let controller = ControllerHealth(raft: raft, outages: outages)
-        let activity = controller.canServe ? "serving on \(address)" : "cannot serve on \(address)"
+        let activity =
+            switch controller.state {
+            case .serving: "serving on \(address)"
+            case .interrupted: "listening on \(address)"
+            case .failing: "cannot serve on \(address)"
+            }
         health.summary = [activity, controller.problem, role].compactMap(\.self).joined(separator: "; ")
         return (health.isReady, health.text)
     }

@@ -185,7 +185,8 @@ struct Claim: ClusterCommand {
     @OptionGroup var retry: RetryOptions
 
     @Option(
-        help: "If the lease is held or the cluster is not available, keep trying for this long. (default: do not wait)",
+        help:
+            "If the lease is held or the cluster is not available, keep trying for this long. The reported time is then the one on which you can safely rely. (default: do not wait)",
         transform: DurationArgument.parse
     )
     var timeout: DurationArgument?
@@ -221,7 +222,11 @@ struct Claim: ClusterCommand {
             }
             do {
                 let result = try await client.claim(request, slots: self.slots.slots, waiting: timeout.duration) {
-                    if !self.quiet { Terminal.printError("waiting for \(self.options.lease): \($0)") }
+                    if !self.quiet {
+                        Terminal.printError(
+                            "waiting for \(self.slots.slots > 1 ? "a slot of " : "")\(self.options.lease): \($0)"
+                        )
+                    }
                 }
                 return try self.options.print(result, done: "granted to")
             } catch let error as LeaseClientError where error.mayBeGranted {

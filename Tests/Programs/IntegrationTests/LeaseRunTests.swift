@@ -470,8 +470,8 @@ import Testing
                 await '[ -s main ]'
                 preferred='holdfast lease run db --priority 1 --hand-over --holder'
                 [ $($preferred new -- missing || echo $?) = 127 ]
-                [ $($preferred broken --timeout 5s -- true || echo $?) = 3 ]
-                grep 'ignoring --priority for \\(1[12][0-9]\\|[12] *m\\)' output
+                [ $($preferred broken --timeout 5s -- true 2>errors || echo $?) = 3 ]
+                grep 'ignoring --priority for 1[12][0-9]' errors
                 [ $($preferred KILL --timeout 2s -- true || echo $?) = 3 ]
                 grep '"state":"held"' status
                 $preferred TERM -- true 2>errors
