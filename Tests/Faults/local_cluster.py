@@ -1,7 +1,7 @@
 """Three real controllers and faulty links to them, for scripts and tests in Python. `holdfastd` must be on the PATH."""
 import contextlib, json, pathlib, random, select, shutil, socket, subprocess, sys, threading, time
 
-LOGS = pathlib.Path(__file__).resolve().parents[2] / ".build-logs"
+LOGS = pathlib.Path(__file__).resolve().parent.parent.parent / ".build-logs"
 
 
 def wait_for(description, condition, seconds=40, interval=0.02):
