@@ -173,6 +173,8 @@ package final class PeerLinks: Sendable {
     package func close() async {
         let links = self.openLinks.withLock { $0.take() } ?? [:]
         for closed in links.values.map({ $0.close() }) { try? await closed.get() }
+        // A receiver can refer to these links, which would keep both in memory for ever.
+        for stream in PeerStream.allCases { self.receivers.set(nil, for: stream) }
     }
 }
 

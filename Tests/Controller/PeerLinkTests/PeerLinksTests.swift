@@ -33,9 +33,26 @@ private struct Inbox: Sendable {
 @Suite(.timeLimit(.minutes(10))) struct PeerLinksTests {
     private static var eventLoop: any EventLoop { MultiThreadedEventLoopGroup.singleton.next() }
 
-    /// Returns when both controllers ca send to each other.
+    /// Returns when both controllers can send to each other.
     private static func connected(_ first: PeerLinks, _ second: PeerLinks) async {
         while !first.isConnected(to: second.local) || !second.isConnected(to: first.local) { await Task.yield() }
+    }
+
+    @Test("closed links release their receivers, so that a restart of their worker leaks nothing")
+    func releasedReceivers() async throws {
+        final class Receiver: Sendable {}
+        let controllers = try await TestControllers(count: 3)
+        let links = controllers.links(0)
+        weak var remaining: Receiver?
+        do {
+            let receiver = Receiver()
+            remaining = receiver
+            links.receive(.raft) { _, _ in withExtendedLifetime(receiver) {} }
+        }
+        #expect(remaining != nil)
+        await links.close()
+        #expect(remaining == nil)
+        await controllers.close()
     }
 
     @Test("messages of any size arrive in order, in both directions and on every stream")
