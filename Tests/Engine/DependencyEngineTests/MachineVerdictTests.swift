@@ -28,6 +28,20 @@ import Testing
         #expect(rig.state("b") == .starting)
     }
 
+    @Test(
+        "a manifold starts once more if an input became ready before its Verdict.park reached the engine",
+        arguments: [true, false]
+    )
+    func inputOvertakesVerdict(isDeferred: Bool) throws {
+        var rig = try MachineRig([isDeferred ? declare("b", deferred: ["a"]) : declare("b", optional: ["a"])])
+        try rig.install([declare("a")])
+        rig.started("a")
+        rig.ended("b", error: Verdict.park("a"))
+        try #require(rig.state("b") == .starting)
+        rig.ended("b", error: Verdict.park("something else"))
+        #expect(rig.state("b") == .parked)
+    }
+
     @Test("Verdict.bounce restarts the worker and its dependents immediately, and is not counted as a failure")
     func bounce() throws {
         var rig = try MachineRig([declare("a"), declare("b", needs: ["a"])])

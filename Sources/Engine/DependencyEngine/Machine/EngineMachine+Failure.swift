@@ -22,7 +22,9 @@ extension EngineMachine {
         switch failure.kind {
         case .parked:
             let error = failure.cause.map { KnownSecrets.hide(in: "\($0)") }
-            self.setHold(id, .parkedByVerdict(message))
+            // The attempt may have looked for an input just before it became ready. Nothing would wake the manifold later.
+            let mayHaveMissedInput = readySince == nil && self.nodes[id].hasNewInput
+            self.setHold(id, mayHaveMissedInput ? nil : .parkedByVerdict(message))
             if let error { self.nodes[id].failures.lastError = error }
             self.report(.parked, id, reason: message, error: error)
         case .bounce:

@@ -35,6 +35,7 @@ extension EngineMachine {
     private mutating func start(_ id: ManifoldID) {
         self.endSettling(id)
         self.nodes[id].hasLostMember = false
+        self.nodes[id].hasNewInput = false
         self.forgetAwaitedInputs(of: id)
         self.nodes[id].generation += 1
         self.nodes[id].extendedUntil = .zero
@@ -98,6 +99,8 @@ extension EngineMachine {
         self.forgetAwaitedInputs(of: id)
         self.actions.append(.publish(id))
         self.report(.ready, id)
+        for dependent in self.nodes[id].dependents { self.nodes[dependent.manifold].hasNewInput = true }
+        for dependent in self.nodes[id].deferredDependents { self.nodes[dependent.manifold].hasNewInput = true }
         for dependent in self.nodes[id].dependents { self.inputBecameReady(dependent) }
         for dependent in self.nodes[id].deferredDependents {
             let wasAwaited = exchange(&self.nodes[dependent.manifold].inputs[dependent.input].isAwaited, with: false)

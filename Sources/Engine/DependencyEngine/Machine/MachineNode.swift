@@ -100,6 +100,8 @@ package struct MachineNode: Sendable {
     /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
     /// members may stop soon too, so the engine waits for the settle window before the next start.
     var hasLostMember = false
+    /// Whether an input has become ready since the latest start began.
+    var hasNewInput = false
     /// Whether the worker waits for its turn; see `StandbyWorker`.
     var isStandby = false
     /// Whether the standby has reported that another instance does the work.

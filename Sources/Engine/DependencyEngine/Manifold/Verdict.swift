@@ -8,6 +8,8 @@ public enum Verdict: Error, Sendable, CustomStringConvertible {
     /// Trying again would not help. The text is the reason. The manifold stays down until you
     /// call `Engine.resume(_:)` or one of its inputs, even a deferred one, becomes ready again. This is not counted as
     /// a failure. If `Manifold.classifying(_:)` returns it, the original error is logged and reported.
+    ///
+    /// If the manifold was not ready yet, an input that became ready during this attempt also starts it again.
     case park(String)
     /// The worker must restart immediately. The text is the reason. The workers that use the output of this worker
     /// restart too. This is not counted as a failure.
