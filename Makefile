@@ -101,6 +101,7 @@ faults: build
 	$(WITH_PYTHON) Tests/Faults/holders
 	Tests/Faults/lease-run-faults --rounds $(ROUNDS)
 	$(WITH_PYTHON) Tests/Faults/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
+	Tests/Faults/cut-off-after-claim
 	Tests/Faults/standbys
 	Tests/Faults/disk-faults
 	Tests/Faults/history-faults

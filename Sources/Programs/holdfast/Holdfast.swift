@@ -108,8 +108,21 @@ func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) as
     defer { updates.cancel() }
     let result: Result<Value, any Error>
     do { result = .success(try await body(client)) } catch { result = .failure(error) }
-    await client.close()
+    await closeQuickly(client)
     return try result.get()
+}
+
+/// Closes the client, but does not wait for a slow or unreachable controller to confirm it.
+///
+/// A script counts the time of a grant from the end of the command. A wait longer than the holder's safety margin of 250 ms could
+/// let it work after its lease has expired.
+private func closeQuickly(_ client: LeaseClient) async {
+    let timeLimit = Task { try? await Task.sleep(for: .milliseconds(50)) }
+    Task {
+        await client.close()
+        timeLimit.cancel()
+    }
+    await timeLimit.value
 }
 
 /// Throws unless a file can be created or replaced at `path`. Commands call this before they change the cluster.
