@@ -83,7 +83,7 @@ public struct Election: Sendable {
     /// Runs `lead` whenever this program is the leader.
     ///
     /// If the leadership is lost, or an operator or a candidate with a higher priority requests it, `lead` is cancelled.
-    /// When it has returned, the program becomes a candidate again. If `lead`
+    /// After `lead` has returned, the program becomes a candidate again. If `lead`
     /// ends by itself or the task is cancelled, the program gives up the leadership and this method ends. Outages of the
     /// cluster do not end it. Neither does a rejected token, because `LeaseClient.update` can replace the token.
     ///

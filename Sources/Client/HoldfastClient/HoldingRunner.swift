@@ -13,7 +13,8 @@ actor HoldingRunner {
     private let operations: any HoldingOperations
     private let context: HoldingContext
     private let executor: any SerialExecutor
-    /// Nil as soon as the lease is held. The closure can refer to the owner of the `HeldLease`, which would be a reference cycle.
+    /// Reports why the claim waits. The runner drops it once the lease is held, because it could otherwise form a reference cycle
+    /// with the owner of the `HeldLease`.
     private var onWait: (@Sendable (WaitReason) -> Void)?
     private let onResult: (@Sendable (LeaseResult) -> Void)?
     private var start: ContinuousClock.Instant { self.context.start }

@@ -53,7 +53,7 @@ public struct Contender: Sendable, Hashable {
         return terms
     }
 
-    /// Returns a claim with a new instance. So two programs with the same name never hold the lease at the same time.
+    /// Returns a claim with a new instance, so that two programs with the same name never hold the lease at the same time.
     func claim(of lease: Lease) throws(LeaseClientError) -> ClaimRequest {
         if let grace = self.grace, grace < .zero || grace > self.duration / 4 {
             throw LeaseClientError(.notValid, "the grace period must be at most a quarter of the lease's duration")
