@@ -93,7 +93,7 @@ final class OutboxRunner: Sendable {
     /// Sends the operations that are due. Also call this when Raft's status or the lease transport has changed.
     func send() {
         let receiver = ReplyReceiver { outcomes in self.change { $0.outbox.receive(outcomes, now: $1) } }
-        let (submissions, route) = self.change { state, now in
+        var (submissions, route) = self.change { state, now in
             state.isSendScheduled = false
             // Read the route under the lock, so that an older route cannot replace a newer one.
             let globalTime = self.raft.current?.globalTime
@@ -104,7 +104,10 @@ final class OutboxRunner: Sendable {
             )
         }
         guard !submissions.isEmpty else { return }
-        guard case .to(let leader) = route else { return self.operations.submit(submissions) }
+        guard case .to(let leader) = route else {
+            self.raft.current?.read { $0.updateSizes(in: &submissions) }
+            return self.operations.submit(submissions)
+        }
         guard let transport = self.transport.current else { return submissions.reply(.rejected(Rejection(.tryAgain))) }
         transport.submit(submissions, to: leader)
     }
@@ -114,7 +117,7 @@ final class OutboxRunner: Sendable {
         let now = self.clock.now
         let (value, finished, deadline) = self.state.withLock { state in
             let value = body(&state, now)
-            let finished = state.outbox.takeFinished()
+            let finished = state.outbox.takeFinished(now: now)
             for (call, outcomes) in finished {
                 for (operation, outcome) in zip(call.operations, outcomes) {
                     state.statistics[operation.kind, .init(outcome, of: operation.kind)] += 1

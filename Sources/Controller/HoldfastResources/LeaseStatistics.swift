@@ -30,7 +30,7 @@ package struct LeaseStatistics: Sendable, Hashable {
     /// Claims that this controller denied without asking the leader, because another client holds the lease according
     /// to this controller's own replica.
     package var heldLocally: UInt64 = 0
-    /// Operations that the lease manager itself rejected, because the leader was overloaded. They were not added to the
+    /// Operations that the lease manager itself rejected, because of an overload. They were not added to the
     /// leader's queue.
     package var rejectedLocally: UInt64 = 0
     /// How often operations were sent again. The first attempt of each operation is not counted.

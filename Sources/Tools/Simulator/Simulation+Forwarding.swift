@@ -21,7 +21,12 @@ extension Simulation {
         // The programs share one account, and the other clients three.
         let account = AccountID(sent.client < self.clients.count ? sent.client % 3 + 1 : 4)
         let timeout = Duration.milliseconds(self.random.pick(50...1_500) + 4 * self.slowness.commitTime)
-        let call = LeaseCall(operations: [sent.operation], account: account, timeout: timeout) {
+        let call = LeaseCall(
+            operations: [sent.operation],
+            account: account,
+            caller: UInt64(sent.client),
+            timeout: timeout
+        ) {
             [deliveries = controller.deliveries] _, outcomes in
             deliveries.withLock { $0.append(.toClient(sent, outcomes[0])) }
         }
@@ -128,14 +133,17 @@ extension Simulation {
             deliveries.withLock { $0.append(.toOutbox(outcomes)) }
         }
         let before = controller.outbox.counts
-        let submissions = controller.outbox.takeSubmissions(
+        var submissions = controller.outbox.takeSubmissions(
             replyingTo: receiver,
             globalTime: globalTime,
             now: self.uptime
         )
         self.report.totals[.rejectedByOutbox] += Int(controller.outbox.counts.rejectedLocally - before.rejectedLocally)
         self.report.totals[.retries] += Int(controller.outbox.counts.retries - before.retries)
-        guard let leader else { return controller.operations.submit(submissions, now: self.uptime) }
+        guard let leader else {
+            controller.node?.machine.state.updateSizes(in: &submissions)
+            return controller.operations.submit(submissions, now: self.uptime)
+        }
         guard controller.requests.submit(submissions, to: leader, now: self.uptime) else { return }
         for request in controller.requests.nextRequests(now: self.uptime).requests {
             self.send(request, from: controller, to: leader.id)
@@ -146,7 +154,9 @@ extension Simulation {
     private func deliver(_ controller: SimulatedController) -> Bool {
         controller.operations.takeReplies().flush()
         controller.requests.takeReplies().flush()
-        for (call, outcomes) in controller.outbox.takeFinished() { call.completion(call.operations, outcomes) }
+        for (call, outcomes) in controller.outbox.takeFinished(now: self.uptime) {
+            call.completion(call.operations, outcomes)
+        }
         let deliveries = controller.deliveries.withLock { exchange(&$0, with: []) }
         for delivery in deliveries {
             switch delivery {

@@ -121,6 +121,7 @@ package final class Simulation {
         self.batchLimit = random.choose([4, 16, 16, 256])
         var outboxLimits = Outbox.Limits()
         outboxLimits.window = random.choose([4, outboxLimits.window])
+        outboxLimits.claimWindow = random.choose([4...16, outboxLimits.claimWindow])
         outboxLimits.bytes = random.choose([16 << 10, outboxLimits.bytes])
         self.outboxLimits = outboxLimits
         var limits = OperationLimits()

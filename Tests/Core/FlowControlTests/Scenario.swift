@@ -45,6 +45,7 @@ final class Scenario {
             let call = LeaseCall(
                 operations: self.operations(words),
                 account: AccountID(accountName: account),
+                caller: AccountID(accountName: account),
                 timeout: .seconds(20),
                 cancellation: self.cancellation
             ) { _, _ in }
@@ -78,7 +79,7 @@ final class Scenario {
 
     private func setLimit(_ name: String, _ value: Int) {
         switch name {
-        case "window": self.limits.outbox.window = value
+        case "window": (self.limits.outbox.window, self.limits.outbox.claimWindow) = (value, value...value)
         case "bytes": self.limits.outbox.bytes = value
         case "claims": self.limits.queue.claims = value
         case "results": self.limits.queue.storedResults = value
@@ -126,15 +127,16 @@ final class Scenario {
             self.outbox.receive(self.answers.withLock { exchange(&$0, with: []) }, now: self.now)
             #expect(self.outbox.isConsistent)
             guard let deadline = self.outbox.deadline, deadline <= self.now else { break }
-            let sent = self.outbox.takeSubmissions(
+            var sent = self.outbox.takeSubmissions(
                 replyingTo: receiver,
                 globalTime: self.replica.state.globalTime,
                 now: self.now
             )
             for case let operation? in sent.map(\.operation) { self.report("sent", operation) }
+            self.leader.state.updateSizes(in: &sent)
             self.queue.submit(sent, now: self.now)
         }
-        for (call, outcomes) in self.outbox.takeFinished() {
+        for (call, outcomes) in self.outbox.takeFinished(now: self.now) {
             for (operation, outcome) in zip(call.operations, outcomes) {
                 switch outcome {
                 case .applied(let result, _):

@@ -82,10 +82,10 @@ import Testing
     @Test("the statistics count calls and their outcomes, but not the lease manager's own reads")
     func statistics() async throws {
         let test = try await ManagerUnderTest(leader: 1)
-        test.performing(claim("a"), extend("b"))
+        test.performing(extend("b"), claim("a"))
         test.manager.whenCurrent(deadline: test.clock.now + .seconds(5)) { _ in }
-        test.operations.submissions[0].reply(.applied(granted, index: 1))
-        test.operations.submissions[1].reply(.applied(.notHeld, index: 1))
+        test.operations.submissions[0].reply(.applied(.notHeld, index: 1))
+        test.operations.submissions[1].reply(.applied(granted, index: 1))
         test.operations.submissions[2].reply(.applied(nil, index: 1))
         let statistics = test.manager.statistics
         #expect(statistics.calls == 1 && statistics.openCalls == 0)

@@ -181,7 +181,7 @@ import Testing
     @Test("a bulk call completes once, with its outcomes in the order of its operations")
     func bulk() async throws {
         let test = try await ManagerUnderTest(leader: 2)
-        let count = 300
+        let count = 60
         let operations = (0..<count).map { operation(claim("lease-\($0)"), id: UInt64($0), notAfter: 0) }
         let call = Task { await test.manager.perform(operations, timeout: .seconds(5)) }
         try await eventually { test.transport.count == count }

@@ -27,6 +27,8 @@ final class APIClient: Sendable {
     let isJoining: Bool
     /// Whether the results of granted claims and extensions leave out the fields that repeat the request.
     let wantsBriefResults: Bool
+    private let callerID = UInt64.random(in: .min ... .max)
+    private let hasCalled = Locked(false)
 
     init(
         tag: EntityTag,
@@ -44,6 +46,13 @@ final class APIClient: Sendable {
         self.quota = quota
         self.address = address
         self.wantsBriefResults = wantsBriefResults
+    }
+
+    /// Returns `LeaseCall.caller` for a new call. A script that runs a command in a loop opens a connection for each call, so the first
+    /// calls of all connections with the same account and address have the same caller.
+    func nextCaller() -> UInt64 {
+        let isFirstCall = self.hasCalled.withLock { !exchange(&$0, with: true) }
+        return isFirstCall ? self.quota.id ^ UInt64(truncatingIfNeeded: self.address.hashValue) : self.callerID
     }
 
     /// Records that the account's grants have changed.

@@ -147,6 +147,7 @@ extension FacadeCall {
             LeaseCall(
                 operations: operations,
                 account: self.client.quota.id,
+                caller: self.client.nextCaller(),
                 timeout: timeout,
                 cancellation: self.cancellation,
                 completion: completion

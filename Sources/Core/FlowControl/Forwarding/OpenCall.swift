@@ -18,6 +18,8 @@ struct OpenCall: Sendable {
         let hasClientNotAfter: Bool
         var phase = Phase.waiting
         var attempts = 0
+        /// When the latest attempt was sent.
+        var sent = Uptime.zero
         /// Whether an earlier attempt may be in the Raft log, so that the cluster may still apply the operation.
         var mayBeInLog = false
 
@@ -64,9 +66,9 @@ struct OpenCall: Sendable {
         Ticket(call: self.number, attempt: self.entries[position].attempts, position: position)
     }
 
-    func backpressureKey(_ position: Int) -> Backpressure.Key? {
-        guard self.entries[position].rank == .claim else { return nil }
-        return .init(account: self.request.account, isClaim: self.entries[position].assessment.operationClass == .claim)
+    /// The caller, if the call has an operation that can wait for a batch.
+    var batchedCaller: UInt64? {
+        self.entries.contains { $0.assessment.urgency != .immediate } ? self.request.caller : nil
     }
 
     /// Returns the submission for the current attempt. If the operation has no `notAfter`, chooses one that is `margin` after the time-out.

@@ -15,6 +15,9 @@ package struct Outbox: Sendable {
     package struct Limits: Sendable {
         /// The number of operations in flight. Further ones wait. The default fills three log entries, so the leader notices a backlog.
         package var window = 12_288
+        /// Replaces `window` for the rank of claims; see `AdaptiveWindow`. A renewal cannot overtake claims that are in sockets or log
+        /// entries, so only as many are sent as the cluster answers promptly.
+        package var claimWindow = 64...4_096
         /// The memory of all open operations, in bytes. Accounts share it fairly.
         package var bytes = 48 << 20
 
@@ -33,11 +36,13 @@ package struct Outbox: Sendable {
     package static let grace = Duration.milliseconds(100)
     /// The shortest and the longest time between two searches for calls that are overdue or cancelled.
     private static let checkInterval = Duration.milliseconds(50)...Duration.milliseconds(250)
-    private static let batchInterval = Duration.milliseconds(100)
+    static let batchInterval = Duration.milliseconds(100)
     /// A `notAfter` that the outbox chooses is this much later than the deadline, so that the client can still repeat the operation.
     private static let retryWindow = Duration.seconds(5)
     private static let backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
-    static let retryAfterMilliseconds: UInt64 = 500
+    private static let retryAfterMilliseconds: UInt64 = 500
+    /// A claim is refused when it has waited this long for the window, in addition to a few round trips in which the window can grow.
+    private static let longestClaimWait = Duration.milliseconds(500)
 
     private struct Retry: Comparable {
         var time: Uptime
@@ -49,13 +54,16 @@ package struct Outbox: Sendable {
     private let limits: Limits
     private var calls: [Int: OpenCall] = [:]
     private var lastCall = 0
-    private var finished: [(call: LeaseCall, outcomes: [OperationOutcome])] = []
+    private var finished: [OpenCall] = []
     // The index of these three arrays is the raw value of a rank.
     private var waiting = OperationClass.allCases.map { _ in FairQueue(costPerTurn: 256) }
     private var inFlight = OperationClass.allCases.map { _ in 0 }
     private var memory = OperationClass.allCases.map { _ in AccountUsage() }
     private var retries = Heap<Retry>()
-    private var backpressure = Backpressure()
+    private var claimWindow: AdaptiveWindow
+    /// The first and the latest answer to a claim since other claims began to wait for the current route.
+    private var claimBacklog: (firstAnswer: Uptime, lastAnswer: Uptime)?
+    private var sequentialCallers = SequentialCallers()
     private var random: SeededGenerator
 
     /// `nil` while no leader can be reached.
@@ -74,6 +82,7 @@ package struct Outbox: Sendable {
     /// - Parameter seed: determines the random part of delays.
     package init(limits: Limits = Limits(), seed: UInt64) {
         self.limits = limits
+        self.claimWindow = AdaptiveWindow(limits.claimWindow)
         self.random = SeededGenerator(seed: seed)
     }
 
@@ -86,14 +95,21 @@ package struct Outbox: Sendable {
         guard !self.calls.isEmpty else { return nil }
         let next = min(self.nextCheck, self.retries.min?.time ?? self.nextCheck)
         let canSend = self.waiting.indices.contains {
-            self.waiting[$0].count > 0 && self.inFlight[$0] < self.limits.window
+            self.waiting[$0].count > 0 && self.hasWindow($0)
         }
         return canSend && self.route != nil ? min(next, self.sendBy ?? next) : next
     }
 
+    private func hasWindow(_ rank: Int) -> Bool {
+        self.inFlight[rank] < (rank == OperationClass.claim.rawValue ? self.claimWindow.limit : self.limits.window)
+    }
+
     /// Removes and returns the calls whose operations all have an outcome.
-    package mutating func takeFinished() -> [(call: LeaseCall, outcomes: [OperationOutcome])] {
-        exchange(&self.finished, with: [])
+    package mutating func takeFinished(now: Uptime) -> [(call: LeaseCall, outcomes: [OperationOutcome])] {
+        for call in self.finished {
+            if let caller = call.batchedCaller { self.sequentialCallers.end(caller, now: now) }
+        }
+        return exchange(&self.finished, with: []).map { ($0.request, $0.outcomes) }
     }
 
     // MARK: New calls
@@ -103,6 +119,7 @@ package struct Outbox: Sendable {
         var call = OpenCall(new, number: self.lastCall, now: now)
         // The replica may be behind, which is harmless unless it lacks a revoke that a client already knows of.
         let trustsReplica = self.route != nil && new.appliedIndex >= self.revokeIndex
+        let isSequential = call.batchedCaller.map { self.sequentialCallers.begin($0, now: now) } ?? false
         for position in call.entries.indices {
             let rank = call.entries[position].rank.rawValue
             let hasSpace = self.memory[rank].hasSpace(for: call.request.account, capacity: self.limits.bytes)
@@ -113,7 +130,8 @@ package struct Outbox: Sendable {
                 self.counts.heldLocally += 1
                 self.settle(position, of: &call, .applied(.held(by: grant), index: new.appliedIndex))
             } else if hasSpace {
-                self.enqueue(position, of: &call, sendBy: self.sendBy(call.entries[position], timeout: call.timeout))
+                let sendBy = isSequential ? .zero : self.sendBy(call.entries[position], timeout: call.timeout)
+                self.enqueue(position, of: &call, sendBy: sendBy)
             } else {
                 self.refuse(position, of: &call)
             }
@@ -125,8 +143,7 @@ package struct Outbox: Sendable {
     /// Lets due renewals and repeated candidacies wait for others, so that they share a message and a log entry.
     ///
     /// The delay counts from the previous message, so an idle controller adds none. Routine operations are sent ten times a second.
-    /// Late renewals wait only as long as the number of calls in the previous message justifies. So a client that renews many leases one
-    /// after the other, and has fallen behind because of the delay, catches up again.
+    /// Late renewals wait only as long as the number of calls in the previous message justifies. So a client that has fallen behind catches up again.
     private func sendBy(_ entry: OpenCall.Entry, timeout: Duration) -> Uptime {
         let (remaining, isRoutine): (UInt64, Bool)
         switch entry.assessment.urgency {
@@ -146,7 +163,9 @@ package struct Outbox: Sendable {
     private mutating func enqueue(_ position: Int, of call: inout OpenCall, sendBy: Uptime = .zero) {
         self.setPhase(.waiting, position, of: &call)
         let entry = call.entries[position]
-        let expiry = entry.rank == .extend ? (call.added + (entry.leaseLeft ?? .zero)).inSeconds : 0
+        // Early renewals go before the claims of their own account.
+        let isRenewal = entry.assessment.operationClass == .extend
+        let expiry = isRenewal ? (call.added + (entry.leaseLeft ?? .zero)).inSeconds : .infinity
         self.waiting[entry.rank.rawValue].insert(
             call.ticket(position).number,
             account: call.request.account,
@@ -162,6 +181,7 @@ package struct Outbox: Sendable {
         guard exchange(&self.route, with: route) != route, let route else { return }
         let isNewLeader = exchange(&self.lastRoute, with: route)?.leads(to: route) != true
         self.retries = []
+        self.claimBacklog = nil
         self.changeAllCalls { outbox, call in
             for position in call.entries.indices {
                 // The local queue answers everything, but another controller may have failed.
@@ -187,8 +207,7 @@ package struct Outbox: Sendable {
 
         var submissions: [Submission] = []
         for rank in self.waiting.indices {
-            while self.inFlight[rank] < self.limits.window, let ticket = self.waiting[rank].popFirst().map(Ticket.init)
-            {
+            while self.hasWindow(rank), let ticket = self.waiting[rank].popFirst().map(Ticket.init) {
                 self.change(ticket, in: .waiting) { outbox, call in
                     guard outbox.beginAttempt(ticket.position, of: &call, now: now) else { return }
                     submissions.append(
@@ -199,6 +218,7 @@ package struct Outbox: Sendable {
         }
         self.lastSend = (now, self.lastCall, self.lastCall - self.lastSend.lastCall)
         if self.waiting.allSatisfy({ $0.count == 0 }) { self.sendBy = nil }
+        if self.waitingCount(.claim) == 0 { self.claimBacklog = nil }
         return submissions
     }
 
@@ -208,12 +228,14 @@ package struct Outbox: Sendable {
         self.waiting[entry.rank.rawValue].charge(entry.assessment.bytes, to: call.request.account)
         if call.isCancelled || now >= call.deadline {
             self.end(position, of: &call, because: call.isCancelled ? .abandoned : .tryAgain)
-        } else if let key = call.backpressureKey(position), let delay = self.backpressure.refusal(key, now: now) {
-            self.refuse(position, of: &call, retryAfter: delay)
         } else {
             if entry.attempts > 0 { self.counts.retries += 1 }
             call.entries[position].attempts += 1
             self.setPhase(.sent(isLocal: self.route == .here), position, of: &call)
+            call.entries[position].sent = now
+            if entry.rank == .claim {
+                self.claimWindow.recordRequest(inFlight: self.inFlight[entry.rank.rawValue], now: now)
+            }
         }
         return call.entries[position].isSent
     }
@@ -234,7 +256,7 @@ package struct Outbox: Sendable {
             if case .applied(let result, _) = outcome, result != .expired { self.settle(position, of: &call, outcome) }
             return
         }
-        if let key = call.backpressureKey(position) { self.backpressure.receive(outcome, key, now: now) }
+        if entry.rank == .claim { self.adaptClaimWindow(to: outcome, sent: entry.sent, now: now) }
         switch outcome {
         case .applied(.expired, _) where !entry.mayBeInLog && !entry.hasClientNotAfter && entry.attempts <= 6:
             // The replica was so far behind that `notAfter` was too early. No attempt can be applied, so a later one is safe.
@@ -253,17 +275,22 @@ package struct Outbox: Sendable {
         self.retries.insert(Retry(time: now + delay, ticket: ticket))
     }
 
-    private mutating func refuse(
-        _ position: Int,
-        of call: inout OpenCall,
-        retryAfter: UInt64 = Self.retryAfterMilliseconds
-    ) {
+    private mutating func adaptClaimWindow(to outcome: OperationOutcome, sent: Uptime, now: Uptime) {
+        switch outcome {
+        case .applied: self.claimWindow.recordResult(sent: sent, now: now)
+        case .rejected(let rejection) where rejection.reason == .overloaded: self.claimWindow.recordOverload()
+        case .rejected, .unknown: return
+        }
+        self.claimBacklog = self.waitingCount(.claim) > 0 ? (self.claimBacklog?.firstAnswer ?? now, now) : nil
+    }
+
+    private mutating func refuse(_ position: Int, of call: inout OpenCall) {
         self.counts.rejectedLocally += 1
         // The delay is random, so that clients do not retry together. A holder must have time for several attempts.
         let longest = call.entries[position].assessment.remainingMilliseconds.map { max($0 / 4, 50) } ?? .max
-        let delay = min(retryAfter + self.random.next() % (retryAfter / 2 + 1), longest)
+        let delay = min(Self.retryAfterMilliseconds + self.random.next() % (Self.retryAfterMilliseconds / 2), longest)
         // Without a leader, the cause is not an overload, and the client should try another controller.
-        let rejection = Rejection(self.route == nil ? .tryAgain : .overloaded, retryAfterMilliseconds: delay)
+        let rejection = self.route == nil ? Rejection(.tryAgain) : Rejection(.overloaded, retryAfterMilliseconds: delay)
         self.settle(position, of: &call, .rejected(rejection))
     }
 
@@ -286,7 +313,6 @@ package struct Outbox: Sendable {
         call.entries[position].phase = phase
         guard wasSent != call.entries[position].isSent else { return }
         self.inFlight[call.entries[position].rank.rawValue] += wasSent ? -1 : 1
-        if let key = call.backpressureKey(position) { self.backpressure.changeInFlight(key, by: wasSent ? -1 : 1) }
     }
 
     // MARK: Ending calls
@@ -299,25 +325,27 @@ package struct Outbox: Sendable {
         }
     }
 
-    /// Stops waiting for an outcome. With the reason `tryAgain`, the client receives the answer to the latest attempt.
+    /// Stops waiting for an outcome. With the reason `tryAgain`, the client receives the answer to the latest attempt,
+    /// or a refusal if other claims have used up the time.
     private mutating func end(_ position: Int, of call: inout OpenCall, because reason: Rejection.Reason) {
-        if call.entries[position].isSent { call.entries[position].mayBeInLog = true }
+        let entry = call.entries[position]
+        if reason == .tryAgain, self.timeBehindClaims(of: entry, since: call.added) * 2 > call.timeout {
+            return self.refuse(position, of: &call)
+        }
+        if entry.isSent { call.entries[position].mayBeInLog = true }
         self.settle(position, of: &call, reason == .tryAgain ? call.outcomes[position] : .rejected(Rejection(reason)))
     }
 
     private mutating func check(now: Uptime) {
         var next = now + Self.checkInterval.upperBound
-        let hasBacklog = self.inFlight[OperationClass.claim.rawValue] + self.waitingCount(.claim) > self.limits.window
         self.changeAllCalls { outbox, call in
+            let hasBegun = call.entries.contains { $0.attempts > 0 } && call.entries.allSatisfy { $0.rank == .claim }
             for position in call.entries.indices where call.entries[position].phase != .settled {
                 let entry = call.entries[position]
                 let deadline = entry.isSent ? call.deadline + Self.grace : call.deadline
                 if call.isCancelled || now >= deadline {
                     outbox.end(position, of: &call, because: call.isCancelled ? .abandoned : .tryAgain)
-                } else if hasBacklog, entry.rank == .claim, !entry.isSent, let left = entry.leaseLeft,
-                    (now - call.added) * 4 > left
-                {
-                    // An early renewal must not wait among the claims until its lease ends. The holder's next attempt is due.
+                } else if outbox.hasWaitedTooLong(entry, since: call.added, hasCallBegun: hasBegun) {
                     outbox.refuse(position, of: &call)
                 } else {
                     next = min(next, deadline)
@@ -325,7 +353,24 @@ package struct Outbox: Sendable {
             }
         }
         (self.lastCheck, self.nextCheck) = (now, max(next, now + Self.checkInterval.lowerBound))
-        self.backpressure.removeIdle(now: now)
+        self.sequentialCallers.removeIdle(now: now)
+    }
+
+    /// Whether an operation that ranks as a claim must be refused. The rest of a call that has begun may wait until its deadline,
+    /// unless that would hold back the answer to a due renewal.
+    private func hasWaitedTooLong(_ entry: OpenCall.Entry, since added: Uptime, hasCallBegun: Bool) -> Bool {
+        let wait = self.timeBehindClaims(of: entry, since: added)
+        // An early renewal must not wait among the claims until its lease ends. The holder's next attempt will rank as a due renewal.
+        if let left = entry.leaseLeft, wait * 4 > left { return true }
+        return !hasCallBegun && wait > Self.longestClaimWait + self.claimWindow.roundTrip * 4
+    }
+
+    /// How long an operation has waited for the window of claims, while the leader answered others.
+    ///
+    /// A silent leader is no overload, and a refusal would keep the client from trying another controller.
+    private func timeBehindClaims(of entry: OpenCall.Entry, since added: Uptime) -> Duration {
+        guard entry.rank == .claim, entry.phase == .waiting, let backlog = self.claimBacklog else { return .zero }
+        return backlog.lastAnswer - max(added, backlog.firstAnswer)
     }
 
     // MARK: Storage
@@ -334,7 +379,7 @@ package struct Outbox: Sendable {
         if call.openCount > 0 {
             self.calls[call.number] = call
         } else {
-            self.finished.append((call.request, call.outcomes))
+            self.finished.append(call)
         }
     }
 
@@ -364,7 +409,8 @@ package struct Outbox: Sendable {
         OperationClass.allCases.allSatisfy { rank in
             let open = self.calls.values.flatMap(\.entries).filter { $0.rank == rank && $0.phase != .settled }
             return open.count(where: \.isSent) == self.inFlight[rank.rawValue]
-                && self.inFlight[rank.rawValue] <= self.limits.window
+                && self.inFlight[rank.rawValue]
+                    <= (rank == .claim ? self.limits.claimWindow.upperBound : self.limits.window)
                 && open.count { $0.phase == .waiting } <= self.waitingCount(rank)
                 && open.reduce(0) { $0 + $1.memory } == self.memory[rank.rawValue].total
         }

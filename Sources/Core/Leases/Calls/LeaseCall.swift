@@ -19,6 +19,8 @@ package struct LeaseCall: Sendable {
     /// The operations to perform. If the `notAfter` of an operation is zero, the lease manager sets it.
     package var operations: [LeaseOperation]
     package var account: AccountID
+    /// The same number for all calls that probably come from the same program. Nil if that is unknown.
+    package var caller: UInt64?
     /// How long the call may take. Values of more than one minute are shortened to one minute.
     package var timeout: Duration
     /// This token is cancelled when the client disconnects. Operations that still wait in a queue on this controller
@@ -33,12 +35,14 @@ package struct LeaseCall: Sendable {
     package init(
         operations: [LeaseOperation],
         account: AccountID = .controllers,
+        caller: UInt64? = nil,
         timeout: Duration,
         cancellation: CancellationToken? = nil,
         completion: @escaping @Sendable ([LeaseOperation], [OperationOutcome]) -> Void
     ) {
         self.operations = operations
         self.account = account
+        self.caller = caller
         self.timeout = timeout
         self.cancellation = cancellation
         self.completion = completion

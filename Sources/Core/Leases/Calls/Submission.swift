@@ -8,7 +8,7 @@ package struct Submission: Sendable {
     /// read as soon as it has applied this entry.
     package let operation: LeaseOperation?
     package let account: AccountID
-    package let assessment: Assessment
+    package fileprivate(set) var assessment: Assessment
     /// The submission is rejected if it is not proposed before this time.
     package let deadline: Uptime
     /// Once this is cancelled, the submission is dropped if it still waits on this controller.
@@ -52,4 +52,15 @@ package struct Submission: Sendable {
     }
 
     package var isCancelled: Bool { self.cancellation?.isCancelled ?? false }
+}
+
+extension LeaseState {
+    /// Updates the sizes of this state in the assessments, because it may have grown while the submissions waited in the outbox. The
+    /// leader's queue enforces its limits with them.
+    package func updateSizes(in submissions: inout [Submission]) {
+        for index in submissions.indices where submissions[index].assessment.rank == .claim {
+            submissions[index].assessment.storedResults = self.results.count
+            submissions[index].assessment.stateBytes = self.bytes
+        }
+    }
 }

@@ -1,0 +1,45 @@
+import HoldfastUtilities
+
+/// Recognizes callers that wait for each answer before they make their next call. Delaying their calls for a batch would slow them down.
+///
+/// Such a caller sends each call shortly after the previous answer, however late that was. The calls of a timer overlap instead, or follow
+/// after a longer pause when the answers come sooner.
+struct SequentialCallers: Sendable {
+    private struct Caller {
+        var openCalls = 0
+        var lastAnswer: Uptime?
+        /// How many calls in a row have followed an answer, and the shortest pause before one of them.
+        var series = (count: 0, shortestPause: Outbox.batchInterval)
+    }
+
+    /// A shorter series can be a coincidence.
+    private static let shortestSeries = 3
+    /// How much the pauses in a series can differ.
+    private static let jitter = Duration.milliseconds(30)
+
+    private var callers: [UInt64: Caller] = [:]
+
+    /// Records a call, and returns whether its caller waits for each answer.
+    mutating func begin(_ id: UInt64, now: Uptime) -> Bool {
+        var caller = self.callers[id] ?? Caller()
+        if caller.openCalls == 0, let pause = caller.lastAnswer.map({ now - $0 }),
+            pause < min(caller.series.shortestPause + Self.jitter, Outbox.batchInterval)
+        {
+            caller.series = (caller.series.count + 1, min(caller.series.shortestPause, pause))
+        } else {
+            caller.series = Caller().series
+        }
+        caller.openCalls += 1
+        self.callers[id] = caller
+        return caller.series.count >= Self.shortestSeries
+    }
+
+    mutating func end(_ id: UInt64, now: Uptime) {
+        self.callers[id]?.openCalls -= 1
+        self.callers[id]?.lastAnswer = now
+    }
+
+    mutating func removeIdle(now: Uptime) {
+        self.callers = self.callers.filter { $1.openCalls > 0 || now - ($1.lastAnswer ?? now) < Outbox.batchInterval }
+    }
+}
