@@ -94,7 +94,7 @@ class Connection:
         on_last_id: Callable[["Connection", int], None],
     ) -> None:
         self.address, self._on_last_id = address, on_last_id
-        # When the controller last applied an operation.
+        # When the controller last delivered the result of an operation.
         self.last_success = 0.0
         self._last_response = self._round_trip = 0.0
         self._wait_turn = asyncio.Lock()
@@ -122,9 +122,11 @@ class Connection:
             async with asyncio.timeout(timeout + 1):
                 await self._socket.send_json(request | {"params": parameters | limit})
                 message = await future
-        except (OSError, aiohttp.ClientError):
+        except (OSError, aiohttp.ClientError) as error:
             message = None
-            self.stop_using()
+            # A controller that still answers other calls is only busy.
+            if not isinstance(error, TimeoutError) or self._last_response < now() - 1:
+                self.stop_using()
         finally:
             del self._calls[id]
             self._close_if_unused()

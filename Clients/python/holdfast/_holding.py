@@ -93,6 +93,8 @@ class WaitEnded:
 
 Event = Answer | WaitEnded | Literal["timer", "release", "abandon"]
 Action = Attempt | Wait | Hold | Literal["report-revoking", "lose", "give-up", "end"]
+# What a contender needs from its client's `ClaimQueue`. The last three are the ranks with which it can wait for a turn.
+Demand = Literal["idle", "in-progress", "awaited-lease", "candidate", "newcomer"]
 
 
 class Holding:
@@ -111,6 +113,12 @@ class Holding:
         self.is_standby = False
         # Whether the latest attempt has failed or has no answer yet.
         self.lacks_answer = False
+        # Whether the controller has answered the latest attempt with a time for the next one. It is then only busy.
+        self.is_refused = False
+        # Whether a claim is due but has no turn, and whether a wait has reported a change since the latest answer.
+        self.waits_for_turn = self.is_woken = False
+        # Until this time, a late or failed claim is repeated without a new turn, to find a working controller.
+        self.turn_end = 0.0
         # Whether the lease may be free or belong to this client, so that no candidacy is needed.
         self.may_be_available = True
         # Whether the cluster may have granted the lease for `longest_claim` or longer.
@@ -127,9 +135,20 @@ class Holding:
     @property
     def deadline(self) -> float:
         """When the caller must pass the next event `timer`."""
-        return min(self.next_attempt, self._time_limit(), self._next_wait_time())
+        return min(inf if self.waits_for_turn else self.next_attempt, self._time_limit(), self._next_wait_time())
 
-    def handle(self, event: Event, now: float) -> list[Action]:
+    @property
+    def claim_demand(self) -> Demand:
+        if self.phase != "claiming":
+            return "idle"
+        if not self.waits_for_turn:
+            return "in-progress" if self.lacks_answer else "idle"
+        if self.failures > 1:
+            # Claims that fail again and again must not take all turns.
+            return "newcomer"
+        return "awaited-lease" if self.is_woken else "candidate" if self.is_candidate else "newcomer"
+
+    def handle(self, event: Event, now: float, may_claim: bool = True) -> list[Action]:
         actions: list[Action] = []
         match event:
             case _ if self.phase == "ended":
@@ -144,7 +163,7 @@ class Holding:
                 self.is_waiting = False
                 # The controller's replica may be outdated. The next claim or extension returns the current state.
                 if has_happened and wait == self._needed_wait():
-                    self.may_be_available = True
+                    self.may_be_available = self.is_woken = True
                     self._forget_other_tenure()
                     self._continue(now)
                 elif self.is_standby and not self.lacks_answer and now < self.wait_start + ANSWER_TIMEOUT * 2:
@@ -152,12 +171,22 @@ class Holding:
                     self.next_attempt = min(self.next_attempt, now + INTERVAL)
         if self._time_limit() <= now:
             actions += self._end(is_free=False) if self.phase == "releasing" else ["give-up", *self._release(now)]
-        if self.next_attempt <= now:
+        is_due = self.next_attempt <= now
+        self.waits_for_turn = is_due and self.phase == "claiming" and not self._take_turn(may_claim, now)
+        if is_due and not self.waits_for_turn:
             actions.append(self._make_attempt(now))
         if (needed := self._needed_wait()) and self._next_wait_time() <= now:
             self.last_wait, self.is_waiting, self.wait_start = needed, True, now
             actions.append(needed)
         return actions
+
+    def _take_turn(self, may_claim: bool, now: float) -> bool:
+        """Returns whether the contender may send a claim now."""
+        if self.lacks_answer and not self.is_refused and now < self.turn_end:
+            return True
+        if may_claim:
+            self.turn_end = now + ANSWER_TIMEOUT
+        return may_claim
 
     def _continue(self, now: float) -> None:
         """Makes the next attempt now, with the same controller."""
@@ -193,7 +222,9 @@ class Holding:
                 request, self.last_early_revoke = "revoke", self.attempts
             case _:
                 request = "resolve"
-        has_failed, self.lacks_answer, self.next_attempt = self.lacks_answer, True, now + interval
+        # A holder has little time, so it also tries another controller after two refusals.
+        has_failed = self.lacks_answer and (not self.is_refused or (self.phase != "claiming" and self.failures > 1))
+        self.lacks_answer, self.is_refused, self.next_attempt = True, False, now + interval
         return Attempt(self.attempts, request, duration, token, self.unresolved_claim, has_failed, now, timeout)
 
     def _needed_wait(self) -> Wait | None:
@@ -222,6 +253,7 @@ class Holding:
         match self.phase, attempt.request:
             case _ if outcome in ("refused", "unknown"):
                 if attempt.number == self.attempts and self.lacks_answer:
+                    self.is_refused = answer.retry_after > 0
                     self._pause(answer.retry_after, now)
             case "claiming", "claim" | "candidate":
                 return self._accept(answer, now)
@@ -236,7 +268,7 @@ class Holding:
         return []
 
     def _accept(self, answer: Answer, now: float) -> list[Action]:
-        self.lacks_answer, self.failures = False, 0
+        self.lacks_answer, self.is_woken, self.failures = False, False, 0
         match answer.outcome, self.phase:
             case "granted", _:
                 return self._granted(answer, now)

@@ -93,8 +93,12 @@ class Runner:
         self._direct_claim: JSON = {}
 
     def handle(self, event: Event) -> None:
-        for action in self.holding.handle(event, now()):
+        claims, is_contender = self.sender.claims, not self.lease
+        for action in self.holding.handle(event, now(), is_contender and claims.may_claim(self.handle)):
             self._perform(action)
+        if is_contender:
+            for handle in claims.update(self.handle, self.holding.claim_demand):
+                asyncio.get_running_loop().call_soon(handle, "timer")
         self._deadline = self.holding.deadline
         self._set_timer()
 
@@ -153,6 +157,8 @@ class Runner:
                     self.lease._expiry_reason = "it was revoked"
                 self.lease._safe_until = 0
                 self.lease._end(self.lease._expiry_reason)
+            case "give-up" if not self.holding.attempts:
+                self._resolve(UnavailableError("too many earlier claims of this client are in progress"))
             case "give-up":
                 self._resolve(self._wait_reason)
             case "end":
@@ -203,7 +209,7 @@ class Runner:
         item, complete = functools.partial(self._item, attempt), functools.partial(self._receive, attempt)
         self._latest = Operation(METHODS[attempt.request], attempt.timeout, item, complete)
         self._latest_number, self._is_latest_answered = attempt.number, False
-        self.sender.send(self._latest, is_repeated=attempt.needs_another_controller)
+        self.sender.send(self._latest)
 
     def _item(self, attempt: Attempt, connection: Connection) -> JSON:
         duration: JSON = {"duration-ms": round(attempt.duration * 1000)}

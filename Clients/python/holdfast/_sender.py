@@ -8,12 +8,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from ._background import now, spawn
+from ._claims import ClaimQueue
 from ._connection import JSON, Connection, Controllers, item_result
 from ._errors import HoldfastError, RequestError, TryAgainError, UnavailableError
+from ._holding import Event
 
 ITEMS_PER_CALL = 400
-# How many failed claims a client repeats each second. It always repeats extensions and revokes.
-REPEATED_CLAIMS = 200
 # Holders that are due within the same interval, in seconds, share a timer and so a call.
 TICK = 0.05
 
@@ -34,7 +34,8 @@ class Sender:
         self.controllers = controllers
         self._unsent: dict[Operation, None] = {}
         self._task: asyncio.Task[None] | None = None
-        self._repeats = self._second = 0
+        # Each contender is represented by the function that handles its events.
+        self.claims = ClaimQueue[Callable[[Event], None]]()
         # How late the timers have been recently, in seconds. Busy threads of the program cause this.
         self.lag = self._lag_time = 0.0
         self._ticks: dict[int, set[Callable[[], None]]] = {}
@@ -63,12 +64,7 @@ class Sender:
         for function in self._ticks.pop(tick).copy():
             function()
 
-    def send(self, operation: Operation, is_repeated: bool) -> None:
-        if is_repeated and operation.method == "Claim":
-            second = int(now())
-            self._repeats, self._second = self._repeats + 1 if second == self._second else 1, second
-            if self._repeats > REPEATED_CLAIMS:
-                return self._refuse(operation, TryAgainError("too many claims of this client have failed", 1))
+    def send(self, operation: Operation) -> None:
         self._unsent[operation] = None
         if not self._task or self._task.done():
             self._task = spawn(self._send_all())
@@ -103,7 +99,7 @@ class Sender:
         try:
             response = await connection.call(first.method, {"leases": [item for _, item in batch]}, first.timeout)
             results = [item_result(each) for each in response["results"]]
-            if any(each.get("outcome") == "applied" for each in response["results"]):
+            if any(each.get("outcome") in ("applied", "held") for each in response["results"]):
                 connection.last_success = now()
         except HoldfastError as error:
             if isinstance(error, RequestError) and len(batch) > 1:

@@ -118,7 +118,7 @@ class ClientState:
                     raise
                 outage.failed(error)
                 requested = error.retry_after if isinstance(error, TryAgainError) else 0
-                if connection:
+                if connection and not requested:
                     self.controllers.replace(connection, is_urgent=False)
                 backoff = min(backoff * 2, 2)
                 await asyncio.sleep(max(requested, backoff * random.uniform(0.5, 1)))

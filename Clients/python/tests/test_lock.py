@@ -8,10 +8,11 @@ import pytest
 from local_cluster import wait_for
 
 import holdfast
+from holdfast._claims import TURNS, ClaimQueue
 from holdfast._connection import Connection
 from holdfast._holding import Attempt
 from holdfast._runner import Claim, Runner
-from holdfast._sender import REPEATED_CLAIMS, Operation, Sender
+from holdfast._sender import Sender
 
 
 def test_a_lock_can_be_used_again_and_released_by_another_thread(client, name):
@@ -153,17 +154,28 @@ def test_the_release_waits_for_the_callbacks_of_a_loss(client, name):
         assert tokens == [lease.token] * 10
 
 
-def test_repeated_claims_are_limited_but_repeated_extensions_are_not(client, monkeypatch):
-    async def count_refusals(method):
-        sender, errors = Sender(client._state.controllers), []
+def test_contenders_beyond_the_limit_claim_when_others_have_their_answers(client):
+    async def contend():
+        sender = Sender(client._state.controllers)
         sender._task = asyncio.Future()  # Nothing is sent while this is pending.
-        for _ in range(REPEATED_CLAIMS + 1):
-            sender.send(Operation(method, 1, dict, errors.append), is_repeated=True)
+        for number in range(TURNS + 10):
+            Runner(sender, f"job{number}", Claim("job", {}), 60, lambda *_: None, lambda: None).handle("timer")
+        assert len(sender._unsent) == TURNS
+        next(iter(sender._unsent)).complete({"outcome": "applied", "token": 1, "expires-in-ms": 30000})
+        sender._unsent.clear()
         await asyncio.sleep(0)
-        return len(errors)
+        assert len(sender._unsent) == 1
 
-    monkeypatch.setattr("holdfast._sender.now", lambda: 1)
-    assert [asyncio.run(count_refusals(method)) for method in ["Claim", "Extend"]] == [1, 0]
+    asyncio.run(contend())
+
+
+def test_turns_go_by_rank_and_skip_contenders_that_have_left():
+    queue = ClaimQueue()
+    for number in range(TURNS):
+        queue.update(number, "in-progress")
+    for name, demand in zip("abcdb", ["newcomer", "candidate", "candidate", "awaited-lease", "idle"], strict=True):
+        assert queue.update(name, demand) == [] and not queue.may_claim(name)
+    assert [queue.update(number, "idle") for number in range(4)] == [["d"], ["c"], ["a"], []]
 
 
 @pytest.mark.parametrize(("lag", "silence", "is_replaced"), [(0, 0.5, True), (0.2, 0.5, False), (60, 2, True)])

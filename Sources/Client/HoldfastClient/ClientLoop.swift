@@ -1,3 +1,4 @@
+import HoldfastHolding
 import HoldfastTiming
 import HoldfastUtilities
 import NIOCore
@@ -9,8 +10,6 @@ import NIOPosix
 /// still meet its deadlines, so it uses neither. `Task.sleep` also needs Swift's threads; see `findings/task-sleep-needs-global-pool.sh`.
 final class ClientLoop: TaskExecutor {
     private static let all = Locked<(loops: [ClientLoop], turn: Int)>(([], 0))
-    /// The loop for leases that are held without a `LeaseClient`, as those of a controller's plugins are.
-    static let withoutClient = ClientLoop()
     /// The loop that cancels work when its lease runs out. It sends no requests, so no backlog can delay it.
     static let deadlines = ClientLoop()
 
@@ -18,6 +17,7 @@ final class ClientLoop: TaskExecutor {
     /// Most timers are cancelled long before their time. SwiftNIO would search all of its timers for each of them.
     private let timers: Timers
     private let steps = StepQueue()
+    private let handshakes = Locked<[String: HandshakeQueue<FirstResult<Void>>]>([:])
 
     /// Returns the loop for a new client. Clients share loops if there are more clients than cores. The threads never end.
     static func next() -> ClientLoop {
@@ -59,6 +59,28 @@ final class ClientLoop: TaskExecutor {
     /// Runs a step of a lease that can cause a retry; see `StepQueue`.
     func run(isHolder: Bool, _ step: @escaping @Sendable () -> Void) {
         self.steps.add(step, isHolder: isHolder, on: self.eventLoop)
+    }
+
+    /// Calls `connect` when it is its turn; see `HandshakeQueue`. `connect` can throw `CancellationError` to pass its turn on.
+    func handshake(with address: String, _ connect: @Sendable () async throws -> ControllerConnection) async throws
+        -> ControllerConnection
+    {
+        let turn = FirstResult<Void>()
+        let (number, mayBegin) = self.handshakes.withLock { $0[address, default: .init()].add(turn) }
+        if !mayBegin { try await turn.value() }
+        let result: Result<ControllerConnection, any Error>
+        do { result = .success(try await connect()) } catch { result = .failure(error) }
+        let outcome: HandshakeQueue<FirstResult<Void>>.Outcome =
+            switch result {
+            case .failure(is CancellationError): .skipped
+            case .failure(let error as LeaseClientError) where [.unreachable, .timedOut].contains(error.code):
+                .unreachable
+            default: .answered
+            }
+        let (next, failed) = self.handshakes.withLock { $0[address, default: .init()].end(number, outcome) }
+        for waiter in next { waiter.complete(.success(())) }
+        for waiter in failed { waiter.complete(result.map { _ in }) }
+        return try result.get()
     }
 
     func cancel(_ timer: TimerID) { self.timers.cancel(timer) }

@@ -157,7 +157,7 @@ public final class ControllerConnection: Sendable {
     }
 
     private func failed(with error: any Error) -> any Error {
-        if (error as? RPCCallError)?.code == .timedOut {
+        if (error as? RPCCallError)?.code == .timedOut, !self.pinger.hasResponse(since: .now - Self.responseSlack) {
             let isFirst = self.hasTimedOut.withLock { !exchange(&$0, with: true) }
             if isFirst { for poll in self.polls.withLock({ $0 }) { poll.cancel() } }
         }
@@ -242,7 +242,7 @@ public final class ControllerConnection: Sendable {
         for poll in self.polls.withLock({ $0 }) { poll.cancel() }
     }
 
-    /// Whether the connection is open and has answered all calls. A broken connection can stay open for minutes.
+    /// Whether the connection is open, and was not silent when a call timed out. A broken connection can stay open for minutes.
     var isUsable: Bool { self.isOpen && !self.hasTimedOut.withLock { $0 } }
 
     private static func clientError(_ error: any Error, at address: String = "") -> any Error {

@@ -59,7 +59,7 @@ extension HoldingOperations {
             terms,
             waiting: waiting,
             self,
-            HoldingContext(monitor: .none, loop: .withoutClient),
+            .withoutClient,
             onWait: onWait
         )
         .hold()
@@ -68,12 +68,16 @@ extension HoldingOperations {
 
 /// What the leases of one client share.
 struct HoldingContext: Sendable {
+    /// The context for leases that are held without a `LeaseClient`, as those of a controller's plugins are.
+    static let withoutClient = HoldingContext(monitor: .none, loop: ClientLoop())
+
     let monitor: ClientMonitor
     /// Runs the leases and the connections.
     let loop: ClientLoop
     /// The times of `latency` and of each `LeaseHolding` are counted from this instant.
     let start = ContinuousClock.now
     let latency = Locked(LatencyEstimate())
+    let claims = Locked(ClaimQueue<HoldingRunner>())
 }
 
 /// Sends each operation to the controller that the client uses at that time.

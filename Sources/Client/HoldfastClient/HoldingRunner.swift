@@ -113,12 +113,23 @@ actor HoldingRunner {
     private func handle(_ event: LeaseHolding.Event) {
         guard self.isFree == nil else { return }
         let now = ContinuousClock.now - self.start
-        self.holding.latency = self.context.latency.withLock { $0.usual(now: now) }
+        let latency = self.context.latency.withLock { $0 }
+        (self.holding.latency, self.holding.lastResult) = (latency.usual(now: now), latency.lastResult)
+        let isContender = self.held == nil
+        self.holding.mayClaim = isContender && self.context.claims.withLock { $0.mayClaim(self) }
         for action in self.holding.handle(event, now: now) { self.perform(action) }
+        if isContender { self.setDemand(self.holding.claimDemand) }
         for release in self.releases where release.limit <= now { release.result.complete(.success(false)) }
         self.releases.removeAll { $0.limit <= now }
         guard let deadline = self.holding.deadline else { return }
         self.setTimer(to: self.releases.reduce(deadline) { min($0, $1.limit) }, now: now)
+    }
+
+    private func setDemand(_ demand: ClaimDemand) {
+        let now = ContinuousClock.now - self.start
+        for next in self.context.claims.withLock({ $0.update(self, demand, now: now) }) {
+            self.context.loop.run(isHolder: false) { next.assumeIsolated { $0.handle(.timer) } }
+        }
     }
 
     /// Keeps a timer that fires earlier. That is harmless, because `handle` then sets the timer again.
@@ -170,7 +181,10 @@ actor HoldingRunner {
             self.perform(.wait(.changed(since: max(held.token, UInt64(held.status.sessionVersion)))))
         case .lose(let reason): self.held?.end(because: reason)
         case .giveUp:
-            let reason = self.waitReason ?? .unavailable("no controller has answered")
+            let problem =
+                self.holding.hasClaimed
+                ? "no controller has answered" : "too many earlier claims of this client are in progress"
+            let reason = self.waitReason ?? .unavailable(problem)
             self.acquisition.take()?.complete(.failure(self.logInError ?? reason.error(for: self.claim.lease)))
         case .end(let isFree):
             (self.isFree, self.held) = (isFree, nil)
@@ -284,12 +298,14 @@ actor HoldingRunner {
             if failure?.needsNewConfiguration == true { self.logInError = failure }
             if failure?.code == .closed {
                 self.held?.end(because: "the client was closed")
+                self.setDemand(.idle)
                 return self.perform(.end(isFree: false))
             }
             answer = .failed("\(error)", retryAfter: failure?.retryAfter, mayBeApplied: false)
         }
         let time = ContinuousClock.now - self.start - attempt.sent
         self.context.latency.withLock { $0.record(answer, sent: attempt.sent, now: attempt.sent + time) }
+        self.context.claims.withLock { $0.record(answer, to: attempt, now: attempt.sent + time) }
         switch (answer, attempt.request) {
         case (.held(let holder, let token, _), _):
             self.report(self.isKeptByPin ? .pinned(to: holder) : .held(by: holder, token: token))
@@ -308,6 +324,12 @@ actor HoldingRunner {
         self.waitReason = reason
         self.onWait?(reason)
     }
+}
+
+extension HoldingRunner: Hashable {
+    static func == (a: HoldingRunner, b: HoldingRunner) -> Bool { a === b }
+
+    nonisolated func hash(into hasher: inout Hasher) { hasher.combine(ObjectIdentifier(self)) }
 }
 
 extension LeaseResult {

@@ -191,9 +191,8 @@ extension LeaseClient {
             let result = try response.results(count: 1)[0]
             if let error = result["error"] { throw LeaseClientError(item: error) }
             return result["outcome"]?.string == "free"
-        } catch let error as LeaseClientError where error.isTransient {
-            // A delay shows that a limit was reached. The other waits on this connection can then continue.
-            if error.retryAfter == nil { await self.connector.stopUsing(connection) }
+        } catch let error as LeaseClientError where error.needsAnotherController {
+            await self.connector.stopUsing(connection)
             throw error
         }
     }

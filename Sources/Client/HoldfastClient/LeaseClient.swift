@@ -111,7 +111,7 @@ public final class LeaseClient: Sendable {
     }
 
     /// Calls `attempt` with a connection to a controller, and repeats this after temporary errors. A repetition uses
-    /// another controller if possible.
+    /// another controller, unless this one is only busy.
     ///
     /// `attempt` also receives its time limit. If there are several controllers, the first attempt gets only a third of
     /// the time, so that the call can succeed although one controller does not answer. No attempt begins within the time
@@ -135,7 +135,7 @@ public final class LeaseClient: Sendable {
                     backoff.failures == 0 && (connection.isShared || self.configuration.controllers.count > 1)
                 return try await attempt(connection, max(deadline - .now, .zero) / (isShortened ? 3 : 1))
             } catch let error as LeaseClientError where error.isTransient {
-                if let used { await self.connector.stopUsing(used) }
+                if let used, error.needsAnotherController { await self.connector.stopUsing(used) }
                 let pause = max(backoff.next(), error.retryAfter ?? .zero)
                 // Attempts to connect are repeated without using the `RetryBudget`, because they cost the controllers
                 // little.

@@ -92,6 +92,10 @@ extension LeaseClientError {
         }
     }
 
+    /// Whether the client should try another controller. One that says when to try again is only busy. After a time-out, the connection
+    /// itself decides whether it is still usable.
+    var needsAnotherController: Bool { self.isTransient && self.retryAfter == nil && self.code != .timedOut }
+
     /// Whether a call that waits for a lease or for changes continues after this error.
     var mayEndLater: Bool { self.isTransient || self.needsNewConfiguration }
 

@@ -12,7 +12,7 @@ final class Pinger: Sendable {
         /// The limit for which the next ping is planned.
         var plannedLimit = Pinger.defaultLimit
         var roundTrip: Duration
-        var hasResponse = false
+        var lastResponse = ContinuousClock.now
         var task: Task<Void, Never>?
     }
 
@@ -37,7 +37,9 @@ final class Pinger: Sendable {
     func stop() { self.state.withLock { $0.task.take() }?.cancel() }
 
     /// Any response shows that the controller works, even if it is too busy to answer a ping in time.
-    func recordResponse() { self.state.withLock { $0.hasResponse = true } }
+    func recordResponse() { self.state.withLock { $0.lastResponse = .now } }
+
+    func hasResponse(since time: ContinuousClock.Instant) -> Bool { self.state.withLock { $0.lastResponse > time } }
 
     /// Ensures that a silence of this length is noticed, until `removeLimit` is called with the same value.
     func addLimit(_ limit: Duration) {
@@ -73,7 +75,6 @@ final class Pinger: Sendable {
         }
         let timeout = max(limit / 3, Self.shortestTimeout)
         try await self.loop.sleep(for: limit - timeout)
-        self.state.withLock { $0.hasResponse = false }
         let start = ContinuousClock.now
         do {
             // A slow link must not look like a frozen controller.
@@ -84,7 +85,7 @@ final class Pinger: Sendable {
                 timeout: max(timeout, roundTrip * 2)
             )
         } catch is RPCCallError {
-            return self.state.withLock { $0.hasResponse }
+            return self.hasResponse(since: start)
         } catch is RPCFailure {
             // A refusal is an answer too.
         }

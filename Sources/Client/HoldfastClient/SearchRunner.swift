@@ -23,6 +23,8 @@ actor SearchRunner {
     private var errors: [String: LeaseClientError] = [:]
     private var callers: [FirstResult<ControllerConnection>] = []
     private var timer: TimerID?
+    /// How many dials have succeeded.
+    private var openedCount = 0
     private var isClosed = false
     private nonisolated let current = Locked<ControllerConnection?>(nil)
 
@@ -102,7 +104,7 @@ actor SearchRunner {
             let ipAddresses = HostResolver.shared.addresses(of: dial.host, on: self.loop.eventLoop)
             self.dials[dial] = (self.loop.start { await self.open(dial, at: ipAddresses) }, ipAddresses)
         case .lookUp(let dial):
-            guard let used = self.dials[dial]?.ipAddresses else { return }
+            guard !dial.host.isIPAddress, let used = self.dials[dial]?.ipAddresses else { return }
             HostResolver.shared.newAnswer(for: dial.host, on: self.loop.eventLoop).and(used).whenSuccess { new, used in
                 self.assumeIsolated { $0.handle(.lookedUp(dial, hasNewAddress: !Set(new).isSubset(of: used))) }
             }
@@ -123,14 +125,22 @@ actor SearchRunner {
 
     private func open(_ dial: ControllerSearch.Dial, at ipAddresses: EventLoopFuture<[String]>) async {
         do {
-            let connection = try await self.connect(dial.address, ipAddresses.get())
+            let ipAddresses = try await ipAddresses.get()
+            let connection = try await self.loop.handshake(with: dial.address) { [earlier = self.openedCount] in
+                // Another dial may have succeeded while this one waited for its turn.
+                if await self.openedCount > earlier, self.usableConnection != nil { throw CancellationError() }
+                try Task.checkCancellation()
+                return try await self.connect(dial.address, ipAddresses)
+            }
             guard self.dials.removeValue(forKey: dial) != nil else { return }
             self.connections[dial] = connection
+            self.openedCount += 1
             self.handle(.connected(dial, isShared: connection.isShared))
         } catch {
             guard self.dials.removeValue(forKey: dial) != nil else { return }
+            let isSkipped = error is CancellationError
             let error = error as? LeaseClientError ?? LeaseClientError(.unreachable, "\(dial.address): \(error)")
-            self.errors[dial.address] = error
+            if !isSkipped { self.errors[dial.address] = error }
             self.handle(.failed(dial, isPermanent: !error.isTransient))
         }
     }

@@ -268,11 +268,12 @@ actor SessionRunner {
         case .success(let result):
             self.unresolved[attempt.key] = result.outcome == .unknown ? result.operation : nil
             if case .failed = result.answer {
-                hasControllerFailed = result.outcome != .refused && result.reason != "no-session"
+                hasControllerFailed =
+                    result.outcome != .refused && !result.answer.isRefusal && result.reason != "no-session"
             }
             self.receive(result.answer, for: attempt)
         case .failure(let error):
-            hasControllerFailed = (error as? LeaseClientError)?.isTransient == true
+            hasControllerFailed = (error as? LeaseClientError)?.needsAnotherController == true
             self.fail(attempt, with: error)
         }
         if hasControllerFailed { self.client.loop.start { await operations.useAnotherController() } }

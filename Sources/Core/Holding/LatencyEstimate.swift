@@ -4,6 +4,8 @@ package import HoldfastUtilities
 package struct LatencyEstimate: Sendable {
     private var latest = (Duration.zero, Duration.zero)
     private var lastAnswer = Uptime.zero
+    /// When the cluster last delivered the result of any operation.
+    package private(set) var lastResult = Uptime.zero
 
     package init() {}
 
@@ -16,6 +18,7 @@ package struct LatencyEstimate: Sendable {
     /// together with the last recorded one.
     package mutating func record(_ answer: LeaseHolding.Answer, sent: Uptime, now: Uptime) {
         if case .failed = answer { return }
+        self.lastResult = now
         if sent >= self.lastAnswer { (self.latest, self.lastAnswer) = ((self.latest.1, now - sent), now) }
     }
 }

@@ -4,8 +4,8 @@ package import HoldfastUtilities
 ///
 /// This type has no side effects. The client library and the simulator carry out the actions that it returns.
 ///
-/// Each attempt is a new operation. If its answer is overdue, the next attempt goes to another controller, and a late answer
-/// is still accepted. So neither a frozen controller nor a slow cluster causes the loss of the lease.
+/// Each attempt is a new operation. If its answer is overdue, the next attempt goes to another controller, unless this one is only busy.
+/// A late answer is still accepted. So neither a frozen controller nor a slow cluster causes the loss of the lease.
 ///
 /// While another client holds the lease, this one repeats a short candidacy. If two answers report the same tenure, it becomes a standby:
 /// it sends a long candidacy for that tenure, and does little more until the tenure ends.
@@ -45,6 +45,11 @@ package struct LeaseHolding: Sendable {
         /// This client holds the lease, but cannot extend it any more.
         case revoking
         case failed(String, retryAfter: Duration? = nil, mayBeApplied: Bool = true)
+
+        /// Whether the controller works, but is busy and has said when to try again.
+        package var isRefusal: Bool {
+            if case .failed(_, let retryAfter?, _) = self { retryAfter > .zero } else { false }
+        }
 
         package var mayBeAppliedLater: Bool {
             if case .failed(_, _, let mayBeApplied) = self { mayBeApplied } else { false }
@@ -105,6 +110,10 @@ package struct LeaseHolding: Sendable {
 
     /// `LatencyEstimate.usual` of the client. An attempt gets twice this time before it is repeated, as far as the lease allows.
     package var latency = Duration.zero
+    /// `LatencyEstimate.lastResult` of the client.
+    package var lastResult = Uptime.zero
+    /// `ClaimQueue.mayClaim` for the next event. Only claims wait for this.
+    package var mayClaim = true
 
     private let terms: HoldingTerms
     private let start: Uptime
@@ -116,6 +125,14 @@ package struct LeaseHolding: Sendable {
     private var attempts = 0
     /// Whether the latest attempt has failed or has no answer yet.
     private var lacksAnswer = false
+    /// When the latest attempt was sent, whether the controller has refused it, and whether it has replaced one without any result.
+    private var lastAttempt = (sent: Uptime.zero, isRefused: false, isRetry: false)
+    /// Whether a claim is due, but `mayClaim` was false.
+    private var waitsForTurn = false
+    /// Until this time, an unanswered or failed claim is repeated without a new turn, so that the client finds a working controller.
+    private var turnEnd = Uptime.zero
+    /// Whether a wait has reported a change since the latest answer.
+    private var isWoken = false
     /// The number of claims that have made this client the holder or a candidate, or may still do so.
     private var effectiveClaims = 0
     /// How often the lease has expired between its grant and the first extension.
@@ -156,9 +173,22 @@ package struct LeaseHolding: Sendable {
         self.nextAttempt = now
     }
 
-    /// When the caller must pass the next `Event.timer`. Nil after the end.
+    /// When the caller must pass the next `Event.timer`. Nil after the end, and while the contender waits only for its turn.
     package var deadline: Uptime? {
-        self.phase == .ended ? nil : [self.nextAttempt, self.timeLimit, self.nextWait?.due].compactMap { $0 }.min()
+        guard self.phase != .ended else { return nil }
+        return [self.waitsForTurn ? nil : self.nextAttempt, self.timeLimit, self.nextWait?.due].compactMap { $0 }.min()
+    }
+
+    package var hasClaimed: Bool { self.attempts > 0 }
+
+    package var hasEnded: Bool { self.phase == .ended }
+
+    package var claimDemand: ClaimDemand {
+        guard self.phase == .claiming else { return .idle }
+        guard self.waitsForTurn else { return self.lacksAnswer ? .inProgress : .idle }
+        // Claims that fail again and again must not take all turns.
+        if self.backoff.failures > 1 { return .waiting(.newcomer) }
+        return .waiting(self.isWoken ? .awaitedLease : self.isCandidate ? .candidate : .newcomer)
     }
 
     package mutating func handle(_ event: Event, now: Uptime) -> [Action] {
@@ -174,6 +204,7 @@ package struct LeaseHolding: Sendable {
             // The controller's replica may be outdated. The next claim or extension returns the current state.
             if hasHappened, wait == self.neededWait {
                 (self.nextAttempt, self.lacksAnswer, self.mayBeAvailable) = (now, false, true)
+                self.isWoken = true
                 self.forgetOtherTenure()
             } else if self.isStandby, !self.lacksAnswer, let sent = self.lastWait?.sent,
                 now < sent + Self.answerTimeout * 2
@@ -186,7 +217,9 @@ package struct LeaseHolding: Sendable {
             if case .releasing = self.phase { return actions + self.end(isFree: false) }
             actions += [.giveUp] + self.release(now: now)
         }
-        if self.nextAttempt <= now, let attempt = self.makeAttempt(now: now) { actions.append(.send(attempt)) }
+        let isDue = self.nextAttempt <= now
+        self.waitsForTurn = isDue && self.phase == .claiming && !self.takeTurn(now: now)
+        if isDue, !self.waitsForTurn, let attempt = self.makeAttempt(now: now) { actions.append(.send(attempt)) }
         if let (wait, due) = self.nextWait, due <= now {
             self.lastWait = (wait, now, true)
             actions.append(.wait(wait))
@@ -195,6 +228,25 @@ package struct LeaseHolding: Sendable {
     }
 
     // MARK: Requests
+
+    /// Returns whether the contender may send a claim now.
+    private mutating func takeTurn(now: Uptime) -> Bool {
+        if self.lacksAnswer, !self.lastAttempt.isRefused, now < self.turnEnd { return true }
+        if self.mayClaim { self.turnEnd = now + Self.answerTimeout }
+        return self.mayClaim
+    }
+
+    /// Whether the latest attempt suggests that its controller has failed. Leaving one that is only busy would move all leases and waits
+    /// of the client, and so add to the load.
+    private func suspectsController(now: Uptime) -> Bool {
+        guard self.lacksAnswer else { return false }
+        // Only results in the second half of the attempt count, because the controller may have frozen since its start.
+        let deliversResults = now - self.lastResult < (now - self.lastAttempt.sent) / 2
+        let isHolder = self.phase != .claiming
+        // Only this controller may be overloaded, and a holder has little time.
+        if self.lastAttempt.isRefused { return isHolder && self.backoff.failures > 1 && !deliversResults }
+        return !deliversResults || isHolder && self.lastAttempt.isRetry
+    }
 
     private mutating func makeAttempt(now: Uptime) -> Attempt? {
         let request: Request
@@ -237,10 +289,12 @@ package struct LeaseHolding: Sendable {
         }
         self.attempts += 1
         self.nextAttempt = now + max(interval, min(self.latency * 2, timeout, self.longestInterval(now: now)))
-        defer { self.lacksAnswer = true }
+        let needsAnotherController = self.suspectsController(now: now)
+        self.lastAttempt = (now, isRefused: false, isRetry: self.lacksAnswer && !self.lastAttempt.isRefused)
+        self.lacksAnswer = true
         return Attempt(
             request: request,
-            needsAnotherController: self.lacksAnswer,
+            needsAnotherController: needsAnotherController,
             timeout: timeout,
             mayWait: mayWait,
             sent: now,
@@ -294,7 +348,10 @@ package struct LeaseHolding: Sendable {
             }
         }
         if case .failed(_, let retryAfter, _) = answer {
-            if attempt.number == self.attempts, self.lacksAnswer { self.pause(retryAfter, now: now) }
+            if attempt.number == self.attempts, self.lacksAnswer {
+                self.lastAttempt.isRefused = answer.isRefusal
+                self.pause(retryAfter, now: now)
+            }
             return []
         }
         switch (self.phase, attempt.request) {
@@ -310,7 +367,7 @@ package struct LeaseHolding: Sendable {
             return []
         default: return []
         }
-        self.lacksAnswer = false
+        (self.lacksAnswer, self.isWoken) = (false, false)
         self.backoff.reset()
         switch (answer, self.phase) {
         case (.granted(let token, let remaining, let version), _):

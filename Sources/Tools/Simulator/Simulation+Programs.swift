@@ -16,7 +16,12 @@ final class SimulatedProgram {
         case search(ControllerSearch.Event)
         /// A standby that has begun the wait with this number finds out whether its controller answers.
         case ping(wait: Int)
+        /// The other contender in the program's `claims` has got its answer.
+        case otherClaimEnded
     }
+
+    /// `other` stands for the contenders of other leases that share the client.
+    enum Contender { case own, other }
 
     /// The lease that is held for longer than a claim may ask for.
     static let longLease = LeaseKey(namespace: "lease", model: "simulated", name: "long-job")
@@ -30,6 +35,9 @@ final class SimulatedProgram {
     /// Set when the program has got its lease, if that is a session.
     var session: SimulatedSession?
     var latency = LatencyEstimate()
+    var claims = ClaimQueue<Contender>(limits: 1...1)
+    /// Whether the other contender has a turn, or waits for one.
+    var hasOtherClaim = false
     /// All attempts. The position of each is part of its operation's id.
     var attempts: [LeaseHolding.Attempt] = []
     /// The operations that have reached the network, by the number of their attempt.
@@ -129,7 +137,7 @@ extension Simulation {
     }
 
     func handle(_ event: SimulatedProgram.Event, _ program: SimulatedProgram) throws(Violation) {
-        guard !program.isKilled, program.holding.deadline != nil, self.now < self.quietAt else { return }
+        guard !program.isKilled, !program.holding.hasEnded, self.now < self.quietAt else { return }
         guard self.now >= program.frozenUntil else {
             return self.queue.schedule(.program(program.index, event), at: program.frozenUntil)
         }
@@ -154,8 +162,12 @@ extension Simulation {
             let now = Duration.milliseconds(program.clock.reading(at: self.now))
             program.latency.record(reply.answer, sent: attempt.sent, now: now)
             program.holding.latency = program.latency.usual(now: now)
+            program.holding.lastResult = program.latency.lastResult
             try self.drive(program, .answered(attempt, reply.answer))
         case .input(let input): try self.drive(program, input)
+        case .otherClaimEnded:
+            program.hasOtherClaim = false
+            return self.setDemand(.idle, of: .other, program)
         case .ping(let number):
             guard number == program.waitNumber, program.isStandby else { return }
             self.ping(program)
@@ -208,6 +220,11 @@ extension Simulation {
     }
 
     private func drive(_ program: SimulatedProgram, _ event: LeaseHolding.Event) throws(Violation) {
+        if !program.hasOtherClaim, self.random.chance(permille: 150) {
+            program.hasOtherClaim = true
+            self.setDemand(.waiting(.newcomer), of: .other, program)
+        }
+        program.holding.mayClaim = program.claims.mayClaim(.own)
         for action in program.holding.handle(event, now: .milliseconds(program.clock.reading(at: self.now))) {
             switch action {
             case .send(let attempt):
@@ -237,12 +254,29 @@ extension Simulation {
             case .reportRevoking: break
             }
         }
-        guard let deadline = program.holding.deadline else { return }
+        self.setDemand(program.holding.claimDemand, of: .own, program)
+        if case .waiting = program.holding.claimDemand { self.report.totals[.delayedClaims] += 1 }
+        guard let deadline = program.holding.deadline ?? program.search.deadline else { return }
         program.timerNumber += 1
         self.queue.schedule(
             .program(program.index, .timer(number: program.timerNumber)),
             at: program.virtualTime(min(deadline, program.search.deadline ?? deadline))
         )
+    }
+
+    private func setDemand(_ demand: ClaimDemand, of contender: SimulatedProgram.Contender, _ program: SimulatedProgram)
+    {
+        let now = Duration.milliseconds(program.clock.reading(at: self.now))
+        for next in program.claims.update(contender, demand, now: now) {
+            switch next {
+            case .own: self.queue.schedule(.program(program.index, .input(.timer)), at: self.now + 1)
+            case .other:
+                self.queue.schedule(
+                    .program(program.index, .otherClaimEnded),
+                    at: self.now + self.random.pick(1...2_000)
+                )
+            }
+        }
     }
 
     private func search(_ program: SimulatedProgram, _ event: ControllerSearch.Event) {

@@ -136,6 +136,7 @@ package struct SimulationTotals: Sendable, Hashable {
         case resolvedNever = "resolved to never"
         /// The number of operations that a leader's queue rejected, for example because of overload or a new leader.
         case rejectedByQueue = "rejected by the queue"
+        case delayedClaims = "claims that waited for a turn"
         case rejectedByOutbox = "rejected by the outbox"
         case delayedRenewals = "delayed renewals"
         case pipelinedEntries = "pipelined entries"

@@ -105,7 +105,7 @@ extension Facade {
                 guard
                     let backup = await call.services.raft.current?.administration?.backup(includingUncommitted: isLocal)
                 else {
-                    throw .tryAgain("this controller has no complete state at the moment", retryAfter: 500)
+                    throw .tryAgain("this controller has no complete state at the moment", retryAfter: nil)
                 }
                 call.client.backup.withLock { $0 = backup.snapshot }
                 call.services.audit.record(.backupTaken, call.client, "took a backup at entry \(backup.index)")

@@ -47,7 +47,7 @@ extension Facade {
                     showsErrors: call.client.operatesCluster
                 ) { call.client.models.find($0) != nil }
                 guard let json else {
-                    throw .tryAgain("the worker overview does not run", retryAfter: 1_000)
+                    throw .tryAgain("the worker overview does not run", retryAfter: nil)
                 }
                 _ = call.client.quota.scans?.charge(json.count)
                 return .text(ByteBuffer(bytes: json))
