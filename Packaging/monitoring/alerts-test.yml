@@ -62,6 +62,14 @@ tests:
         exp_samples: *bad
   - interval: 1m
     input_series:
+      - {series: 'holdfast_api_delayed_calls_total{job="holdfast-bad"}', values: '0+9x60'}
+      - {series: 'holdfast_api_delayed_calls_total{job="holdfast-good"}', values: '0x29 9x30'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HoldfastOverloaded",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: *bad
+  - interval: 1m
+    input_series:
       - {series: 'holdfast_operations_total{job="holdfast-bad",result="shed"}', values: '0+9x60'}
       - {series: 'holdfast_operations_total{job="holdfast-good",result="shed"}', values: '0x29 9x30'}
     promql_expr_test:

@@ -41,10 +41,10 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The worker {{ $labels.manifold }} is parked."}
       - alert: HoldfastOverloaded
-        expr: increase(holdfast_operations_total{result="shed"}[2m]) > 0
+        expr: increase(holdfast_operations_total{result="shed"}[2m]) > 0 or increase(holdfast_api_delayed_calls_total[2m]) > 0
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "Operations are rejected because of overload."}
+        annotations: {summary: "Operations are rejected or delayed because of overload."}
       - alert: HoldfastCriticalOperationsRejected
         expr: increase(holdfast_shed_total{class="critical",reason!="abandoned"}[5m]) > 0
         labels: {severity: critical}

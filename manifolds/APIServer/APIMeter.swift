@@ -35,6 +35,7 @@ final class APIMeter: Sendable {
     private let controller = Endpoint()
     private let model = Endpoint()
     private let http = Endpoint()
+    private let delayedCalls = Atomic<UInt64>(0)
 
     init(_ registry: FacadeRegistry) {
         let names = registry.list.flatMap { facade in
@@ -80,8 +81,11 @@ final class APIMeter: Sendable {
         }
     }
 
+    func countDelayedCall() { self.delayedCalls.wrappingAdd(1, ordering: .relaxed) }
+
     var statistics: APIStatistics {
         var statistics = APIStatistics()
+        statistics.delayedCalls = self.delayedCalls.load(ordering: .relaxed)
         statistics.connections = [("controller", self.controller), ("model", self.model), ("http", self.http)].map {
             name,
             endpoint in

@@ -49,6 +49,9 @@ enum APIMetrics {
                     )
                 }
             },
+            build.counter("delayed_calls", "Calls that were read after more than a second of backlog.") {
+                $0.delayedCalls
+            },
             build.family("call_seconds", .histogram, "The time from reading a call to its response.") {
                 $0.times.map { times in
                     MetricSample(
@@ -124,7 +127,7 @@ enum LeaseMetrics {
             build.counter("lease_held_locally", "Claims that this controller's replica answered as held.") {
                 $0.heldLocally
             },
-            build.counter("lease_refused_at_door", "Operations rejected because the leader is overloaded.") {
+            build.counter("lease_refused_at_door", "Operations that this controller rejected because of overload.") {
                 $0.rejectedLocally
             },
             build.counter("lease_retries", "Retries of operations.") { $0.retries },

@@ -96,12 +96,12 @@ extension ClusterView {
                 )
             )
         }
-        if self.history.current.rejected + (self.history.periods.last?.rejected ?? 0) > 0 {
+        if self.history.current.showsOverload || self.history.periods.last?.showsOverload == true {
             alarms.append(
                 Alarm(
                     alert: "HoldfastOverloaded",
-                    text: "The cluster is overloaded and rejects operations.",
-                    remedy: "Use longer leases or sessions, fewer contenders, or faster disks."
+                    text: "The cluster is overloaded, and rejects or delays operations.",
+                    remedy: "Use longer leases or sessions, fewer contenders, or faster processors or disks."
                 )
             )
         }

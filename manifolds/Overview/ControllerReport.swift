@@ -91,10 +91,14 @@ struct Activity: Sendable, Codable, Equatable {
     var rejectedClaims = 0.0
     var rejectedExtensions = 0.0
     var rejectedCritical = 0.0
+    /// See `APIStatistics.delayedCalls`. Nil means 0; release 0.7 does not send it.
+    var delayedCalls: Double?
     /// The number of claim calls in each bucket of `Distribution.callSeconds`. Missing elements are 0.
     var latencies: [Double] = []
 
-    var rejected: Double { self.rejectedClaims + self.rejectedExtensions + self.rejectedCritical }
+    var showsOverload: Bool {
+        self.rejectedClaims + self.rejectedExtensions + self.rejectedCritical + (self.delayedCalls ?? 0) > 0
+    }
 
     mutating func add(_ leases: LeaseStatistics) {
         func rejected(_ kinds: OperationKind...) -> Double { kinds.reduce(0) { $0 + Double(leases[$1, .shed]) } }
@@ -104,18 +108,21 @@ struct Activity: Sendable, Codable, Equatable {
     }
 
     mutating func add(_ api: APIStatistics) {
+        self.delayedCalls = Double(api.delayedCalls)
         for times in api.times where ["Claim", "ClaimLeadership"].contains(times.method) {
             self = self.combined(with: Activity(latencies: times.seconds.counts.map { Double($0) }), +)
         }
     }
 
     func combined(with other: Activity, _ combine: (Double, Double) -> Double) -> Activity {
-        Activity(
+        let delayedCalls = combine(self.delayedCalls ?? 0, other.delayedCalls ?? 0)
+        return Activity(
             claims: combine(self.claims, other.claims),
             extensions: combine(self.extensions, other.extensions),
             rejectedClaims: combine(self.rejectedClaims, other.rejectedClaims),
             rejectedExtensions: combine(self.rejectedExtensions, other.rejectedExtensions),
             rejectedCritical: combine(self.rejectedCritical, other.rejectedCritical),
+            delayedCalls: delayedCalls == 0 ? nil : delayedCalls,
             latencies: (0..<max(self.latencies.count, other.latencies.count)).map {
                 combine(self.latencies.dropFirst($0).first ?? 0, other.latencies.dropFirst($0).first ?? 0)
             }

@@ -60,6 +60,8 @@ package struct APIStatistics: Sendable, Hashable {
     package var connections: [Connections] = []
     /// The number of calls in progress at present.
     package var callsInFlight = 0
+    /// The number of calls that began when the server had been behind with their connection for more than a second.
+    package var delayedCalls: UInt64 = 0
     /// The number of audit events, by name.
     package var auditEvents: [String: UInt64] = [:]
     /// The links to the other controllers at present.

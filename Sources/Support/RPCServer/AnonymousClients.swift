@@ -6,17 +6,30 @@ import NIOCore
 ///
 /// If there are too many, old ones are closed to accept new ones. So clients that only keep connections open cannot lock out
 /// other clients, not even those with the same address.
+///
+/// An address's budget limits how many handshakes begin. Those that have begun are closed last, because their clients would repeat the work.
 final class AnonymousClients: Sendable {
     private struct Connection {
         var id: UInt64
         var opened: NIODeadline
         var close: @Sendable () -> Void
+        var hasBegunHandshake = false
     }
 
     private struct Address {
         /// Oldest first.
         var connections: [Connection] = []
         let budget: ClientBudget
+
+        /// The connections that have cost nothing yet, because they are silent or wait for the budget.
+        var unstarted: [Connection] { self.connections.filter { !$0.hasBegunHandshake } }
+
+        /// Removes the oldest unstarted connection. If there are only a few, removes the oldest of all instead. Otherwise stalled
+        /// handshakes would leave new clients no time to begin theirs.
+        mutating func removeLeastValuable() -> Connection {
+            let hasEnough = self.connections.count { !$0.hasBegunHandshake } * 4 > self.connections.count
+            return self.connections.remove(at: self.connections.firstIndex { hasEnough && !$0.hasBegunHandshake } ?? 0)
+        }
     }
 
     /// An address may exceed its limit with connections that are younger than this, because many clients can start at once.
@@ -31,7 +44,7 @@ final class AnonymousClients: Sendable {
         self.sharedBudget = ClientBudget(bytesPerSecond: 4 * limits.anonymousBytesPerSecond)
     }
 
-    /// Adds a connection, and returns the budgets for its work. If there are too many connections, closes the oldest one of the
+    /// Adds a connection, and returns the budgets for its work. If there are too many connections, closes one of the
     /// address that has the most.
     ///
     /// - Parameter loggedIn: the number of connections whose clients have logged in.
@@ -46,7 +59,7 @@ final class AnonymousClients: Sendable {
             if state.count >= max(limit, 1),
                 let busiest = state.addresses.max(by: { $0.value.connections.count < $1.value.connections.count })?.key
             {
-                oldest = state.addresses[busiest]?.connections.removeFirst()
+                oldest = state.addresses[busiest]?.removeLeastValuable()
             } else {
                 state.count += 1
             }
@@ -61,6 +74,14 @@ final class AnonymousClients: Sendable {
         return [budget, self.sharedBudget]
     }
 
+    func beginHandshake(_ id: UInt64, from address: String) {
+        let network = Self.network(of: address)
+        self.state.withLock { state in
+            guard let index = state.addresses[network]?.connections.firstIndex(where: { $0.id == id }) else { return }
+            state.addresses[network]?.connections[index].hasBegunHandshake = true
+        }
+    }
+
     /// Removes a connection that was closed, or whose client has logged in.
     func remove(_ id: UInt64, from address: String) {
         let network = Self.network(of: address)
@@ -71,12 +92,12 @@ final class AnonymousClients: Sendable {
         }
     }
 
-    /// Closes the oldest connections of each address that has too many, and returns these addresses. Call this regularly.
+    /// Closes the oldest unstarted connections of each address that has too many of them, and returns these addresses. Call this regularly.
     func closeExcess(now: NIODeadline) -> [String] {
         let excess = self.state.withLock { state in
             state.addresses = state.addresses.filter { !$0.value.connections.isEmpty || !$0.value.budget.isUnused }
             return state.addresses.mapValues {
-                $0.connections.dropLast(self.limits.anonymousConnectionsPerAddress).filter {
+                $0.unstarted.dropLast(self.limits.anonymousConnectionsPerAddress).filter {
                     now - $0.opened > Self.gracePeriod
                 }
             }

@@ -20,6 +20,10 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     private var proxyBytes: ByteBuffer?
     private(set) var isLoggedIn = false
     private(set) var group: ConnectionGroup?
+    /// When the TLS handler received its first bytes.
+    private(set) var handshakeStart: NIODeadline?
+    /// Whether the latest read has filled the largest buffer, so that the socket probably has more bytes.
+    private(set) var hasUnreadBytes = false
     private let server: ServerContext
     private var context: ChannelHandlerContext?
     /// The budgets that the client's work is charged to. The connection waits for one after the other. So a client that
@@ -77,14 +81,23 @@ final class ConnectionLimiter: ChannelDuplexHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if self.proxyBytes != nil { return self.readProxyHeader(Self.unwrapInboundIn(data), context) }
-        guard self.hasBudget || self.isPaused else { return context.fireChannelRead(data) }
         let bytes = Self.unwrapInboundIn(data)
+        self.hasUnreadBytes = bytes.readableBytes == HTTPServer.receiveBuffers.maximum
+        guard self.hasBudget || self.isPaused else { return context.fireChannelRead(data) }
         if !exchange(&self.hasReceived, with: true) {
             self.charge(ClientBudget.connectionBytes)
             self.unpaidBytes = -ClientBudget.connectionBytes
         }
         self.charge(max(bytes.readableBytes, ClientBudget.readBytes))
-        if self.isPaused { self.delayed.append(bytes) } else { context.fireChannelRead(data) }
+        if self.isPaused { self.delayed.append(bytes) } else { self.pass(bytes, context) }
+    }
+
+    private func pass(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) {
+        if self.handshakeStart == nil {
+            self.handshakeStart = .now()
+            self.server.anonymous.beginHandshake(self.id, from: self.address)
+        }
+        context.fireChannelRead(NIOAny(bytes))
     }
 
     private func readProxyHeader(_ more: ByteBuffer, _ context: ChannelHandlerContext) {
@@ -141,7 +154,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     private func resume(_ context: ChannelHandlerContext) {
         let isReadPostponed = exchange(&self.isReadPostponed, with: false)
         let hasBytes = !self.delayed.isEmpty
-        while let bytes = self.delayed.popFirst() { context.fireChannelRead(NIOAny(bytes)) }
+        while let bytes = self.delayed.popFirst() { self.pass(bytes, context) }
         if hasBytes { context.fireChannelReadComplete() }
         context.fireUserInboundEventTriggered(Resumed())
         // Ask all handlers again, because they may have stopped reading in the meantime.

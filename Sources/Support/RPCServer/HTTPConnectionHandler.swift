@@ -47,15 +47,15 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
     }
     private var handler: (any RPCHandler)?
     private var context: ChannelHandlerContext?
-    /// When the connection is closed, unless a request arrives or a response has been sent before.
-    private var deadline: NIODeadline
+    /// When the connection is closed, unless a request arrives or a response has been sent before. Nil until the first request.
+    private var deadline: NIODeadline?
+    private let opened = NIODeadline.now()
     private var isReadPostponed = false
 
     init(server: ServerContext, limiter: ConnectionLimiter, codec: HTTPCodec) {
         self.server = server
         self.limiter = limiter
         self.codec = codec
-        self.deadline = .now() + server.limits.firstRequestTimeout
     }
 
     private var id: UInt64 { self.limiter.id }
@@ -356,7 +356,9 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
 
 extension HTTPConnectionHandler: ServerConnection {
     func checkTimeouts(now: NIODeadline) {
-        if now > self.deadline { self.closeChannel() }
+        // A handshake that had to wait for its address's budget still gets the whole time.
+        let firstDeadline = (self.limiter.handshakeStart ?? self.opened) + self.server.limits.firstRequestTimeout
+        if now > self.deadline ?? firstDeadline { self.closeChannel() }
     }
 
     func drain() {

@@ -101,7 +101,7 @@ package final class HTTPServer: Sendable {
     }
 
     /// Each connection keeps its receive buffer. By default, this buffer grows to 64 KiB after one large request.
-    private static let receiveBuffers = AdaptiveRecvByteBufferAllocator(minimum: 1_024, initial: 2_048, maximum: 16_384)
+    static let receiveBuffers = AdaptiveRecvByteBufferAllocator(minimum: 1_024, initial: 2_048, maximum: 16_384)
 
     /// Serves one channel without TLS, for fuzzing. Call this on the channel's event loop.
     package static func serve(

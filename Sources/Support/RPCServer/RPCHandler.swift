@@ -20,12 +20,17 @@ package protocol RPCHandler: Sendable {
     /// thread may call `send`, exactly once.
     func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void)
 
+    /// Called for each request that is handled when the server has been behind with this connection for more than a second.
+    func requestWasDelayed()
+
     /// Called when the connection was closed, on the connection's event loop.
     func connectionClosed()
 }
 
 extension RPCHandler {
     package func kind(of request: RPCRequest) -> RPCCallKind { .ordinary }
+
+    package func requestWasDelayed() {}
 
     package func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void) {
         send(HTTPResponse(.notFound, "not found"))

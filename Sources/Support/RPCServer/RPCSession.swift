@@ -59,6 +59,8 @@ final class RPCSession: ChannelDuplexHandler {
 
     /// While a session waits for its turn, it stops reading at this many bytes.
     private static let readAheadBytes = 16 << 10
+    /// See `RPCHandler.requestWasDelayed`.
+    private static let longestBacklog = TimeAmount.seconds(1)
 
     private let scheduler: SessionScheduler
     private let server: ServerContext
@@ -74,6 +76,8 @@ final class RPCSession: ChannelDuplexHandler {
     private var isScanning = false
     /// Whether the received bytes may contain another message.
     private var hasInput = false
+    /// Since when requests have waited without a break, in the buffer or in the socket.
+    private var backlogStart: NIODeadline?
     /// Responses that are not encoded yet, because the client has not read the earlier ones.
     private var responses = Deque<Response>()
     /// The total `encodedBytes` of `responses`.
@@ -128,9 +132,12 @@ final class RPCSession: ChannelDuplexHandler {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
+        // The previous read may have emptied the socket although it filled the buffer.
+        if !self.hasInput, NIODeadline.now() - self.lastReceived > .milliseconds(500) { self.backlogStart = nil }
         self.lastReceived = .now()
         self.isPingSent = false
         self.hasInput = true
+        if self.backlogStart == nil, self.limiter.isLoggedIn { self.backlogStart = context.eventLoop.now }
         self.proceed()
     }
 
@@ -141,6 +148,8 @@ final class RPCSession: ChannelDuplexHandler {
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         self.unwritableSince = context.channel.isWritable ? nil : .now()
+        // A client that reads slowly causes its own backlog.
+        self.backlogStart = nil
         self.proceed()
         context.fireChannelWritabilityChanged()
     }
@@ -208,7 +217,10 @@ final class RPCSession: ChannelDuplexHandler {
             return true
         }
         self.hasInput = event != nil
-        guard let event else { return false }
+        guard let event else {
+            if !self.limiter.hasUnreadBytes { self.backlogStart = nil }
+            return false
+        }
         switch (event, self.state) {
         case (.close(let code), _):
             self.close(code.map { WebSocketErrorCode(codeNumber: Int($0)) } ?? .normalClosure, "")
@@ -216,6 +228,9 @@ final class RPCSession: ChannelDuplexHandler {
         case (.keepAlive, _), (_, .closing): break
         case (.text(let message), let state):
             let isDraining = if case .draining = state { true } else { false }
+            if let start = self.backlogStart, let now = self.context?.eventLoop.now, now - start > Self.longestBacklog {
+                self.dispatcher?.handler.requestWasDelayed()
+            }
             self.ordinary.add(1, bytes: message.readableBytes)
             let isAlone = self.ordinary.count == 1 && self.socket.bufferedBytes == 0
             guard let outcome = self.dispatcher?.handle(message, isDraining: isDraining, isAlone: isAlone) else {

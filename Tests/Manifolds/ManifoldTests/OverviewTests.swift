@@ -61,7 +61,9 @@ import Testing
         #expect(self.alarms { $0.health = "disk-slow" } == ["The disk of controller 3 is slow."])
         #expect(self.alarms { ($0.health, $0.leader) = ("disk-stalled", nil) }.map { $0.contains("disk") } == [true])
         #expect(self.alarms { $0.clockLag = 6 }.count == 1)
-        #expect(self.alarms { $0.totals.rejectedCritical = 1 } == ["The cluster is overloaded and rejects operations."])
+        let overload = ["The cluster is overloaded, and rejects or delays operations."]
+        #expect(self.alarms { $0.totals.rejectedCritical = 1 } == overload)
+        #expect(self.alarms { $0.totals.delayedCalls = 1 } == overload)
     }
 
     @Test("a follower whose forwarder is parked is not a possible leader")

@@ -17,7 +17,9 @@ struct LimitTests {
     private struct Holding: RPCHandler {
         let replies = Recorder<RPCReply>()
         let responses = Recorder<@Sendable (HTTPResponse) -> Void>()
+        let delays = Recorder<Void>()
 
+        func requestWasDelayed() { self.delays.append(()) }
         func kind(of request: RPCRequest) -> RPCCallKind { request.method == "Scan" ? .scan : .ordinary }
         func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void) {
             self.responses.append(send)
@@ -95,6 +97,49 @@ struct LimitTests {
         #expect(clients.closeExcess(now: .uptimeNanoseconds(0)) == [])
         #expect(clients.closeExcess(now: .now() + .seconds(3)) == ["2001:db8::/64"])
         #expect(closed.values == [3, 4])
+    }
+
+    @Test("handshakes that have begun outlast silent connections, but cannot keep new ones out")
+    func begunHandshakes() {
+        var limits = HTTPServerLimits()
+        (limits.anonymousConnections, limits.anonymousConnectionsPerAddress) = (6, 1)
+        let (clients, closed, address) = (AnonymousClients(limits: limits), Recorder<UInt64>(), "192.0.2.1")
+        func add(_ id: UInt64) { _ = clients.add(id, from: address, loggedIn: 0) { closed.append(id) } }
+        for id in UInt64(1)...6 { add(id) }
+        for id in UInt64(1)...4 { clients.beginHandshake(id, from: address) }
+        add(7)
+        #expect(closed.values == [5])
+        _ = clients.closeExcess(now: .now() + .seconds(3))
+        #expect(closed.values == [5, 6])
+        clients.beginHandshake(6, from: address)
+        add(8)
+        #expect(closed.values == [5, 6, 1])
+    }
+
+    @Test("a request counts as delayed only if it has waited behind others for more than a second")
+    func delayedRequests() throws {
+        let (channel, handler) = (EmbeddedChannel(), Holding())
+        var limits = HTTPServerLimits()
+        limits.concurrentRequests = 1
+        try HTTPServer.serve(channel, limits: limits, logger: Logger(label: "test")) { _ in
+            .rpc { connection in
+                connection.logIn(nil)
+                return handler
+            }
+        }
+        try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
+        let upgrade = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: a"
+        try channel.writeInbound(ByteBuffer(string: "GET /api HTTP/1.1\r\n\(upgrade)\r\n\r\n"))
+        for (methods, delays) in [(["M", "M"], 0), (["Hold", "M"], 1), (["M"], 1)] {
+            var bytes = ByteBuffer()
+            for method in methods { bytes.writeWebSocketFrame(.text, ByteBuffer(string: self.request(1, method))) }
+            try channel.writeInbound(bytes)
+            channel.embeddedEventLoop.advanceTime(by: .seconds(2))
+            handler.replies.values.first?.succeed()
+            channel.embeddedEventLoop.advanceTime(by: .seconds(2))
+            #expect(handler.delays.values.count == delays)
+        }
+        _ = try channel.finish()
     }
 
     @Test("a client without a log-in waits if its address has used up its budget")

@@ -112,6 +112,8 @@ final class APISession: RPCHandler {
         self.client.flatMap { try? self.registry.method(request, for: $0) }?.kind(of: request) ?? .ordinary
     }
 
+    func requestWasDelayed() { self.services.meter.countDelayedCall() }
+
     // MARK: Plain HTTP
 
     func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void) {
