@@ -406,7 +406,7 @@ let package = Package(
             "Sources/Tools/leaseclaimer",
             [
                 "HoldfastCommandLineSupport", "HoldfastClient", "HoldfastLoadReport", "HoldfastJSON", "HoldfastRPC",
-                argumentParser, deque, heap,
+                "HoldfastHolding", argumentParser, deque, heap,
                 histogram, metrics, nioCore, nioPosix, nioSSL,
             ]
         ),

@@ -9,12 +9,14 @@ import NIOSSL
 /// The large installations that Juju's authors describe.
 struct JujuInstallation {
     let children: ChildProcesses
+    let transport: ClusterSettings.Transport
     /// Divides the numbers of models, applications and units.
     var divisor = 1
 
     /// Runs 362 models, 2,184 applications and 6,875 units with default settings, and restarts each controller in turn.
-    func rollingRestart() async throws -> Page.Paragraph {
-        try await LocalCluster.with(self.children, ClusterSettings(hasDefaultQuotas: true)) { cluster in
+    func rollingRestart() async throws -> String {
+        let settings = ClusterSettings(transport: self.transport, isDetached: true, hasDefaultQuotas: true)
+        return try await LocalCluster.with(self.children, settings) { cluster in
             let (models, applications) = (362 / self.divisor, 2_184 / self.divisor)
             let admin = try LeaseClient(cluster.configuration)
             try await Self.addModels(models, admin)
@@ -57,21 +59,21 @@ struct JujuInstallation {
                 // A leadership that was not renewed ends within this time.
                 try await Task.sleep(for: .seconds(60))
                 let changed = before.subtracting(try await Self.tokens(models, admin)).count
-                let text = """
+                return """
                     \(models) models, \(applications) applications and \(units.count) units, each with its own account and connection: a rolling restart changed \
                     \(changed) of \(before.count) leaders. Seconds until all units were back: \(seconds). Megabytes: \(try await Self.memory(cluster)).
                     """
-                return Page.Paragraph(text, isGood: changed == 0 && before.count == applications)
             }
         }
     }
 
     /// Compares the memory for 200 models of 3,000 leases with that for the same leases in one model.
-    func manyModels() async throws -> Page.Paragraph {
+    func manyModels() async throws -> String {
         let count = 200 / self.divisor
         var memory: [[Int]] = []
         for models in [count, 1] {
-            let megabytes = try await LocalCluster.with(self.children) { cluster in
+            let megabytes = try await LocalCluster.with(self.children, ClusterSettings(transport: self.transport)) {
+                cluster in
                 let admin = try LeaseClient(cluster.configuration)
                 try await Self.addModels(models, admin)
                 for first in stride(from: 0, to: 3_000 * count, by: 1_000) {
@@ -81,10 +83,8 @@ struct JujuInstallation {
             }
             memory.append(megabytes)
         }
-        return Page.Paragraph(
-            "Megabytes of each controller for \(count) models of 3000 leases: \(memory[0]). For the same leases in one model: \(memory[1]).",
-            isGood: true
-        )
+        return
+            "Megabytes of each controller for \(count) models of 3000 leases: \(memory[0]). For the same leases in one model: \(memory[1])."
     }
 
     private static func addModels(_ count: Int, _ admin: LeaseClient) async throws {

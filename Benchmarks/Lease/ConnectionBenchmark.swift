@@ -11,6 +11,7 @@ struct ConnectionBenchmark {
             func memory(connections: Int) async throws -> Double {
                 let arguments = [
                     "--leases", "\(connections)", "--contenders", "1", "--claim-time", "10m", "--for", "4s",
+                    "--connections", "per-contender", "--ramp-up", "1s",
                 ]
                 let result = try await LoadProcess(arguments, on: cluster, self.children).result()
                 let load = result.processes.first(where: \.isSelf)?.pid

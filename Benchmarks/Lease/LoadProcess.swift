@@ -24,8 +24,9 @@ struct LoadProcess: Sendable {
         self.output = cluster.file("\(name).json")
         self.log = cluster.file("\(name).log")
         let pids = await cluster.processIDs.map(String.init).joined(separator: ",")
+        // Its own session gives the load its own scheduling group; see `ClusterSettings.isDetached`.
         self.command =
-            (usesOneCore ? ["/usr/bin/taskset", "--cpu-list", "0"] : []) + [
+            ["/usr/bin/setsid"] + (usesOneCore ? ["/usr/bin/taskset", "--cpu-list", "0"] : []) + [
                 try LocalCluster.program("leaseclaimer"), "run", "--output", self.output, "--label", label,
             ]
             + ["--watch-pids", pids] + arguments

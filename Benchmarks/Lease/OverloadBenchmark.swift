@@ -17,7 +17,8 @@ struct Overload: Sendable {
     func measure(label: String) async throws -> OverloadResult {
         var settings =
             self.bulk > 1
-            ? ClusterSettings(isDetached: true) : ClusterSettings(appendMilliseconds: 20, batchOperations: 32)
+            ? ClusterSettings(isDetached: true)
+            : ClusterSettings(appendMilliseconds: 20, batchOperations: 32, isDetached: true)
         settings.transport = self.transport
         return try await LocalCluster.with(self.children, settings) { cluster in
             // With bulk calls, the processors are the limit. So the load must not get more of them during the overload.
@@ -106,8 +107,6 @@ struct OverloadResult: Sendable {
         var granted: [String: Double]
         /// Operations per second that were sent.
         var sent: Double
-        /// Operations per second that were rejected, had an unknown outcome, or were not sent.
-        var notGranted: Double
         /// The highest latency of granted operations, in milliseconds. This is a 99th percentile: one is computed for
         /// the claims of each second, and one for the extensions of each second, and the highest of them is used.
         var p99: Double
@@ -157,7 +156,6 @@ struct OverloadResult: Sendable {
                 granted[name] = mean { Double($0.classes[name]?.granted ?? 0) }
             },
             sent: mean { Double($0.sum(\.started)) },
-            notGranted: mean { Double($0.notGranted) },
             p99: seconds.compactMap(\.p99).max() ?? 0,
             rejectionP99: rejections.last.map { (rejections[rejections.count / 2], $0) },
             lost: seconds.reduce(0) { $0 + $1.lost },
@@ -215,7 +213,9 @@ struct OverloadBenchmark {
     func measure() async throws -> [Figure] {
         let steady = try await Overload(children: self.children).measure(label: "overload")
         let killed = try await Overload(children: self.children, killsLeader: true).measure(label: "leader killed")
+        let bulk = try await Overload(children: self.children, bulk: 100).measure(label: "bulk")
         return Self.figures(steady, "overload") + Self.figures(killed, "overload-killed")
+            + Self.figures(bulk, "overload-bulk")
     }
 
     private static func figures(_ result: OverloadResult, _ name: String) -> [Figure] {

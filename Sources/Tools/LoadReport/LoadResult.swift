@@ -30,8 +30,6 @@ package struct LoadResult: Codable, Sendable, Hashable {
     /// The number of open connections at the end of the run.
     package var connections = 0
     package var elapsedMilliseconds: Int64 = 0
-    /// When the opening burst of the contenders was over, counted from the start of the run. Only set in the mode `closed`.
-    package var steadyFromSeconds: Double?
     package var verdict = Verdict()
 
     /// The number of leases that `leaseclaimer` still held when it ended. With `--revoke`, it first revokes its leases,
@@ -39,10 +37,10 @@ package struct LoadResult: Codable, Sendable, Hashable {
     package var held = 0
     /// How often a holder lost its lease without revoking it.
     package var lost = 0
-    /// How many of the losses in `lost` count as failed extensions. This depends on the mode:
-    /// - `closed`: all of them.
-    /// - `open`: those of leases that were not extended in time. A loss that a controller reported does not count.
-    /// - `juju`: none.
+    /// How often a lease was not extended within its safe time. This depends on the mode:
+    /// - `closed`: always 0, because the library reports such a lease as lost.
+    /// - `open`: these leases are also counted in `lost`.
+    /// - `juju`: the renewal was granted late, and the unit has remained the leader.
     package var failedExtends = 0
     /// How often two contenders held one lease at the same time. Only checked in the mode `closed`.
     package var heldByTwo = 0
@@ -56,7 +54,6 @@ package struct LoadResult: Codable, Sendable, Hashable {
     package var claimsGranted = 0
     package var claimsDenied = 0
     package var extendsGranted = 0
-    package var extendsRetried = 0
     /// The numbers of failed operations and of lost leases, by reason. Two examples of keys are `claim: overloaded` and
     /// `lost: not held`.
     package var failures: [String: Int] = [:]
@@ -75,7 +72,6 @@ package struct LoadResult: Codable, Sendable, Hashable {
         case version, label, mode, settings, leases, contenders, controllers, connections, verdict, held, lost
         case failures, latencies, classes, seconds, processes, cost
         case elapsedMilliseconds = "elapsed-ms"
-        case steadyFromSeconds = "steady-from-s"
         case failedExtends = "failed-extends"
         case heldByTwo = "held-by-two"
         case tokensOutOfOrder = "tokens-out-of-order"
@@ -84,7 +80,6 @@ package struct LoadResult: Codable, Sendable, Hashable {
         case claimsGranted = "claims-granted"
         case claimsDenied = "claims-denied"
         case extendsGranted = "extends-granted"
-        case extendsRetried = "extends-retried"
     }
 
     package init(json: Data) throws { self = try JSONDecoder().decode(LoadResult.self, from: json) }

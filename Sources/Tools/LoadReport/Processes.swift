@@ -1,3 +1,4 @@
+import FoundationEssentials
 import Glibc
 
 extension LoadResult {
@@ -26,6 +27,8 @@ extension LoadResult {
         package var isSelf: Bool
         package var residentMaximumBytes = 0
         package var cpuSeconds = 0.0
+        /// How long the threads of the process together were ready to run, but had no core.
+        package var coreWaitSeconds = 0.0
         package var writtenBytes = 0
 
         package enum CodingKeys: String, CodingKey {
@@ -33,6 +36,7 @@ extension LoadResult {
             case isSelf = "self"
             case residentMaximumBytes = "rss-max-bytes"
             case cpuSeconds = "cpu-s"
+            case coreWaitSeconds = "core-wait-s"
             case writtenBytes = "written-bytes"
         }
     }
@@ -75,6 +79,7 @@ extension ProcessSampler.Watched {
             percent = used / ((now - last.at) / .seconds(1)) * 100
             written = usage.writtenBytes - last.usage.writtenBytes
             self.totals.cpuSeconds += used
+            self.totals.coreWaitSeconds += max(usage.coreWaitSeconds - last.usage.coreWaitSeconds, 0)
             self.totals.writtenBytes += written
         }
         self.last = (usage, now)
@@ -97,6 +102,8 @@ package struct ProcessUsage: Sendable, Hashable {
     package var privateBytes: Int
     /// The processor time in user and system mode together.
     package var cpuSeconds: Double
+    /// How long the current threads together were ready to run, but had no core. 0 if the kernel does not count this.
+    package var coreWaitSeconds = 0.0
     /// How much the process has written to disks. 0 for a process of another user, because Linux does not reveal it.
     package var writtenBytes: Int
 
@@ -114,6 +121,11 @@ package struct ProcessUsage: Sendable, Hashable {
         self.residentBytes = pages * Int(getpagesize())
         self.privateBytes = (pages - shared) * Int(getpagesize())
         self.cpuSeconds = (user + system) / Double(sysconf(Int32(_SC_CLK_TCK)))
+        for thread in (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/task")) ?? [] {
+            let nanoseconds = Self.read("/proc/\(pid)/task/\(thread)/schedstat")?.split(separator: " ").dropFirst()
+                .first
+            self.coreWaitSeconds += (nanoseconds.flatMap { Double($0) } ?? 0) / 1e9
+        }
         let line = Self.read("/proc/\(pid)/io")?.split(separator: "\n").first { $0.hasPrefix("write_bytes:") }
         self.writtenBytes = line?.split(separator: " ").last.flatMap { Int($0) } ?? 0
     }

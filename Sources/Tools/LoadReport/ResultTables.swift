@@ -1,5 +1,5 @@
 /// A table of text.
-package struct Table: Encodable, Sendable, Hashable {
+package struct Table: Sendable, Hashable {
     /// The titles of the columns. Empty for a table without a header.
     package var columns: [String]
     package var rows: [[String]]
@@ -24,7 +24,7 @@ extension LoadResult {
                 ["held by two", "\(self.heldByTwo)"], ["tokens out of order", "\(self.tokensOutOfOrder)"],
                 ["longest gap", "\(gap) s, ended \(gapEnd) s after the start"],
                 ["claims granted", "\(self.claimsGranted)"], ["claims denied", "\(self.claimsDenied)"],
-                ["extends granted", "\(self.extendsGranted)"], ["extends retried", "\(self.extendsRetried)"],
+                ["extends granted", "\(self.extendsGranted)"],
                 [
                     "granted per second",
                     Quantity.count.text(Double(granted) * 1_000 / Double(self.elapsedMilliseconds)),
@@ -73,11 +73,12 @@ extension LoadResult {
 
     package var processesTable: Table {
         Table(
-            ["process", "most memory", "processor time", "written to disk"],
+            ["process", "most memory", "processor time", "waited for a core", "written to disk"],
             self.processes.map { process in
                 [
                     process.title, Quantity.bytes.text(Double(process.residentMaximumBytes)),
-                    Quantity.seconds.text(process.cpuSeconds), Quantity.bytes.text(Double(process.writtenBytes)),
+                    Quantity.seconds.text(process.cpuSeconds), Quantity.seconds.text(process.coreWaitSeconds),
+                    Quantity.bytes.text(Double(process.writtenBytes)),
                 ]
             }
         )

@@ -32,25 +32,25 @@ struct CommandLineTests {
     @Test("the options of a run with contenders set its plan")
     func acceptance() throws {
         let command = try RunCommand.parse([
-            "--leases", "40", "--contenders", "3", "--claim-time", "5s", "--renew-time", "2s", "--for", "60s",
+            "--leases", "40", "--contenders", "3", "--claim-time", "5s", "--for", "60s",
         ])
         let options = command.options()
         #expect(options.leases == 40)
         #expect(options.contenders == 120)
         #expect(options.duration == .seconds(60))
-        #expect(options.sharing == .perContender)
+        #expect(options.sharing == .shared)
         guard case .contend(let plan, contendersPerLease: 3, _) = options.kind else {
             Issue.record("\(options.kind)")
             return
         }
-        #expect(plan == Contender.Plan(claimTime: .seconds(5), renewTime: .seconds(2)))
+        #expect(plan == LibraryRun.Plan(claimTime: .seconds(5)))
     }
 
     @Test(
         "invalid options are usage errors",
         arguments: [
             ["--leases", "0"], ["--contenders", "0"], ["--claim-time", "1s"],
-            ["--claim-time", "5s", "--renew-time", "4700ms"], ["--renew-time", "0s"], ["--for", "0s"],
+            ["--no-obey-hints"], ["--revoke", "--rate", "500"], ["--for", "0s"],
             ["--connections", "none"], ["--format", "xml"], ["--prefix", ""], ["--unknown"],
             ["--rate", "0"], ["--rate", "5", "--schedule", "1s:5"], ["--schedule", "1s"], ["--mix", "claim=0"],
             ["--mix", "nothing=1"], ["--bulk", "10"], ["--bulk", "0"], ["--steps", "40,20"], ["--watch-pids", "x"],
@@ -102,7 +102,6 @@ struct CommandLineTests {
         #expect(options.duration == .seconds(40))
         #expect(plan.schedule.phases.map(\.rate) == [1_000, 10_000])
         #expect(plan.mix.share(of: .extend) == 0.5)
-        #expect(options.leaseCount(ofLoop: 1) == 1_000)
         #expect(plan.outstanding == 9_000)
         #expect(options.connectionCount(ofLoop: 0, controllers: 3) == 9)
     }
@@ -124,11 +123,11 @@ struct CommandLineTests {
     func output() throws {
         let start = Instant(nanoseconds: 1_000_000_000_000)
         var statistics = Statistics(startingAt: start)
-        let granted = Contender.Event.granted(token: 1, safeUntil: start + .seconds(5))
+        let granted = Statistics.Event.granted(token: 1, safeUntil: start + .seconds(5))
         statistics.record(granted, lease: 0, contender: 0, now: start + .milliseconds(1_420))
-        statistics.record(.failed(.extend, reason: "try-again"), lease: 0, contender: 0, now: start)
+        statistics.failures.add("extend: try-again")
         var result = LoadResult()
-        result.describe(try RunCommand.parse(["--claim-time", "5s", "--renew-time", "2s"]).options(), controllers: 3)
+        result.describe(try RunCommand.parse(["--claim-time", "5s"]).options(), controllers: 3)
         result.add(statistics, start: start)
         let lines = result.text.split(separator: "\n").map { line in
             line.split(separator: " ").joined(separator: " ")

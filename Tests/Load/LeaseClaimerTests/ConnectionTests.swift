@@ -42,7 +42,7 @@ struct ConnectionTests {
         var buffer = ByteBuffer()
         buffer.writeJSON { text in
             writer.write(call, .init(group: group, duration: .seconds(5)), id: 7, to: &text) { owner in
-                .init(lease: Int(owner), contender: 2)
+                Int(owner)
             }
         }
         return try JSONValue.parse(buffer)
@@ -60,7 +60,7 @@ struct ConnectionTests {
         let items = try #require(json["params"]?["leases"]?.array)
         #expect(items.count == Int(count))
         #expect(items.last?["lease"]?.string == "a\"b\\c-\(count - 1)")
-        #expect(items.last?["holder"]?.string == "u/a\"b\\c-\(count - 1)/2@r")
+        #expect(items.last?["holder"]?.string == "u/a\"b\\c-\(count - 1)@r")
         #expect(items.last?["namespace"]?.string == "n")
         #expect(items.last?["duration-ms"]?.int == 5_000)
     }
@@ -69,7 +69,6 @@ struct ConnectionTests {
         "each operation has only the members that controllers accept",
         arguments: [
             (.claim, ["lease", "holder", "duration-ms"]), (.critical, ["lease", "namespace", "holder", "duration-ms"]),
-            (.revoke, ["lease", "holder"]), (.wait, ["lease"]),
         ] as [(LoadOperation, Set<String>)]
     )
     func members(operation: LoadOperation, keys: Set<String>) throws {
@@ -79,12 +78,6 @@ struct ConnectionTests {
         #expect(item["lease"]?.string == "p-c12")
     }
 
-    @Test("a long wait leaves the controller at least a second for its answer")
-    func waitMargin() throws {
-        let wait = try self.request(self.call(.wait, timeout: .seconds(30)))
-        #expect(try #require(wait["params"]?["timeout-ms"]?.int) <= 29_000)
-    }
-
     @Test("each request has its own group and duration")
     func changedTerms() throws {
         var writer = LeaseRequestWriter(account: "u", prefix: "p", runID: "r", namespace: "")
@@ -92,7 +85,7 @@ struct ConnectionTests {
             let terms = LeaseRequestWriter.Terms(group: group, duration: .milliseconds(milliseconds))
             var buffer = ByteBuffer()
             buffer.writeJSON { text in
-                writer.write(self.call(.claim), terms, id: 7, to: &text) { _ in .init(lease: 1, contender: 0) }
+                writer.write(self.call(.claim), terms, id: 7, to: &text) { _ in 1 }
             }
             let item = try JSONValue.parse(buffer)["params"]?["leases"]?.array?.first
             #expect(item?["lease"]?.string == "p-\(group)1" && item?["duration-ms"]?.int == milliseconds)
@@ -199,20 +192,5 @@ struct ConnectionTests {
         #expect(calls.nextTimeout == self.start + .seconds(5))
         #expect(calls.removeTimedOut(now: self.start + .seconds(5)).count == 1)
         #expect(calls.nextTimeout == .distantFuture)
-    }
-
-    @Test("a forgotten wait uses capacity until the controller has answered it")
-    func forgottenWaits() {
-        var calls = PendingCalls()
-        let ids = (0..<PendingCalls.limit).map { _ in calls.insert(self.call(.wait)) }
-        for id in ids {
-            let wasPending = calls.forget(id)
-            #expect(wasPending)
-        }
-        #expect(calls.waits == 0)
-        #expect(calls.isFull)
-        #expect(calls.removeTimedOut(now: .distantFuture).isEmpty)
-        #expect(calls.remove(ids[7])?.isForgotten == true)
-        #expect(!calls.isFull)
     }
 }

@@ -10,7 +10,7 @@ struct StatisticsTests {
 
     private func at(_ milliseconds: Int64) -> Instant { self.start + .milliseconds(milliseconds) }
 
-    private func granted(until: Int64, token: UInt64 = 1) -> Contender.Event {
+    private func granted(until: Int64, token: UInt64 = 1) -> Statistics.Event {
         .granted(token: token, safeUntil: self.at(until))
     }
 
@@ -30,31 +30,28 @@ struct StatisticsTests {
         #expect(gap.longest == .milliseconds(800))
     }
 
-    @Test("the number of held leases changes with grants, losses and releases")
+    @Test("the number of held leases changes with grants and losses")
     func held() {
         var statistics = Statistics(startingAt: self.start)
         statistics.record(self.granted(until: 100), lease: 0, contender: 0, now: self.at(1))
         statistics.record(self.granted(until: 100), lease: 1, contender: 0, now: self.at(2))
         #expect(statistics.held == 2)
         statistics.record(.lost(reason: "x"), lease: 0, contender: 0, now: self.at(3))
-        statistics.record(.released, lease: 1, contender: 0, now: self.at(4))
-        #expect(statistics.held == 0)
+        #expect(statistics.held == 1)
         #expect(statistics.lost == 1)
         #expect(statistics.claimsGranted == 2)
         #expect(statistics.failures == ["lost: x": 1])
     }
 
     @Test(
-        "denials, retries and failed claims are not problems, but lost leases, failed extensions and second holders are"
+        "lost leases, second holders and reused tokens are problems"
     )
     func problems() {
         var statistics = Statistics(startingAt: self.start)
-        for event in [self.granted(until: 100), .denied, .failed(.claim, reason: "x"), .retried] {
-            statistics.record(event, lease: 0, contender: 0, now: self.at(1))
-        }
+        statistics.record(self.granted(until: 100), lease: 0, contender: 0, now: self.at(1))
         #expect(statistics.problems == [])
-        let problems: [(Contender.Event, contender: Int, at: Int64)] = [
-            (.lost(reason: "x"), 0, 2), (.extendFailed, 0, 2), (self.granted(until: 100, token: 2), 1, 2),
+        let problems: [(Statistics.Event, contender: Int, at: Int64)] = [
+            (.lost(reason: "x"), 0, 2), (self.granted(until: 100, token: 2), 1, 2),
             (self.granted(until: 300), 1, 200),
         ]
         for (event, contender, time) in problems {

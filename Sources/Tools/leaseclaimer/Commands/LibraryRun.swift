@@ -6,11 +6,16 @@ import NIOCore
 
 /// Generates load with the client library. Each contender is a task that calls `withLease`, and keeps the lease until the end of the run.
 struct LibraryRun: Sendable {
+    struct Plan: Sendable, Hashable {
+        var claimTime: TimeAmount
+        var revokesAtEnd = false
+    }
+
     /// Each contender needs one of a connection's 16,384 waits. The others remain for waits that the library has cancelled.
     private static let contendersPerClient = 8_000
 
     private let options: LoadOptions
-    private let plan: Contender.Plan
+    private let plan: Plan
     private let contendersPerLease: Int
     private let steps: LeaseSteps
     private let clients: [LeaseClient]
@@ -38,7 +43,7 @@ struct LibraryRun: Sendable {
     /// - Throws: `LeaseClientError` if a client cannot connect, or if the cluster rejects a contender's claim as invalid.
     @concurrent
     func run(progress: (LoadResult.Second) -> Void) async throws -> LoadResult {
-        for client in self.clients { _ = try await client.connection(timeout: .seconds(15)) }
+        try await self.connect()
         let start = Instant.now
         self.recorder.state.withLock { $0.statistics = Statistics(startingAt: start) }
         async let started = self.startContenders(from: start)
@@ -52,6 +57,19 @@ struct LibraryRun: Sendable {
         for client in self.clients { await client.close() }
         result.held = 0
         return result
+    }
+
+    /// Opens the connections before the measurement, so that the results do not include TLS handshakes.
+    private func connect() async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for (number, client) in self.clients.enumerated() {
+                if number >= self.options.dials { try await group.next() }
+                // The time limit is longer for many clients, because their handshakes share the processors.
+                let timeout = Duration.seconds(15) + .milliseconds(50) * self.options.dials
+                group.addTask { _ = try await client.connection(timeout: timeout) }
+            }
+            try await group.waitForAll()
+        }
     }
 
     // MARK: Contenders
@@ -78,10 +96,13 @@ struct LibraryRun: Sendable {
         return contenders
     }
 
+    /// The distance between the first clients of two consecutive leases.
+    private var clientStride: Int { self.options.sharing == .perContender ? self.contendersPerLease : 1 }
+
     /// Takes the lease, and takes it again after each loss.
     private func contend(for index: Int, as number: Int) async {
         // The contenders of a lease use different clients, as programs on different hosts would.
-        let client = self.clients[(index + number) % self.clients.count]
+        let client = self.clients[(index * self.clientStride + number) % self.clients.count]
         let name = "\(self.options.prefix)-\(index)"
         let lease = self.options.namespace.isEmpty ? Lease(name) : Lease(name, namespace: self.options.namespace)
         let holder = "\(client.configuration.account)/\(name)/\(number)@\(self.options.runID)"
@@ -191,13 +212,13 @@ private final class Recorder: MetricsFactory, TimerHandler {
 
     var hasEnded: Bool { self.state.withLock { $0.hasEnded } }
 
-    func record(_ event: Contender.Event, lease: Int, contender: Int) {
+    func record(_ event: Statistics.Event, lease: Int, contender: Int) {
         self.state.withLock { state in
             state.statistics.record(event, lease: lease, contender: contender, now: .now)
             switch event {
             case .granted: state.report[.claim].totals.granted += 1
             case .extended: state.report[.extend].totals.granted += 1
-            default: state.report.second.lost += 1
+            case .lost: state.report.second.lost += 1
             }
         }
     }

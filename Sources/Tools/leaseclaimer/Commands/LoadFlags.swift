@@ -13,36 +13,29 @@ struct LoadFlags: ParsableArguments {
     @Option(help: "The duration of each claim and extension.")
     var claimTime = DurationArgument(milliseconds: 10_000)
 
-    @Option(
-        help: "The time between two extensions of a lease. (default: half the claim time, or a third with --library)"
-    )
-    var renewTime: DurationArgument?
-
     @Option(name: .customLong("for"), help: "The duration of the run. (default: 60s, or until the last step has ended)")
     var runTime: DurationArgument?
 
-    @Option(help: "The time during which the contenders begin, one lease after the other. (default: the renew time)")
+    @Option(
+        help:
+            "The time during which the contenders begin, one lease after the other. (default: a third of the claim time)"
+    )
     var rampUp: DurationArgument?
 
-    @Flag(
-        help: """
-            Let each contender call withLease of the client library, as programs do. Without this flag, leaseclaimer uses \
-            its own protocol code, which measures the capacity of the controllers.
-            """
-    )
+    @Flag(help: "Let each contender call withLease of the client library, as programs do. This is the default.")
     var library = false
 
     @Option(
         name: .customLong("config"),
         help:
-            "With --library, a client's configuration file. Repeat this to use several accounts. (default: HOLDFAST_CONFIG)"
+            "A contender's configuration file. Repeat this to use several accounts. (default: HOLDFAST_CONFIG)"
     )
     var configurationFiles: [String] = []
 
     @Option(
         help: """
-            How many connections to open: per-contender, shared (one for each controller, or with --library for each \
-            account, and more for very many contenders), or a number. (default: per-contender, or shared with --library, --rate and --schedule)
+            How many connections to open: per-contender, shared (one for each account, or in an open loop for each controller, \
+            and more for a very large load), or a number. (default: shared, or per-contender for contenders with --dials)
             """
     )
     var connections: ConnectionSharing?
@@ -75,30 +68,20 @@ struct LoadFlags: ParsableArguments {
     @Option(help: "The duration of each step.")
     var stepTime = DurationArgument(milliseconds: 300_000)
 
-    @Option(
-        name: .customLong("storm"),
-        help: "Let all waiting contenders claim at the same time, this long after the start. Can be repeated."
-    )
-    var storms: [DurationArgument] = []
-
-    @Flag(
-        inversion: .prefixedNo,
-        help:
-            "Retry and extend at the times that the controllers recommend. Does not affect --rate, --schedule and --in-flight."
-    )
-    var obeyHints = true
+    /// An open loop never follows the delays that controllers recommend, so this flag only states that.
+    @Flag(help: .hidden)
+    var noObeyHints = false
 
     @Option(help: "The number of event loops.")
     var threads = 1
 
-    @Option(help: "How many connections each event loop opens at the same time. (default: 32, or 1 with Juju's flags)")
+    @Option(
+        help:
+            "How many connections are opened at the same time, on each event loop. (default: 32, or 1 with Juju's flags)"
+    )
     var dials: Int?
 
     var leaseCount: Int { self.steps?.totals.last ?? self.leases ?? 40 }
-
-    var renewDuration: TimeAmount {
-        self.renewTime?.timeAmount ?? self.claimTime.timeAmount * (self.library ? 1 / 3 : 0.5)
-    }
 
     var leaseSteps: LeaseSteps {
         LeaseSteps(totals: self.steps?.totals ?? [self.leaseCount], time: self.stepTime.timeAmount)
@@ -116,14 +99,6 @@ struct LoadFlags: ParsableArguments {
             (2_000...86_400_000).contains(self.claimTime.milliseconds),
             "--claim-time must be 2s to 24h, because the cluster rejects other durations"
         )
-        let safeTime = SafeTime.of(self.claimTime.timeAmount)
-        try require(
-            self.renewDuration >= .milliseconds(100) && self.renewDuration < safeTime,
-            """
-            --renew-time must be 100ms to \(safeTime.wholeMilliseconds)ms, because a holder can rely on a lease of \
-            \(self.claimTime.text) only for that long
-            """
-        )
         try require(
             self.runTime?.milliseconds != 0 && self.stepTime.milliseconds > 0,
             "--for and --step-time must be longer than 0"
@@ -134,23 +109,16 @@ struct LoadFlags: ParsableArguments {
         )
         try require((1...1_000).contains(self.bulk), "--bulk must be 1 to 1000")
         try require(
-            self.bulk == 1 || isOpen || self.connections != nil && self.connections != .perContender,
-            "--bulk needs shared connections: add --connections shared, or a number"
+            isOpen || self.bulk == 1 && self.threads == 1 && !self.noObeyHints,
+            "--bulk, --threads and --no-obey-hints need --rate, --schedule or --in-flight"
         )
         try require(
             self.rampUp == nil || !isOpen && !isJuju,
             "--ramp-up does not work with --rate, --schedule and Juju's units"
         )
-        try require(self.library || self.configurationFiles.isEmpty, "--config needs --library")
         try require(
-            !self.library || !isOpen && !isJuju,
-            "--library does not work with --rate, --schedule and Juju's units"
-        )
-        try require(
-            !self.library
-                || self.renewTime == nil && self.bulk == 1 && self.storms.isEmpty && self.obeyHints && self.threads == 1
-                    && self.dials == nil,
-            "with --library, the library decides when and how to call: omit --renew-time, --bulk, --storm, --no-obey-hints, --threads and --dials"
+            !self.library && self.configurationFiles.isEmpty && !self.revoke || !isOpen && !isJuju,
+            "--library, --config and --revoke do not work with --rate, --schedule and Juju's units"
         )
         try require((1...16).contains(self.threads), "--threads must be 1 to 16")
         try require((1...10_000).contains(self.dials ?? 1), "--dials must be 1 to 10000")

@@ -7,8 +7,8 @@ import NIOSSL
 /// The settings of a run, from the command line.
 struct LoadOptions: Sendable {
     enum Kind: Sendable {
-        /// Contenders (simulated clients) that claim and extend leases. Each one performs one operation at a time.
-        case contend(Contender.Plan, contendersPerLease: Int, LeaseSteps)
+        /// Contenders that hold leases with the client library.
+        case contend(LibraryRun.Plan, contendersPerLease: Int, LeaseSteps)
         /// Operations that are due at a given rate, even if earlier ones have no response yet.
         case open(OpenWorkload.Plan)
         case juju(JujuWorkload.Plan)
@@ -33,12 +33,10 @@ struct LoadOptions: Sendable {
     /// A part of the holders' names, which is different for each run. So the holders of two runs have different names,
     /// and can compete for the same leases.
     var runID: String
-    /// The times at which all waiting contenders claim their leases, counted from the start of the run.
-    var storms: [TimeAmount]
     /// The ids of other processes whose memory and processor time are measured.
     var watchedPIDs: [Int]
     /// The format of the lines that are printed when a lease is claimed, extended or lost. If this is `nil`, no such
-    /// lines are printed. An open loop never prints them.
+    /// lines are printed. Only Juju's units print them.
     var lines: LineWriter.Form?
     /// How long to wait before the first connection is opened.
     var sleep: TimeAmount
@@ -55,28 +53,14 @@ struct LoadOptions: Sendable {
         }
     }
 
-    /// When the opening burst is over: one claim time after the last contender has begun. `nil` for an open loop and for Juju's units.
-    var steadyFrom: TimeAmount? {
-        guard case .contend(let plan, _, let steps) = self.kind else { return nil }
-        return steps.delay(ofLease: self.leases - 1) + self.rampUp + plan.claimTime
-    }
-
     /// After this number of failed attempts in a row, a connection is abandoned. `nil` for no limit.
     var connectAttempts: Int? { if case .juju = self.kind { 5 } else { nil } }
 
-    /// The number of leases for which the contenders of an event loop compete. The event loops are numbered from 0.
-    func leaseCount(ofLoop number: Int) -> Int { (self.leases + self.threads - 1 - number) / self.threads }
-
-    /// The number of connections that an event loop opens.
+    /// The number of connections that an event loop opens. The event loops are numbered from 0.
     func connectionCount(ofLoop number: Int, controllers: Int) -> Int {
+        guard case .open(let plan) = self.kind else { return self.contenders }
         // How many calls can be unanswered at the same time, and how many of them should share a connection.
-        let (calls, callsPerConnection): (Int, Int) =
-            switch self.kind {
-            case .contend(_, let contendersPerLease, _):
-                (self.leaseCount(ofLoop: number) * contendersPerLease, ContenderWorkload.waitsPerConnection)
-            case .open(let plan): (plan.outstanding / self.threads / self.bulk, 500)
-            case .juju(let plan): (plan.units.count, 1)
-            }
+        let (calls, callsPerConnection) = (plan.outstanding / self.threads / self.bulk, 500)
         switch self.sharing {
         case .perContender: return calls
         case .shared: return max(controllers, (calls + callsPerConnection - 1) / callsPerConnection)

@@ -138,8 +138,7 @@ struct LoadRun: Sendable {
         result.cost.residentMaximumBytes = sampler.totals[0].residentMaximumBytes
     }
 
-    /// Waits until the run is over. Collects a report every second, and lets the waiting contenders claim at the times
-    /// in `storms`.
+    /// Waits until the run is over. Collects a report every second.
     private func watch(
         _ loops: [LoopHandle],
         _ start: Instant,
@@ -148,16 +147,11 @@ struct LoadRun: Sendable {
         _ result: inout LoadResult
     ) async throws {
         let end = start + self.options.duration
-        var storms = self.options.storms.map { start + $0 }.sorted()
         var next = start + .seconds(1)
         while true {
             let now = Instant.now
             let areDone = try await self.areDone(loops)
             let isOver = areDone || now >= end || Interruption.isRequested
-            if let storm = storms.first, storm <= now {
-                storms.removeFirst()
-                for loop in loops { try await loop { $0.workload?.claimAll(now: .now) } }
-            }
             if now >= next || isOver {
                 let report = try await self.report(of: loops)
                 total.add(report)
@@ -171,7 +165,7 @@ struct LoadRun: Sendable {
             }
             if isOver { return }
             // Sleep for at most 200 ms, so that the run ends soon after Ctrl-C.
-            let wake = min(now + .milliseconds(200), next, end, storms.first ?? end)
+            let wake = min(now + .milliseconds(200), next, end)
             try await Task.sleep(for: Duration(max(wake - .now, .milliseconds(1))), clock: .continuous)
         }
     }
@@ -211,7 +205,6 @@ extension LoadResult {
         self.leases = options.leases
         self.contenders = options.contenders
         self.controllers = controllers
-        self.steadyFromSeconds = options.steadyFrom?.inSeconds
     }
 
     mutating func add(_ statistics: Statistics, start: Instant) {
@@ -225,7 +218,6 @@ extension LoadResult {
         self.claimsGranted = statistics.claimsGranted
         self.claimsDenied = statistics.claimsDenied
         self.extendsGranted = statistics.extendsGranted
-        self.extendsRetried = statistics.extendsRetried
         self.failures = statistics.failures
         self.verdict.problems = statistics.problems
         self.verdict.isClean = statistics.problems.isEmpty

@@ -76,8 +76,8 @@ struct OpenLoopFlags: ParsableArguments {
             "--fresh-time must be 2s to 24h, because the cluster rejects other durations"
         )
         try require(
-            load.steps == nil && load.storms.isEmpty,
-            "--steps and --storm do not work with --rate and --schedule: use --schedule with several rates"
+            load.steps == nil,
+            "--steps does not work with --rate and --schedule: use --schedule with several rates"
         )
         // Check that each lease is extended often enough, even at the lowest rate at which operations are sent. The
         // extensions go to one lease after another, so the time between two extensions of a lease is the number of

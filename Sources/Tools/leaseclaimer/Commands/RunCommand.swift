@@ -11,12 +11,10 @@ struct RunCommand: AsyncParsableCommand {
         commandName: "run",
         abstract: "Put load on a cluster and check its answers. This is the default.",
         discussion: """
-            Uses all controllers of the cluster in HOLDFAST_CONFIG. Every contender claims its lease. A contender that gets \
-            the lease extends it until the end of the run. The others wait until the lease is free and claim again. The \
+            Uses all controllers of the cluster in HOLDFAST_CONFIG. Every contender calls withLease of the client library, so \
+            the run shows what programs get. A contender that gets the lease keeps it until the end of the run. The \
             extensions are distributed over time, so the longest gap between two grants shows how long the cluster was \
             unavailable.
-
-            With --library, the contenders use the client library, so the run shows what programs get.
 
             With --rate or --schedule, operations start at fixed times, even if earlier ones have no answer yet. Their \
             latency is measured from these times. In this mode, --leases is the number of leases that are held and extended.
@@ -44,7 +42,7 @@ struct RunCommand: AsyncParsableCommand {
         try self.load.validate(isOpen: self.open.isUsed, isJuju: self.juju.isUsed)
         try self.open.validate(self.load)
         try require(!self.open.isUsed || !self.juju.isUsed, "--rate and --schedule do not work with Juju's units")
-        try require(!self.load.library || self.output.lines == nil, "--lines does not work with --library")
+        try require(self.juju.isUsed || self.output.lines == nil, "--lines works only with Juju's units")
     }
 
     @concurrent
@@ -61,7 +59,7 @@ struct RunCommand: AsyncParsableCommand {
             }
             defer { if showsProgress { Terminal.write(Self.clearLine, toStandardError: true) } }
             self.raiseFileLimit()
-            if self.load.library {
+            if case .contend = options.kind {
                 let accounts = try self.load.configurationFiles.map { try ClientConfiguration.load(path: $0) }
                 result = try await LibraryRun(options, accounts: accounts.isEmpty ? [self.juju.target()] : accounts)
                     .run(progress: progress)
@@ -92,25 +90,19 @@ struct RunCommand: AsyncParsableCommand {
     func options() -> LoadOptions {
         let load = self.load
         let runID = String(UInt32.random(in: .min ... .max), radix: 16)
-        let contenders = Contender.Plan(
-            claimTime: load.claimTime.timeAmount,
-            renewTime: load.renewDuration,
-            revokesAtEnd: load.revoke,
-            obeysHints: load.obeyHints
-        )
+        let contenders = LibraryRun.Plan(claimTime: load.claimTime.timeAmount, revokesAtEnd: load.revoke)
         var options = LoadOptions(
             kind: .contend(contenders, contendersPerLease: load.contenders, load.leaseSteps),
             leases: load.leaseCount,
             duration: load.runDuration,
-            rampUp: load.rampUp?.timeAmount ?? load.renewDuration,
-            sharing: load.connections ?? (self.open.isUsed || load.library ? .shared : .perContender),
+            rampUp: load.rampUp?.timeAmount ?? load.claimTime.timeAmount * (1.0 / 3),
+            sharing: load.connections ?? (self.open.isUsed || load.dials == nil ? .shared : .perContender),
             bulk: load.bulk,
             threads: load.threads,
             dials: load.dials ?? 32,
             prefix: load.prefix ?? "leaseclaimer-\(runID)",
             namespace: load.namespace ?? "",
             runID: runID,
-            storms: load.storms.map(\.timeAmount),
             watchedPIDs: self.output.watchPids?.pids ?? [],
             lines: self.output.lines,
             sleep: .zero,
@@ -156,9 +148,7 @@ struct RunCommand: AsyncParsableCommand {
                 settings["outstanding"] = "\(self.open.outstanding)"
             }
         } else {
-            settings["renew-time"] = LineWriter.text(load.renewDuration)
             settings["contenders-a-lease"] = "\(load.contenders)"
-            settings["client"] = load.library ? "library" : "leaseclaimer"
             settings["ramp-up"] = load.rampUp?.text
             settings["steps"] = load.steps?.totals.map(String.init).joined(separator: ",")
         }

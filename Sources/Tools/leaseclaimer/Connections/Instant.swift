@@ -1,4 +1,5 @@
 import Glibc
+import HoldfastHolding
 import NIOCore
 import SwiftOverlayShims
 
@@ -43,4 +44,9 @@ extension TimeAmount {
     var wholeMilliseconds: Int64 { self.nanoseconds / 1_000_000 }
 
     var inSeconds: Double { Double(self.nanoseconds) / 1e9 }
+}
+
+/// How long a holder can rely on a lease, counted from its request.
+enum SafeTime {
+    static func of(_ granted: TimeAmount) -> TimeAmount { TimeAmount(safeTime(ofGranted: Duration(granted))) }
 }

@@ -15,20 +15,12 @@ struct LeaseRequestWriter: Sendable {
         var duration: TimeAmount
     }
 
-    /// One operation of a call.
-    struct Item: Sendable, Hashable {
-        /// The number in the lease's name.
-        var lease: Int
-        /// Which of the lease's contenders this is, counted from 0.
-        var contender: Int
-    }
-
     /// The constant parts of an item's text. This is a class, so that a call retains one object and not each part.
     private final class Template: Sendable {
         let terms: Terms
         /// The text before the number in the lease's name.
         let start: [UInt8]
-        /// The text between that number and the same number in the holder's name. Empty if the item has no holder.
+        /// The text between that number and the same number in the holder's name.
         let middle: [UInt8]
         /// The rest, without the closing brace.
         let end: [UInt8]
@@ -63,14 +55,14 @@ struct LeaseRequestWriter: Sendable {
 
     /// Appends the request for a call to `buffer`.
     ///
-    /// - Parameter item: called for each operation of the call, to get its details. `owner` is explained at
+    /// - Parameter lease: returns the number in the name of an operation's lease. `owner` is explained at
     ///   `Call.owner`.
     mutating func write(
         _ call: Call,
         _ terms: Terms,
         id: UInt32,
         to buffer: inout JSONWriter,
-        item: (_ owner: Int32) -> Item
+        lease: (_ owner: Int32) -> Int
     ) {
         buffer.writeStaticString("{\"request-id\":")
         buffer.writeDecimal(UInt64(id))
@@ -80,15 +72,13 @@ struct LeaseRequestWriter: Sendable {
         let template = self.template(call.operation, terms)
         for index in 0..<call.count {
             if index > 0 { buffer.writeStaticString(",") }
-            Self.write(item(call.owner(index)), template, to: &buffer)
+            Self.write(lease(call.owner(index)), template, to: &buffer)
         }
         buffer.writeStaticString("],\"timeout-ms\":")
         // Give the controller slightly less time than the call has. So if the controller cannot complete the call in
         // time, its response usually still arrives before the call's deadline.
         let timeout = call.deadline - call.sent
-        // A wait usually lasts until its time-out, so its margin must also cover the delays of a loaded controller.
-        let margin = max(call.operation == .wait ? timeout * 0.05 : .zero, .milliseconds(100))
-        buffer.writeDecimal(max(max(timeout - margin, timeout * 0.5).wholeMilliseconds, 1))
+        buffer.writeDecimal(max(max(timeout - .milliseconds(100), timeout * 0.5).wholeMilliseconds, 1))
         buffer.writeStaticString("}}")
     }
 
@@ -96,9 +86,7 @@ struct LeaseRequestWriter: Sendable {
         switch operation {
         case .claim, .critical: "Claim"
         case .extend: "Extend"
-        case .wait: "Wait"
-        case .revoke: "Revoke"
-        case .login, .ping: preconditionFailure("logins and pings are not calls of the Lease facade")
+        case .wait, .login, .ping: preconditionFailure("an open loop sends only claims and extensions")
         }
     }
 
@@ -106,28 +94,20 @@ struct LeaseRequestWriter: Sendable {
         if let template = self.templates[operation.rawValue], template.terms == terms { return template }
         let name = "\(self.prefix)-\(terms.group)"
         let namespace = operation == .critical ? "singular-controller" : self.namespace
-        var (middle, end) = ("", namespace.isEmpty ? "\"" : #"","namespace":"\#(namespace)""#)
-        if operation != .wait {
-            (middle, end) = (#"\#(end),"holder":"\#(self.account)/\#(name)"#, "@\(self.runID)\"")
-        }
-        if operation == .claim || operation == .extend || operation == .critical {
-            end += #","duration-ms":\#(max(terms.duration.wholeMilliseconds, 1))"#
-        }
+        let afterName = namespace.isEmpty ? "\"" : #"","namespace":"\#(namespace)""#
+        let middle = #"\#(afterName),"holder":"\#(self.account)/\#(name)"#
+        let end = #"@\#(self.runID)","duration-ms":\#(max(terms.duration.wholeMilliseconds, 1))"#
         let start = #"{"lease":"\#(name)"#
         let template = Template(terms: terms, start: start, middle: middle, end: end)
         self.templates[operation.rawValue] = template
         return template
     }
 
-    private static func write(_ item: Item, _ template: Template, to buffer: inout JSONWriter) {
+    private static func write(_ lease: Int, _ template: Template, to buffer: inout JSONWriter) {
         template.start.withUnsafeBytes { buffer.writeBytes($0) }
-        buffer.writeDecimal(UInt64(item.lease))
-        if !template.middle.isEmpty {
-            template.middle.withUnsafeBytes { buffer.writeBytes($0) }
-            buffer.writeDecimal(UInt64(item.lease))
-            buffer.writeStaticString("/")
-            buffer.writeDecimal(UInt64(item.contender))
-        }
+        buffer.writeDecimal(UInt64(lease))
+        template.middle.withUnsafeBytes { buffer.writeBytes($0) }
+        buffer.writeDecimal(UInt64(lease))
         template.end.withUnsafeBytes { buffer.writeBytes($0) }
         buffer.writeStaticString("}")
     }

@@ -9,8 +9,6 @@ struct Answer: Sendable, Hashable {
         /// that the cluster is overloaded or full. `never` means that the operation was not applied for another reason,
         /// and never will be.
         case applied, held, refused, never, unknown
-        /// A wait has ended, because the lease was free. Only waits have this outcome.
-        case free
         /// The controller returned an error instead of an outcome, or its answer is invalid. Juju's methods also return
         /// an error if the cluster is overloaded.
         case error
@@ -24,6 +22,12 @@ struct Answer: Sendable, Hashable {
     var retryAfter: TimeAmount?
     /// The time until the next extension, as recommended by the controller.
     var nextRenewal: TimeAmount?
+
+    /// The reason why the operation was not applied, as text for the results.
+    var reasonText: String {
+        let reason = self.reason ?? "\(self.outcome)"
+        return self.outcome == .error ? "not valid: \(reason)" : reason
+    }
 }
 
 extension [Answer] {
@@ -185,8 +189,6 @@ extension Answer.Outcome {
             self = .never
         } else if word.equals("unknown") {
             self = .unknown
-        } else if word.equals("free") {
-            self = .free
         } else {
             return nil
         }

@@ -36,7 +36,6 @@ final class LoadConnection {
     var lastMessageTime = Instant(nanoseconds: 0)
     /// Whether `LoadLoop` will call `flush` at the end of the current turn of the event loop.
     var needsFlush = false
-    private(set) var hasBeenOpen = false
     private var connectStarted = Instant(nanoseconds: 0)
     /// How long it took to open the connection the last time, including the time in the queue, the TLS handshake and
     /// the login.
@@ -117,7 +116,6 @@ final class LoadConnection {
         guard self.state == .loggingIn else { return }
         self.state = .open
         self.backoff.reset()
-        self.hasBeenOpen = true
         self.connectTime = now - self.connectStarted
         self.loop.openConnections += 1
         self.loop.connectionAttemptEnded()

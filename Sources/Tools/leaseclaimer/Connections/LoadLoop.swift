@@ -49,8 +49,7 @@ final class LoadLoop {
     var openConnections = 0
     var lastConnectFailure: String?
 
-    /// The number of operations that were sent and have no response yet. Operations whose response will be ignored are
-    /// not counted.
+    /// The number of operations that were sent and have no response yet.
     private(set) var outstanding = 0
     /// The workload's totals at the time of the last report. The next report contains only the increase since then.
     private var reported = (lost: 0, failedExtends: 0)
@@ -87,8 +86,7 @@ final class LoadLoop {
         }
         self.workload =
             switch options.kind {
-            case .contend(let plan, let contendersPerLease, let steps):
-                ContenderWorkload(loop: self, plan: plan, contendersPerLease: contendersPerLease, steps: steps)
+            case .contend: preconditionFailure("contenders use the client library")
             case .open(let plan): OpenWorkload(loop: self, plan: plan)
             case .juju(let plan): JujuWorkload(loop: self, plan: plan)
             }
@@ -181,7 +179,6 @@ final class LoadLoop {
     /// schedules the next wake-up for the timers. Call this method at the end of each turn.
     func flush(_ now: Instant) {
         guard !self.isStopped else { return }
-        self.workload?.turnEnds(now: now)
         self.flushConnections()
         guard let next = self.timers.min?.due, next < self.alarm?.due ?? .distantFuture else { return }
         self.alarm?.task.cancel()
@@ -208,18 +205,17 @@ final class LoadLoop {
     /// Sends a call to the `Lease` facade (a named group of API methods). If the call fails, for example because there
     /// is no response before its deadline, `failed` of the workload is called.
     ///
-    /// - Parameter item: called for each operation of the call, to get its details. `owner` is the index of the
-    ///   contender, lease or connection that the operation is for.
+    /// - Parameter lease: see `LeaseRequestWriter.write`.
     /// - Returns: the request id, or `nil` if the connection is not open. In that case, `failed` is not called.
     @discardableResult
     func send(
         _ call: Call,
         _ terms: LeaseRequestWriter.Terms,
         on connection: LoadConnection,
-        item: (_ owner: Int32) -> LeaseRequestWriter.Item
+        lease: (_ owner: Int32) -> Int
     ) -> UInt32? {
         self.send(call, on: connection) { id, message in
-            self.requests.write(call, terms, id: id, to: &message, item: item)
+            self.requests.write(call, terms, id: id, to: &message, lease: lease)
         }
     }
 
@@ -242,12 +238,6 @@ final class LoadLoop {
         return id
     }
 
-    /// Makes sure that the answer to a wait (a call that lasts until a lease is free) is ignored when it arrives. Until
-    /// then, the wait still counts as an unanswered call of the connection.
-    func ignoreAnswer(to id: UInt32, on connection: LoadConnection) {
-        if connection.calls.forget(id) { self.outstanding -= 1 }
-    }
-
     /// Processes a message that arrived on `connection`.
     func received(_ message: ByteBuffer, on connection: LoadConnection, now: Instant) {
         guard !self.isStopped else { return }
@@ -258,9 +248,7 @@ final class LoadLoop {
         guard let response = try? LeaseResponse(message, answers: &answers) else { return connection.drop(now: now) }
         // Ignore the response if its call has already timed out.
         guard let call = UInt32(exactly: response.id).flatMap({ connection.calls.remove($0) }) else { return }
-        if !call.isForgotten {
-            self.finish(call, response.failure(of: call, answers: answers), answers, on: connection, now)
-        }
+        self.finish(call, response.failure(of: call, answers: answers), answers, on: connection, now)
         self.workload?.callEnded(on: connection, now: now)
     }
 

@@ -2,7 +2,7 @@ import NIOCore
 
 /// A kind of operation that this program sends.
 enum LoadOperation: Int, Sendable, Hashable, CaseIterable {
-    case claim, extend, wait, revoke
+    case claim, extend, wait
     /// A claim in the namespace of the controllers' own leases. During an overload, the cluster prefers such claims to
     /// others.
     case critical
@@ -16,7 +16,6 @@ enum LoadOperation: Int, Sendable, Hashable, CaseIterable {
         case .claim: "claim"
         case .extend: "extend"
         case .wait: "wait"
-        case .revoke: "revoke"
         case .critical: "critical"
         case .login: "login"
         case .ping: "ping"
@@ -27,7 +26,7 @@ enum LoadOperation: Int, Sendable, Hashable, CaseIterable {
 /// A call to a controller, with one or more operations.
 struct Call: Sendable {
     var operation: LoadOperation
-    /// Identifies what the operation is for. Depending on the `Workload`, this is the index of a contender, a lease or
+    /// Identifies what the operation is for. Depending on the `Workload`, this is the index of a lease or
     /// a connection. If the call has several operations, this is the owner of the first one.
     var owner: Int32
     /// The owners of all operations, if there are several (see `owner`). For a single operation, the array is empty,
@@ -38,8 +37,6 @@ struct Call: Sendable {
     var sent: Instant
     /// When this program stops waiting for the response.
     var deadline: Instant
-    /// Whether the answer will be ignored, because the workload does not need it.
-    fileprivate(set) var isForgotten = false
 
     var count: Int { max(self.owners.count, 1) }
 
@@ -58,7 +55,7 @@ struct PendingCalls: Sendable {
 
     private var calls: [UInt32: Call] = [:]
     private var lastID: UInt32 = 0
-    /// The number of waits (calls that last until a lease is free), without those that `forget` has marked.
+    /// The number of waits (calls that last until a lease is free).
     private(set) var waits = 0
     /// The earliest time at which a call can time out. Call `removeTimedOut` at this time.
     private(set) var nextTimeout = Instant.distantFuture
@@ -79,27 +76,15 @@ struct PendingCalls: Sendable {
     /// Removes an answered call. Returns `nil` for an unknown id, for example if the answer came after the time-out.
     mutating func remove(_ id: UInt32) -> Call? {
         guard let call = self.calls.removeValue(forKey: id) else { return nil }
-        if call.operation == .wait, !call.isForgotten { self.waits -= 1 }
+        if call.operation == .wait { self.waits -= 1 }
         return call
     }
 
-    /// Marks a wait whose answer is no longer needed. The wait still counts towards `limit`, because the controller has
-    /// not answered it yet.
-    ///
-    /// - Returns: false if the wait is already marked, or has already ended.
-    mutating func forget(_ id: UInt32) -> Bool {
-        guard self.calls[id]?.isForgotten == false else { return false }
-        self.calls[id]?.isForgotten = true
-        self.waits -= 1
-        return true
-    }
-
-    /// Removes and returns the calls that have timed out, and updates `nextTimeout`. Waits that `forget` has marked do
-    /// not time out.
+    /// Removes and returns the calls that have timed out, and updates `nextTimeout`.
     mutating func removeTimedOut(now: Instant) -> [Call] {
         var timedOut: [Call] = []
         self.nextTimeout = .distantFuture
-        for (id, call) in self.calls where !call.isForgotten {
+        for (id, call) in self.calls {
             if call.deadline > now {
                 self.nextTimeout = min(self.nextTimeout, call.deadline)
             } else if let call = self.remove(id) {
@@ -109,12 +94,12 @@ struct PendingCalls: Sendable {
         return timedOut
     }
 
-    /// Removes all calls, because the connection was closed. Returns those that `forget` has not marked.
+    /// Removes and returns all calls, because the connection was closed.
     mutating func removeAll() -> [Call] {
-        let needed = self.calls.values.filter { !$0.isForgotten }
+        let all = Array(self.calls.values)
         self.calls = [:]
         self.waits = 0
         self.nextTimeout = .distantFuture
-        return needed
+        return all
     }
 }

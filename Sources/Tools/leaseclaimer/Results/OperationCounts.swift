@@ -26,7 +26,7 @@ struct OperationCounts: Sendable {
         self.answered += answers.count
         answers.forEachSeries { answer, count in
             switch answer.outcome {
-            case .applied, .free: self.record(.granted, latency, count: count)
+            case .applied: self.record(.granted, latency, count: count)
             case .held:
                 self.totals.denied += count
                 self.record(.held, latency, count: count)

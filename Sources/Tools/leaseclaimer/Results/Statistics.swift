@@ -3,12 +3,18 @@ import NIOCore
 /// Counts what happens to the leases during a run, for example grants, losses, and violations of the cluster's
 /// guarantees.
 struct Statistics: Sendable {
+    /// What has happened to a contender.
+    enum Event: Sendable, Hashable {
+        /// The contender got the lease, and can rely on it until `safeUntil`.
+        case granted(token: UInt64, safeUntil: Instant)
+        case extended(token: UInt64, safeUntil: Instant)
+        case lost(reason: String)
+    }
+
     var claimsGranted = 0
     var claimsDenied = 0
     var extendsGranted = 0
-    /// How often an attempt to extend a lease failed, but there was enough time for another attempt.
-    var extendsRetried = 0
-    /// How many of the losses in `lost` count as failed extensions; see `LoadResult.failedExtends`.
+    /// See `LoadResult.failedExtends`.
     var extendsFailed = 0
     /// How often a holder lost its lease without revoking it.
     var lost = 0
@@ -31,7 +37,7 @@ struct Statistics: Sendable {
     /// grant that is not passed to `record`.
     mutating func endGap(at now: Instant) { self.gap.end(at: now) }
 
-    mutating func record(_ event: Contender.Event, lease: Int, contender: Int, now: Instant) {
+    mutating func record(_ event: Event, lease: Int, contender: Int, now: Instant) {
         switch event {
         case .granted(let token, let safeUntil):
             self.claimsGranted += 1
@@ -40,17 +46,10 @@ struct Statistics: Sendable {
         case .extended(let token, let safeUntil):
             self.extendsGranted += 1
             self.hold(lease: lease, contender: contender, token: token, now: now, until: safeUntil)
-        case .denied: self.claimsDenied += 1
-        case .failed(let operation, let reason): self.failures.add("\(operation.name): \(reason)")
-        case .retried: self.extendsRetried += 1
-        case .extendFailed: self.extendsFailed += 1
         case .lost(let reason):
             self.lost += 1
             self.held -= 1
             self.failures.add("lost: \(reason)")
-            self.tenures.end(lease: lease, contender: contender, now: now)
-        case .released:
-            self.held -= 1
             self.tenures.end(lease: lease, contender: contender, now: now)
         }
     }
@@ -67,7 +66,6 @@ struct Statistics: Sendable {
         self.claimsGranted += other.claimsGranted
         self.claimsDenied += other.claimsDenied
         self.extendsGranted += other.extendsGranted
-        self.extendsRetried += other.extendsRetried
         self.extendsFailed += other.extendsFailed
         self.lost += other.lost
         self.held += other.held

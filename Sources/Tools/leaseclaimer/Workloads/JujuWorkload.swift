@@ -16,8 +16,11 @@ final class JujuWorkload: Workload {
     private struct Slot {
         var leadership = JujuLeadership()
         var timer: UInt32 = 0
+        var hasStopped = false
         /// When the current request or pause began.
         var began = Instant(nanoseconds: 0)
+        /// Until when the unit can rely on its leadership. Nil unless it is the leader.
+        var safeUntil: Instant?
     }
 
     /// The loop and this workload retain each other until `LoadLoop.stop()` releases the workload.
@@ -59,7 +62,9 @@ final class JujuWorkload: Workload {
 
     private func finish(_ connection: LoadConnection) {
         self.active -= 1
-        connection.abandon()
+        self.slots[Int(connection.index)].hasStopped = true
+        // Closing thousands of connections at the end would delay the last answers, so leave that to `LoadLoop.stop`.
+        if !self.isEnding || !connection.isOpen { connection.abandon() }
     }
 
     func connectionOpened(_ connection: LoadConnection, now: Instant) {
@@ -70,7 +75,8 @@ final class JujuWorkload: Workload {
 
     func connectionAbandoned(_ connection: LoadConnection, reason: String, now: Instant) {
         Terminal.printError("\(self.plan.units[Int(connection.index)].name) could not connect: \(reason)")
-        self.active -= 1
+        self.statistics.failures.add("connect: \(reason)")
+        if !self.slots[Int(connection.index)].hasStopped { self.active -= 1 }
     }
 
     func timerFired(_ index: Int32, generation: UInt32, now: Instant) {
@@ -92,10 +98,12 @@ final class JujuWorkload: Workload {
     }
 
     private func handle(_ index: Int32, _ input: JujuLeadership.Input, _ now: Instant) {
-        guard let (step, event) = self.slots[Int(index)].leadership.handle(input, now: now) else { return }
+        guard !self.slots[Int(index)].hasStopped,
+            let (step, event) = self.slots[Int(index)].leadership.handle(input, now: now)
+        else { return }
         let unit = self.plan.units[Int(index)]
         if let event {
-            self.count(event, now)
+            self.count(event, of: &self.slots[Int(index)], now)
             let took = now - self.slots[Int(index)].began
             self.lines?.write(event, lease: unit.application, unit: unit.name, took: took, at: now)
         }
@@ -131,13 +139,19 @@ final class JujuWorkload: Workload {
         )
     }
 
-    private func count(_ event: LineWriter.Event, _ now: Instant) {
+    private func count(_ event: LineWriter.Event, of slot: inout Slot, _ now: Instant) {
+        let safeTime = SafeTime.of(self.plan.claimTime)
+        let previousEnd = slot.safeUntil.take()
         switch event {
         case .claimed:
+            slot.safeUntil = slot.began + safeTime
             self.statistics.claimsGranted += 1
             self.statistics.held += 1
             self.statistics.endGap(at: now)
         case .extended:
+            slot.safeUntil = slot.began + safeTime
+            // A unit that renews after its safe time is always late, whatever the cluster does.
+            if let previousEnd, now > previousEnd, self.plan.renewTime < safeTime { self.statistics.extendsFailed += 1 }
             self.statistics.extendsGranted += 1
             self.statistics.endGap(at: now)
         case .lost:
@@ -146,7 +160,11 @@ final class JujuWorkload: Workload {
         case .denied: self.statistics.claimsDenied += 1
         case .unblocked: break
         case .blockFailed(let reason): self.statistics.failures.add("wait: \(reason)")
-        case .claimFailed(let reason): self.statistics.failures.add("claim: \(reason)")
+        case .claimFailed(let reason):
+            self.statistics.failures.add("claim: \(reason)")
+            guard previousEnd != nil else { return }
+            self.statistics.lost += 1
+            self.statistics.held -= 1
         }
     }
 }

@@ -191,7 +191,7 @@ final class OpenWorkload: Workload {
             let first = self.criticalLease
             self.criticalLease = (first + Int32(self.bulk)) % leases
             return (0..<Int32(self.bulk)).map { (first + $0) % leases }
-        case .claim, .wait, .revoke, .login, .ping:
+        case .claim, .wait, .login, .ping:
             let first = self.freshLease
             self.freshLease = (first + Int32(self.bulk)) % Self.freshMark
             return (0..<Int32(self.bulk)).map { (first + $0) % Self.freshMark | Self.freshMark }
@@ -232,10 +232,7 @@ final class OpenWorkload: Workload {
             duration: isFresh ? self.plan.newLeaseDuration : self.plan.claimTime
         )
         self.loop.send(call, terms, on: connection) { owner in
-            LeaseRequestWriter.Item(
-                lease: Int(owner & ~Self.freshMark) * threads + thread,
-                contender: 0
-            )
+            Int(owner & ~Self.freshMark) * threads + thread
         }
     }
 
@@ -272,7 +269,7 @@ final class OpenWorkload: Workload {
             self.counted.extendsGranted += 1
         case .held: self.lose(index, "held by another")
         case .never where answer.reason == "not-held": self.lose(index, "not held")
-        case .refused, .never, .unknown, .error, .free:
+        case .refused, .never, .unknown, .error:
             self.countFailure(.extend, answer.reasonText)
             self.held.notExtended(index)
         }

@@ -15,10 +15,7 @@ protocol Workload: AnyObject {
     func prepare(now: Instant) throws(LoadError) -> Bool
     /// Starts the measured part of the run. The first operations are due at the time `start` or later.
     func start(at start: Instant, now: Instant)
-    /// Ends the waits of all contenders, so that they claim their leases now.
-    func claimAll(now: Instant)
-    /// Ends the run. From now on, the workload only completes operations that it has already started. With `--revoke`,
-    /// a `ContenderWorkload` also revokes its leases.
+    /// Ends the run. From now on, the workload only completes operations that it has already started.
     func end(now: Instant)
 
     func connectionOpened(_ connection: LoadConnection, now: Instant)
@@ -34,16 +31,12 @@ protocol Workload: AnyObject {
     /// Called when a call has been answered or has timed out. If the connection had too many unanswered calls before,
     /// the workload can now send another one. Not called if the connection was lost.
     func callEnded(on connection: LoadConnection, now: Instant)
-    /// Called at the end of each turn of the event loop, before the messages of this turn are sent.
-    func turnEnds(now: Instant)
 }
 
 extension Workload {
     func needsFromStart(_ connection: LoadConnection) -> Bool { true }
     func prepare(now: Instant) throws(LoadError) -> Bool { true }
-    func claimAll(now: Instant) {}
     func connectionOpened(_ connection: LoadConnection, now: Instant) {}
     func connectionAbandoned(_ connection: LoadConnection, reason: String, now: Instant) {}
     func callEnded(on connection: LoadConnection, now: Instant) {}
-    func turnEnds(now: Instant) {}
 }
