@@ -56,7 +56,8 @@ extension LoadResult {
                     counts.offered, counts.started, counts.notSent, counts.granted, counts.denied, counts.rejections,
                     counts.unknown,
                 ]
-                return [name] + numbers.map { "\($0)" }
+                // The client library does not report the operations that it begins.
+                return [name] + numbers.enumerated().map { self.mode == .closed && $0 < 3 ? "–" : "\($1)" }
             }
         )
     }

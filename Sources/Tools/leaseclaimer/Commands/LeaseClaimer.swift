@@ -10,6 +10,7 @@ struct LeaseClaimer: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "leaseclaimer",
         abstract: "Claim and extend leases with many contenders, and report problems.",
+        discussion: "'leaseclaimer help run' lists the options for the load.",
         version: programVersion,
         subcommands: [RunCommand.self],
         defaultSubcommand: RunCommand.self

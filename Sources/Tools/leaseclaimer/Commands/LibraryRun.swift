@@ -163,6 +163,7 @@ struct LibraryRun: Sendable {
         }
         var statistics = self.recorder.state.withLock { state in
             state.hasEnded = true
+            total.add(state.report)
             return state.statistics
         }
         statistics.endGap(at: .now)

@@ -18,8 +18,11 @@ struct OpenLoopFlags: ParsableArguments {
     )
     var inFlight: Int?
 
-    @Option(help: "The mix of operations: claims of new leases, extensions, and claims of the controllers' own leases.")
-    var mix = OperationMix(claim: 70, extend: 29, critical: 1)
+    @Option(
+        help:
+            "The mix of operations: claims of new leases, extensions, and claims of the controllers' own leases (critical), which need the role admin."
+    )
+    var mix = OperationMix(claim: 70, extend: 30, critical: 0)
 
     @Option(help: "The distribution of the operations over time: poisson or constant.")
     var arrivals = Arrivals.Spacing.poisson
