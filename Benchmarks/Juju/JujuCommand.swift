@@ -25,7 +25,7 @@ struct JujuCommand: AsyncParsableCommand {
     )
 
     @Option(help: "The duration of each step or block of leaderships, in seconds. Juju's authors used 300.")
-    var stepSeconds = 40
+    var stepSeconds = 45
 
     @Option(help: "How followers forward operations to the leader.")
     var transport = ClusterSettings.Transport.api

@@ -48,10 +48,12 @@ enum JujuExperiment: String, Sendable, CaseIterable {
             }
             let times = "--sleep \(step * stepSeconds)s --for \((self.totals.count - step) * stepSeconds)s"
             let arguments = "--claimtime 5s --renewtime 4.5s --dials 8 --quiet \(times) \(units.joined(separator: " "))"
-            loads.append(try await LoadProcess(arguments, on: cluster, children))
+            // An administrator's token is valid for every unit.
+            loads.append(try await LoadProcess(arguments, on: cluster, file: cluster.administratorFile, children))
         }
         var results: [LoadResult] = []
         for load in loads { results.append(try await load.result()) }
+        guard results.allSatisfy({ $0.claimsGranted > 0 }) else { throw BenchmarkError("a step has no leaders") }
         return results
     }
 }
