@@ -14,7 +14,7 @@ package struct HandshakeQueue<Waiter: Sendable>: Sendable {
 
     package static var limit: Int { 16 }
 
-    /// The numbers of the handshakes that count towards the limit.
+    /// The handshakes that count towards the limit, each identified by the number that `add` has returned.
     private var turns: Set<Int> = []
     private var waiting = Deque<(number: Int, waiter: Waiter)>()
     private var lastNumber = 0

@@ -326,7 +326,7 @@ package struct Outbox: Sendable {
     }
 
     /// Stops waiting for an outcome. With the reason `tryAgain`, the client receives the answer to the latest attempt,
-    /// or a refusal if other claims have used up the time.
+    /// or `overloaded` if the operation has spent most of its time-out waiting behind other claims.
     private mutating func end(_ position: Int, of call: inout OpenCall, because reason: Rejection.Reason) {
         let entry = call.entries[position]
         if reason == .tryAgain, self.timeBehindClaims(of: entry, since: call.added) * 2 > call.timeout {

@@ -55,8 +55,8 @@ package struct Submission: Sendable {
 }
 
 extension LeaseState {
-    /// Updates the sizes of this state in the assessments, because it may have grown while the submissions waited in the outbox. The
-    /// leader's queue enforces its limits with them.
+    /// Copies the current size of the state and its number of stored results into each claim's assessment. The leader's queue checks
+    /// its limits against these numbers, and they may have grown while the claim waited in the outbox.
     package func updateSizes(in submissions: inout [Submission]) {
         for index in submissions.indices where submissions[index].assessment.rank == .claim {
             submissions[index].assessment.storedResults = self.results.count
