@@ -41,7 +41,7 @@ WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin
 
 NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
 	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-consumer test-release test-packages \
-	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs test-tools test-daemons test-holders test-sanitized test-compiler-messages
+	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs test-tools test-daemons test-holders test-sanitized test-optimized test-compiler-messages
 
 .PHONY: setup clean-run lint format test-engine $(NEED_SETUP)
 
@@ -121,7 +121,13 @@ test-all: setup
 
 # The slow checks of packaging, the tools, the website and outside builds. Run them before a release, and after a change of Package.swift.
 test-release: setup
-	@Scripts/steps build-tests test-packages test-tools docs examples test-consumer
+	@Scripts/steps build-tests test-packages test-tools docs examples test-consumer test-optimized
+
+# The optimizer has miscompiled parameter packs, on which the declarations of manifolds rely.
+test-optimized: setup
+	HOLDFAST_TESTS=Engine $(SWIFT_RELEASE) --scratch-path .build-optimized -Xswiftc -enable-testing --product HoldfastEngineProcess
+	HOLDFAST_TESTS=Engine $(SWIFT_RELEASE) --scratch-path .build-optimized -Xswiftc -enable-testing --product holdfastPackageTests
+	HOLDFAST_TESTS=Engine $(FEW_AT_ONCE) $(SWIFT_TEST) -c release --scratch-path .build-optimized --skip-build
 
 build-tests: setup
 	$(SWIFT_BUILD) $(PROGRAMS)
@@ -190,6 +196,7 @@ docs: setup
 examples: setup
 	for package in Examples/*/Package.swift; do swift package --package-path "$${package%/*}" describe >/dev/null || exit 1; done
 	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= PATH="$(CURDIR)/.build/debug:$$PATH" $(SWIFT_TEST)
+	WELCOME_PLUGINS_GREETER_NAME=Ada .build/debug/welcome check --show | grep Ada
 	[ $(EXAMPLES) != all ] || Examples/Bookmarks/restarts .build/debug/Bookmarks
 
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of

@@ -146,7 +146,6 @@ let package = Package(
             targets: ["EngineAgent", "HoldfastAgentCommands", "DependencyEngine", "ProcessWorkers"]
         ),
         .library(name: "ProcessWorkers", targets: ["ProcessWorkers"]),
-        .library(name: "EnginePlugins", targets: ["EnginePlugins"]),
         .library(name: "ControllerServices", targets: ["ControllerServices"]),
         .library(name: "HoldfastSystemd", targets: ["HoldfastSystemd"]),
         .library(name: "HoldfastClient", targets: ["HoldfastClient"]),
@@ -442,7 +441,7 @@ let package = Package(
             "DocumentationTests",
             in: "Engine/DocumentationTests",
             [
-                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins", lifecycle,
+                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", lifecycle,
                 logging, metrics, metricsTestKit, unixSignals,
             ]
         ),
@@ -598,6 +597,20 @@ if let examples = Context.environment["HOLDFAST_EXAMPLES"] {
     addExample("LeaderWorker", in: "LeaderWorker", ["HoldfastClient", "HoldfastLeadership"])
     addExample("Quotes", in: "Tutorial", [nioCore, nioPosix])
     addExample("Tides", in: "FirstSteps", hasTests: false, [])
+    package.targets += [
+        .target(
+            name: "Greeter",
+            dependencies: ["DependencyEngine"],
+            path: "Examples/PluginTemplate/Sources",
+            packageAccess: false
+        ),
+        .executableTarget(
+            name: "welcome",
+            dependencies: ["EngineAgent", "Greeter"],
+            path: "Examples/PluginTemplate/Agent",
+            packageAccess: false
+        ),
+    ]
     if examples == "all" {
         package.dependencies += [
             .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),

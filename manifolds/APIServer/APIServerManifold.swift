@@ -43,7 +43,7 @@ package struct APIServerOptions: Sendable {
 }
 
 extension Manifold {
-    /// The API server. None of its inputs is required, so client connections stay open when another worker restarts.
+    /// The API server. It receives all inputs as handles, so client connections stay open when another worker restarts.
     ///
     /// The server starts when this controller's identity is available, because TLS needs the certificate in it. If the
     /// identity changes later, only new connections use the new one. So certificates can be renewed without
@@ -51,7 +51,7 @@ extension Manifold {
     package static func apiServer(_ options: APIServerOptions) -> Manifold {
         Manifold(
             .apiServer,
-            needs: .identity.optional.live,
+            needs: .identity.after,
             .leaseManager.deferred,
             .raft.deferred,
             .operations.deferred,

@@ -7,18 +7,18 @@ import Logging
 /// Stores the identity that new connections use. So the identity stays available when the
 /// worker that provides it is not running. Thread-safe.
 final class CurrentIdentity: Sendable {
-    private let source: Live<ControllerIdentity>
+    private let source: Deferred<ControllerIdentity>
     private let newest: Locked<ControllerIdentity>
 
     /// Starts with `first`. `follow` then receives later identities from `source`.
-    init(_ first: ControllerIdentity, from source: Live<ControllerIdentity>) {
+    init(_ first: ControllerIdentity, from source: Deferred<ControllerIdentity>) {
         self.source = source
         self.newest = Locked(first)
     }
 
     /// Starts with the current identity of `source`. Throws `Verdict.park` if `source` has no identity yet. The
     /// engine then waits for an identity before it starts the API server.
-    convenience init(from source: Live<ControllerIdentity>) throws(Verdict) {
+    convenience init(from source: Deferred<ControllerIdentity>) throws(Verdict) {
         guard let first = source.current else { throw .park("it has no identity yet") }
         self.init(first, from: source)
     }

@@ -30,26 +30,15 @@ struct LeaseCount: Worker {
 }
 
 /// The settings of this plugin in `holdfastd.json`: `"plugins": {"LeaseCount": {"prefix": "shard-", "interval": 10}}`.
-struct LeaseCountSettings: Decodable, Equatable {
+struct LeaseCountSettings: AgentSettings {
     /// Only leases whose names begin with this text are counted.
-    var prefix: String
+    var prefix = ""
     /// The time between two counts, in seconds.
-    var interval: Int
+    var interval = 60
 
-    init(from decoder: any Decoder) throws {
-        let values = try decoder.container(keyedBy: CodingKeys.self)
-        self.prefix = try values.decodeIfPresent(String.self, forKey: .prefix) ?? ""
-        self.interval = try values.decodeIfPresent(Int.self, forKey: .interval) ?? 60
+    func validate() throws {
         guard (1...3_600).contains(self.interval) else {
-            throw DecodingError.dataCorruptedError(
-                forKey: .interval,
-                in: values,
-                debugDescription: "it must be from 1 to 3600 seconds"
-            )
+            throw ConfigurationError("interval must be from 1 to 3600 seconds")
         }
-    }
-
-    private enum CodingKeys: CodingKey {
-        case prefix, interval
     }
 }

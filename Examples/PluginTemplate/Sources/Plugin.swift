@@ -1,20 +1,21 @@
-import DependencyEngine
-import EnginePlugins
+public import DependencyEngine
 import Logging
 
-/// The settings of this plugin in the agent's file: `"plugins": {"Greeter": {"name": "Ada"}}`.
-struct Settings: Decodable, Equatable {
-    var name: String?
-}
-
 /// Adds a worker that logs a greeting, and restarts when its settings change.
-enum Plugin: EnginePlugin {
-    static func graph(_ context: PluginContext) throws -> Graph {
-        let settings = Resource<Settings>("greeting-settings")
-        try context.settings(settings)
-        Manifold("greeting", needs: settings) { settings in
+public enum Plugin: EnginePlugin {
+    /// In the agent's file: `"plugins": {"Greeter": {"name": "Ada"}}`.
+    public struct Settings: AgentSettings {
+        var name = "world"
+
+        /// Creates the defaults.
+        public init() {}
+    }
+
+    /// Declares the workers.
+    public static func graph(_ settings: Setting<Settings>) -> Graph {
+        Manifold("greeting", needs: settings.name) { name in
             ClosureWorker { context in
-                context.logger.info("Hello, \(settings.name ?? "world")")
+                context.logger.info("Hello, \(name)")
                 await context.stop.wait()
             }
         }

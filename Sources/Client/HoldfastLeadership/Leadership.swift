@@ -21,7 +21,7 @@ extension Manifold {
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
-        Manifold(
+        var manifold = Manifold(
             resource,
             needs: repeat each input,
             start: { (received: repeat (each I).Received) in
@@ -31,8 +31,8 @@ extension Manifold {
             fileID: fileID,
             line: line
         )
-        .readiness(.signalled)
-        .restart(RestartPolicy(maximumDelay: .seconds(5)))
+        manifold.form = .lease
+        return manifold.readiness(.signalled).restart(RestartPolicy(maximumDelay: .seconds(5)))
     }
 }
 

@@ -1,3 +1,4 @@
+package import DependencyEngine
 package import EngineAgent
 package import HoldfastAPIServerManifold
 package import HoldfastClusterIdentity

@@ -39,8 +39,38 @@ struct ThreadStatus: Sendable {
     }
 }
 
-/// The number of processor cores of this computer.
-let coreCount = max(Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))), 1)
+/// The number of processor cores that this process can use.
+let coreCount = usableCores(online: sysconf(Int32(_SC_NPROCESSORS_ONLN))) { path in
+    guard let file = fopen(path, "re") else { return "" }
+    defer { fclose(file) }
+    var bytes = [UInt8](repeating: 0, count: 16_384)
+    let count = fread(&bytes, 1, bytes.count, file)
+    return String(decoding: bytes.prefix(count), as: UTF8.self)
+}
+
+/// Limits the number of cores by the affinity of the process, and by the quotas of its control group and that group's parents.
+///
+/// - Parameter read: returns the text of a file, or an empty text if the file is missing.
+func usableCores(online: Int, read: (String) -> String) -> Int {
+    func value(after key: String, in path: String) -> Substring? {
+        read(path).split(separator: "\n").first { $0.hasPrefix(key) }?.dropFirst(key.count)
+    }
+    var count = online
+    if let mask = value(after: "Cpus_allowed:", in: "/proc/self/status") {
+        count = min(count, mask.compactMap(\.hexDigitValue?.nonzeroBitCount).reduce(0, +))
+    }
+    let group = value(after: "0::", in: "/proc/self/cgroup")?.split(separator: "/") ?? []
+    var quotas = (0...group.count).map {
+        read("/sys/fs/cgroup/\((group.prefix($0) + ["cpu.max"]).joined(separator: "/"))")
+    }
+    // A container with version 1 of control groups has two files instead.
+    quotas.append(read("/sys/fs/cgroup/cpu/cpu.cfs_quota_us") + read("/sys/fs/cgroup/cpu/cpu.cfs_period_us"))
+    for quota in quotas {
+        let times = quota.split(whereSeparator: \.isWhitespace).compactMap { Int($0) }.filter { $0 > 0 }
+        if times.count == 2 { count = min(count, (times[0] - 1) / times[1] + 1) }
+    }
+    return max(count, 1)
+}
 
 /// Runs `body` on a new thread. On Linux, tools such as `top` show its name.
 ///

@@ -3,7 +3,7 @@ import HoldfastUtilities
 
 /// A clock that moves only when `advance(by:)` is called. Tests of delays and deadlines therefore need no real time.
 ///
-/// Pass it to `Engine(clock:)`, or use `withEngine`. It can be used from any task.
+/// Pass it to `withEngine` or `Engine(clock:)`. It can be used from any task.
 public final class ManualClock: CallingClock, Sendable {
     /// A time of this clock.
     public struct Instant: InstantProtocol {
@@ -60,11 +60,27 @@ public final class ManualClock: CallingClock, Sendable {
     /// The number of tasks that currently sleep on this clock. The timers of an engine are not counted.
     public var sleepers: Int { self.state.withLock { $0.sleepers.count } }
 
-    /// Waits until at least `count` tasks sleep on this clock. Also returns if the current task is cancelled.
+    /// Waits until at least `count` tasks sleep on this clock. Throws `EngineError.timedOut` after `limit`, which is real time.
     ///
     /// Call this before `advance(by:)` if the tested code sleeps *for* a duration. Otherwise, the clock could move
     /// before the code begins to sleep, and the code would sleep too long.
-    public func sleepers(atLeast count: Int) async {
+    public func sleepers(atLeast count: Int, within limit: Duration = .seconds(45)) async throws {
+        guard self.sleepers < count else { return }
+        try await withThrowingTaskGroup { group in
+            group.addTask { await self.waitForSleepers(count) }
+            group.addTask {
+                try await Task.sleep(for: limit)
+                throw EngineError.timedOut(
+                    "\(self.sleepers) of \(count) tasks sleep on this clock; workers must sleep with context.clock"
+                )
+            }
+            try await group.next()
+            group.cancelAll()
+        }
+        try Task.checkCancellation()
+    }
+
+    private func waitForSleepers(_ count: Int) async {
         let id = self.state.withLock { $0.makeID() }
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in

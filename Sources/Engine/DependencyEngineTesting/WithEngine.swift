@@ -1,54 +1,91 @@
 public import DependencyEngine
+import HoldfastUtilities
 public import Logging
 
-/// Runs an engine with a manual clock while `body` runs. Then shuts the engine down, and waits until it has ended.
+/// Runs an engine while `body` runs. Then shuts the engine down, and waits until it has ended.
 ///
-/// Throws the errors of `Engine.install`, `body` and `Engine.run`. So a fatal error or a worker that does not stop cleanly fails the test.
-///
-/// If the shutdown takes more than a second, the clock begins to follow real time, so that the workers get their usual time to stop.
+/// Throws the errors of `Engine.install`, `body` and `Engine.run`. If a worker fails unexpectedly, ends the engine at once, and throws
+/// `EngineError.fatal` with the name of that worker.
 ///
 /// - Parameters:
-///   - manifolds: The manifolds of the engine.
-///   - clock: The clock of the engine.
+///   - graph: The manifolds of the engine.
+///   - clock: A clock that only the test moves. By default, the engine uses real time. If the shutdown takes more than a second, the clock
+///     begins to follow real time, so that the workers get their usual time to stop.
+///   - failing: The names or prefixes of the workers that may fail. `"*"` stands for all.
+///   - waitLimit: The real time after which a wait for the engine throws `EngineError.timedOut` with an explanation.
 ///   - configuration: The configuration of the engine. The default has a fixed seed, so that the random part of each
 ///     restart delay is the same in every run.
 ///   - logger: The logger of the engine. By default, nothing is logged.
-///   - body: Receives the running engine and its clock.
+///   - body: Receives the running engine.
 public func withEngine<Result>(
-    _ manifolds: [Manifold] = [],
-    clock: ManualClock = ManualClock(),
+    _ graph: Graph = [],
+    clock: ManualClock? = nil,
+    failing: [String] = [],
+    waitLimit: Duration = .seconds(45),
     configuration: EngineConfiguration = EngineConfiguration(seed: 1),
     logger: Logger = Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }),
-    _ body: (Engine, ManualClock) async throws -> Result
+    _ body: (Engine) async throws -> Result
 ) async throws -> Result {
-    let engine = Engine(configuration: configuration, logger: logger, clock: clock)
-    try await engine.install(manifolds)
+    if let problem = configuration.problem { throw EngineError.badConfiguration(problem) }
+    let engine = Engine(configuration: configuration, logger: logger, clock: clock ?? ContinuousClock())
+    await engine.limitWaits(to: waitLimit)
+    try await engine.install(graph)
+    let events = engine.observe(capacity: .max)
     let run = Task { try await engine.run() }
+    let unexpected = Locked<EngineError?>(nil)
+    let watching = Task {
+        // `Engine.run` reports the problems of a shutdown itself.
+        for await event in events where event.engineState == .running {
+            guard let problem = event.kind == .abandoned ? event.reason : event.error,
+                !failing.contains(where: { $0 == "*" || "\(event.manifold)/".hasPrefix("\($0)/") }),
+                await engine.fatalErrors.isEmpty
+            else { continue }
+            unexpected.withLock { $0 = .fatal(manifold: event.manifold, UnexpectedFailure(problem: problem)) }
+            // `body` may wait for something other than the engine, and then never gets the error.
+            print("ending the engine, because \(event.manifold) has failed unexpectedly: \(problem)")
+            run.cancel()
+            _ = await end(run, clock, realTime: .zero)
+            return
+        }
+    }
+    defer { watching.cancel() }
     let result: Result
     do {
-        result = try await body(engine, clock)
+        result = try await body(engine)
     } catch {
         run.cancel()
         let hadEnded = await !engine.fatalErrors.isEmpty
         let outcome = await end(run, clock, realTime: .zero)
-        // The engine's own error says why a wait has failed.
+        // These errors say why a wait has failed.
         if hadEnded, case EngineError.ended = error { try outcome.get() }
-        throw error
+        throw unexpected.withLock { $0 } ?? error
     }
     engine.shutdown()
-    try await withTaskCancellationHandler {
-        try await end(run, clock, realTime: .seconds(20)).get()
+    let outcome = await withTaskCancellationHandler {
+        await end(run, clock, realTime: .seconds(20))
     } onCancel: {
         // The task was cancelled, usually at the time limit of the test.
         run.cancel()
     }
+    await watching.value
+    if let error = unexpected.withLock({ $0 }) { throw error }
+    try outcome.get()
     return result
 }
 
+private struct UnexpectedFailure: Error, CustomStringConvertible {
+    let problem: String
+
+    var description: String {
+        "\(self.problem) (if the test expects this failure, name the worker in withEngine(failing:))"
+    }
+}
+
 /// Waits until the engine has ended. The clock follows real time for `realTime`, and then moves quickly past all deadlines.
-private func end(_ run: Task<Void, any Error>, _ clock: ManualClock, realTime: Duration) async -> Result<
+private func end(_ run: Task<Void, any Error>, _ clock: ManualClock?, realTime: Duration) async -> Result<
     Void, any Error
 > {
+    guard let clock else { return await run.result }
     let advancing = Task {
         let step = Duration.milliseconds(100)
         try await Task.sleep(for: min(realTime, .seconds(1)))

@@ -24,9 +24,9 @@ extension EngineReport {
     /// dotted, and arrows for deferred inputs are dashed. An SVG picture of a very large graph contains no arrows.
     public func graph(_ format: GraphFormat) -> String {
         switch format {
-        case .dot: self.linkingNested().dot()
-        case .mermaid: self.linkingNested().mermaid()
-        case .svg: GraphDrawing(self.linkingNested()).svg()
+        case .dot: self.dot()
+        case .mermaid: self.mermaid()
+        case .svg: GraphDrawing(self).svg()
         }
     }
 
@@ -40,14 +40,14 @@ extension EngineReport {
             let (name, state) = (escaped(manifold.name), manifold.state)
             let notes = manifold.notes.map { "\\n" + escaped($0) }.joined()
             lines.append(
-                "  \"\(name)\" [label=\"\(name)\\n\(state.rawValue)\(notes)\", fillcolor=\"\(manifold.shownState.lightColor)\"];"
+                "  \"\(name)\" [label=\"\(name)\\n\(state.rawValue)\(notes)\", fillcolor=\"\(manifold.state.lightColor)\"];"
             )
         }
         for manifold in self.manifolds {
             for input in manifold.inputs {
                 let style =
                     switch input.kind {
-                    case .required: ""
+                    case .required: input.isAfter == true ? " [label=\"after\"]" : ""
                     case .optional: " [style=dotted, label=\"\(escaped(input.label))\"]"
                     case .deferred: " [style=dashed, label=\"deferred\", constraint=false]"
                     }
@@ -67,7 +67,7 @@ extension EngineReport {
             keys[manifold.name] = "m\(index)"
             let notes = manifold.notes.map { "<br/>" + escaped($0) }.joined()
             let label = "\(escaped(manifold.name))<br/>\(manifold.state.rawValue)\(notes)"
-            lines.append("  m\(index)[\"\(label)\"]:::\(manifold.shownState.style)")
+            lines.append("  m\(index)[\"\(label)\"]:::\(manifold.state.style)")
         }
         var optionalLinks: [String] = []
         var linkCount = 0
@@ -75,6 +75,7 @@ extension EngineReport {
             for input in manifold.inputs {
                 guard let provider = keys[input.name], let user = keys[manifold.name] else { continue }
                 switch input.kind {
+                case .required where input.isAfter == true: lines.append("  \(provider) -->|after| \(user)")
                 case .required: lines.append("  \(provider) --> \(user)")
                 case .optional:
                     // Quote the label if it contains the name of a group, which can contain special characters.
@@ -100,17 +101,14 @@ extension ManifoldReport {
     /// What a picture shows after the state: problems, and the plugin that declares the manifold.
     var notes: [String] {
         [
-            self.failingNested.map { "\($0) failing inside" }, self.abandoned > 0 ? "\(self.abandoned) abandoned" : nil,
+            self.abandoned > 0 ? "\(self.abandoned) abandoned" : nil,
             self.origin == "built in" ? nil : self.origin,
         ].compactMap(\.self)
     }
-
-    /// The state whose colour the manifold has.
-    var shownState: ManifoldState { self.state == .ready && self.failingNested != nil ? .backingOff : self.state }
 }
 
 extension ManifoldReport.InputReport {
-    fileprivate var label: String { self.group.map { "group \($0)" } ?? (self.live == true ? "live" : "optional") }
+    fileprivate var label: String { self.group.map { "group \($0)" } ?? "optional" }
 }
 
 extension String {

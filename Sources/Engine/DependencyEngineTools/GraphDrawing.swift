@@ -200,7 +200,7 @@ struct GraphDrawing {
     }
 
     private static func shownName(_ manifold: ManifoldReport) -> String {
-        SVGWriter.shortened(manifold.name, to: manifold.parent == nil ? 32 : 64)
+        SVGWriter.shortened(manifold.name, to: manifold.prefix == nil ? 32 : 64)
     }
 }
 
@@ -239,7 +239,7 @@ extension GraphDrawing {
             svg.add(
                 "rect",
                 [
-                    "class": "\(manifold.shownState.style) rim", "x": slot.x, "y": slot.y - slot.height / 2, "rx": 6,
+                    "class": "\(manifold.state.style) rim", "x": slot.x, "y": slot.y - slot.height / 2, "rx": 6,
                     "width": slot.width, "height": slot.height,
                     "stroke-dasharray": manifold.state == .unknown ? "4 3" : "none",
                 ],

@@ -14,9 +14,32 @@ extension EngineReport {
         return report
     }
 
-    /// Returns a copy without the manifolds of nested engines, except for the engines on the path `open`.
-    public func foldingNested(except open: String? = nil) -> EngineReport {
-        self.keeping { $0.parent.map { "\(open ?? "")/".hasPrefix("\($0)/") } ?? true }
+    /// Returns a copy in which one entry stands for all manifolds under a prefix, except for the prefixes on the way to `open`.
+    ///
+    /// The entry shows the first of these manifolds that is failing, or else the first that is not ready.
+    public func foldingPrefixes(except open: String? = nil) -> EngineReport {
+        var entryNames: [String: String] = [:]
+        for manifold in self.manifolds {
+            let parts = manifold.prefix?.split(separator: "/") ?? []
+            entryNames[manifold.name] = parts.indices.map { parts[...$0].joined(separator: "/") + "/" }
+                .first { !"\(open ?? "")/".hasPrefix($0) }
+        }
+        var report = self
+        report.manifolds = Dictionary(grouping: self.manifolds) { entryNames[$0.name] ?? $0.name }.map {
+            name,
+            members in
+            var entry = members.first(where: \.isFailing) ?? members.first { $0.state != .ready } ?? members[0]
+            if entry.name != name { entry.reason = entry.reason.map { "\(entry.name): \($0)" } }
+            entry.name = name
+            entry.inputs = []
+            var seen = Set([name])
+            for var input in members.flatMap(\.inputs) {
+                input.name = entryNames[input.name] ?? input.name
+                if seen.insert(input.name).inserted { entry.inputs.append(input) }
+            }
+            return entry
+        }.sorted { $0.name < $1.name }
+        return report
     }
 
     /// Returns a copy without those of the named manifolds that are ready and have not failed recently.
@@ -29,24 +52,12 @@ extension EngineReport {
     /// Throws `EngineError.unknownManifold` if the report has no such manifold.
     public func focusing(on name: String) throws(EngineError) -> EngineReport {
         guard let focus = self[name] else { throw .unknownManifold(name) }
-        let providers = self.linkingNested().edges { $0.inputs.filter { $0.kind != .deferred }.map(\.name) }
+        let providers = self.edges { $0.inputs.filter { $0.kind != .deferred }.map(\.name) }
         var users: [String: [String]] = [:]
         for (user, names) in providers { for provider in names { users[provider, default: []].append(user) } }
         let related = Self.reachable(from: [name], along: providers).union(Self.reachable(from: [name], along: users))
             .union([name] + focus.inputs.map(\.name))
         return self.keeping { related.contains($0.name) || $0.inputs.contains { $0.name == name } }
-    }
-
-    /// Returns a copy in which the first manifolds of each nested engine need the manifold that runs this engine.
-    func linkingNested() -> EngineReport {
-        var report = self
-        for (index, manifold) in self.manifolds.enumerated()
-        where !manifold.inputs.contains(where: { $0.kind == .required }) {
-            if let parent = manifold.parent, manifold.abandoned == 0 || self[parent] != nil {
-                report.manifolds[index].inputs.append(.parent(parent))
-            }
-        }
-        return report
     }
 
     private func keeping(_ isKept: (ManifoldReport) -> Bool) -> EngineReport {

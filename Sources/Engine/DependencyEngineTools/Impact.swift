@@ -10,16 +10,9 @@ extension Engine {
     /// engine.
     @concurrent
     public nonisolated func impact(_ name: String) async throws(EngineError) -> Impact {
-        let (engine, rest, prefix) = await self.resolve(name)
-        let (machine, now) = await engine.snapshot()
-        guard let id = machine.ids[rest], machine.nodes[id].manifold != nil else { throw .unknownManifold(name) }
-        var impact = machine.impact(of: id, now: now, prefix: prefix)
-        let stopped = Set(impact.stops.joined().map(\.name))
-        for (name, inner) in await engine.nestedEngines where stopped.contains(prefix + name) {
-            impact.nestedCount =
-                await inner.report().manifolds.count { $0.state != .unknown } + (impact.nestedCount ?? 0)
-        }
-        return impact
+        let (machine, now) = await self.snapshot()
+        guard let id = machine.ids[name], machine.nodes[id].manifold != nil else { throw .unknownManifold(name) }
+        return machine.impact(of: id, now: now)
     }
 }
 
@@ -42,21 +35,21 @@ public struct Impact: Sendable, Hashable, Codable {
         }
     }
 
-    /// An input that may have no value for a while, although the worker that uses it continues to run. Only deferred
-    /// and live inputs allow this.
+    /// An input that may have no value for a while, although the worker that uses it continues to run. Only the inputs
+    /// `deferred` and `after` allow this.
     public struct InterruptedInput: Sendable, Hashable, Codable {
         /// The name of the manifold that has the input.
         public var name: String
         /// The name of the provider.
         public var provider: String
-        /// The kind of the input. It is `optional` for a live input.
+        /// The kind of the input. It is `required` for `after`.
         public var kind: InputKind
-        /// Whether this is a live input. Otherwise, it is a deferred one.
-        public var isLive: Bool
+        /// Whether this is an input of the kind `after`. Otherwise, it is a deferred one.
+        public var isAfter: Bool
 
         enum CodingKeys: String, CodingKey {
             case name, provider, kind
-            case isLive = "live"
+            case isAfter = "live"
         }
     }
 
@@ -79,8 +72,6 @@ public struct Impact: Sendable, Hashable, Codable {
     public var gapInMilliseconds: Double?
     /// Whether `gapInMilliseconds` is only a lower bound, because the duration of some starts or stops is unknown.
     public var isLowerBound: Bool
-    /// How many manifolds the nested engines in `stops` contain. Nil if no such engine would stop.
-    public var nestedCount: Int?
 
     enum CodingKeys: String, CodingKey {
         case name, state, stops, starts
@@ -88,7 +79,6 @@ public struct Impact: Sendable, Hashable, Codable {
         case ownGapInMilliseconds = "own-gap-ms"
         case gapInMilliseconds = "gap-ms"
         case isLowerBound = "least"
-        case nestedCount = "nested"
     }
 
     /// A summary as text, without a final newline. Long lists are shortened.
@@ -121,7 +111,6 @@ public struct Impact: Sendable, Hashable, Codable {
             stopping == 0
             ? "\(self.name) is \(self.state.rawValue): a bounce stops nothing and starts \(starting)"
             : "a bounce of \(self.name) stops \(stopping) and starts \(starting)"
-        if let count = self.nestedCount { text += ", with \(count) nested workers" }
         if let gap = self.gapInMilliseconds {
             text += "; all ready again after \(self.isLowerBound ? "at least" : "about") \(gap.durationText)"
             if let own = self.ownGapInMilliseconds, own != gap {
@@ -135,9 +124,9 @@ public struct Impact: Sendable, Hashable, Codable {
 }
 
 extension EngineMachine {
-    func impact(of id: ManifoldID, now: Duration, prefix: String = "") -> Impact {
+    func impact(of id: ManifoldID, now: Duration) -> Impact {
         var simulation = ImpactSimulation(self, now: now)
-        simulation.run(.request(.bounce, id))
+        simulation.run(.request(.bounce, [id]))
         // During the simulation, other manifolds may stop or start for other reasons. Leave them out.
         let affected = self.transitiveDependents(of: id)
         let stopped = simulation.stopped.filter { affected.contains($0) }
@@ -145,15 +134,15 @@ extension EngineMachine {
         let readyTimes = simulation.readyAfter.filter { affected.contains($0.key) }
         let hasTimes = started.contains { self.history[$0].startDuration != nil }
         return Impact(
-            name: prefix + self.nodes[id].name,
+            name: self.nodes[id].name,
             state: self.manifoldState(id),
-            stops: self.grouped(stopped, prefix: prefix, duration: { self.history[$0].stopDuration }) { id in
-                self.nodes[id].dependents.filter { self.nodes[$0.manifold].inputs[$0.input].isInUse }.map(\.manifold)
+            stops: self.grouped(stopped, duration: { self.history[$0].stopDuration }) { id in
+                (self.nodes[id].dependents + self.nodes[id].deferredDependents).map(\.manifold)
             },
-            starts: self.grouped(started, prefix: prefix, duration: { self.history[$0].startDuration }) { id in
-                self.nodes[id].inputs.filter { $0.kind != .deferred && !$0.isLive }.map(\.provider)
+            starts: self.grouped(started, duration: { self.history[$0].startDuration }) { id in
+                self.nodes[id].inputs.filter { $0.kind != .deferred }.map(\.provider)
             },
-            interruptedInputs: self.interruptedInputs(by: Set(stopped), prefix: prefix),
+            interruptedInputs: self.interruptedInputs(by: Set(stopped)),
             ownGapInMilliseconds: hasTimes ? readyTimes[id]?.roundedMilliseconds : nil,
             gapInMilliseconds: hasTimes ? readyTimes.values.max()?.roundedMilliseconds : nil,
             isLowerBound: stopped.contains { self.history[$0].stopDuration == nil }
@@ -176,7 +165,6 @@ extension EngineMachine {
     /// or start before it, so they are in earlier arrays.
     private func grouped(
         _ ids: [ManifoldID],
-        prefix: String,
         duration: (ManifoldID) -> Duration?,
         predecessors: (ManifoldID) -> [ManifoldID]
     ) -> [[Impact.Step]] {
@@ -187,26 +175,26 @@ extension EngineMachine {
             groupIndices[id] = index
             while groups.count <= index { groups.append([]) }
             groups[index].append(
-                .init(name: prefix + self.nodes[id].name, measuredInMilliseconds: duration(id)?.roundedMilliseconds)
+                .init(name: self.nodes[id].name, measuredInMilliseconds: duration(id)?.roundedMilliseconds)
             )
         }
         return groups.map { $0.sorted { $0.name < $1.name } }
     }
 
-    private func interruptedInputs(by stopped: Set<ManifoldID>, prefix: String) -> [Impact.InterruptedInput] {
+    private func interruptedInputs(by stopped: Set<ManifoldID>) -> [Impact.InterruptedInput] {
         var interrupted: Set<Impact.InterruptedInput> = []
         for provider in stopped where self.nodes[provider].isPublished {
             for dependent in self.nodes[provider].deferredDependents + self.nodes[provider].dependents {
                 let user = self.nodes[dependent.manifold]
                 let input = user.inputs[dependent.input]
-                guard !stopped.contains(dependent.manifold), user.hasInstance, input.kind == .deferred || input.isLive
+                guard !stopped.contains(dependent.manifold), user.hasInstance, input.isHandle
                 else { continue }
                 interrupted.insert(
                     .init(
-                        name: prefix + user.name,
-                        provider: prefix + self.nodes[provider].name,
+                        name: user.name,
+                        provider: self.nodes[provider].name,
                         kind: input.kind,
-                        isLive: input.isLive
+                        isAfter: input.isAfter
                     )
                 )
             }

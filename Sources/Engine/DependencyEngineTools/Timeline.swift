@@ -8,12 +8,7 @@ extension Engine {
     @concurrent
     public nonisolated func timeline() async -> Timeline {
         let (machine, now) = await self.snapshot()
-        var timeline = TimelineBuilder(machine).timeline(now: now)
-        for (name, inner) in await self.nestedEngines.sorted(by: { $0.key < $1.key }) {
-            let offset = (self.clock.now.offset - inner.clock.now.offset).roundedMilliseconds
-            timeline.add(await inner.timeline(), under: name, createdAt: offset)
-        }
-        return timeline
+        return TimelineBuilder(machine).timeline(now: now)
     }
 }
 
@@ -23,15 +18,15 @@ extension Engine {
 /// Points in time are in milliseconds since the engine was created. Durations are in milliseconds too.
 public struct Timeline: Sendable, Hashable, Codable {
     /// A time during which a manifold was in one state.
-    public struct Span: Sendable, Hashable, Codable {
+    struct Span: Sendable, Hashable, Codable {
         /// The state of the manifold. There are no spans for the state `waiting`.
-        public var state: ManifoldState
+        var state: ManifoldState
         /// When the state began.
-        public var begin: Double
+        var begin: Double
         /// When the state ended. Nil for the current state.
-        public var end: Double?
+        var end: Double?
         /// Which start of the manifold this state belongs to. The first start is 1.
-        public var generation: Int
+        var generation: Int
 
         enum CodingKeys: String, CodingKey {
             case state, generation
@@ -41,11 +36,11 @@ public struct Timeline: Sendable, Hashable, Codable {
     }
 
     /// A failure, a restart that the manifold itself asked for, or a worker or start function that did not end in time.
-    public struct Mark: Sendable, Hashable, Codable {
+    struct Mark: Sendable, Hashable, Codable {
         /// `failed`, `bounced` or `abandoned`.
-        public var kind: EngineEvent.Kind
+        var kind: EngineEvent.Kind
         /// When it happened.
-        public var at: Double
+        var at: Double
 
         enum CodingKeys: String, CodingKey {
             case kind
@@ -54,25 +49,25 @@ public struct Timeline: Sendable, Hashable, Codable {
     }
 
     /// The history of one manifold.
-    public struct Row: Sendable, Hashable, Codable {
+    struct Row: Sendable, Hashable, Codable {
         /// The name of the manifold.
-        public var name: String
+        var name: String
         /// The current state of the manifold.
-        public var state: ManifoldState
+        var state: ManifoldState
         /// The states of the manifold, oldest first.
-        public var spans: [Span]
+        var spans: [Span]
         /// The manifold's failures and other events, oldest first. `Mark` lists the kinds of events.
-        public var marks: [Mark]
+        var marks: [Mark]
         /// When the start function was called for the first time. This time is always kept, even if `spans` no longer
         /// contains that start.
-        public var firstBegan: Double?
+        var firstBegan: Double?
         /// When the manifold was ready for the first time. Nil if it has never been ready. Like `firstBegan`, this time
         /// is always kept.
-        public var firstReady: Double?
+        var firstReady: Double?
         /// The duration of the last successful start, until the manifold was ready. Nil if there was none.
-        public var startTook: Double?
+        var startTook: Double?
         /// The duration of the last stop. Nil if there was none.
-        public var stopTook: Double?
+        var stopTook: Double?
 
         enum CodingKeys: String, CodingKey {
             case name, state, spans, marks
@@ -85,17 +80,17 @@ public struct Timeline: Sendable, Hashable, Codable {
 
     /// The critical chain: the steps that determined how long a start or a restart took. Each step began after the
     /// previous one had ended.
-    public struct Chain: Sendable, Hashable, Codable {
+    struct Chain: Sendable, Hashable, Codable {
         /// What one manifold did.
-        public struct Step: Sendable, Hashable, Codable {
+        struct Step: Sendable, Hashable, Codable {
             /// The name of the manifold.
-            public var name: String
+            var name: String
             /// `starting`, `stopping` or `backing-off`.
-            public var state: ManifoldState
+            var state: ManifoldState
             /// When the step began.
-            public var begin: Double
+            var begin: Double
             /// When the step ended.
-            public var end: Double
+            var end: Double
 
             enum CodingKeys: String, CodingKey {
                 case name, state
@@ -105,12 +100,12 @@ public struct Timeline: Sendable, Hashable, Codable {
         }
 
         /// The steps, earliest first.
-        public var steps: [Step]
+        var steps: [Step]
 
         /// When the first step began.
-        public var begin: Double { self.steps.first?.begin ?? 0 }
+        var begin: Double { self.steps.first?.begin ?? 0 }
         /// When the last manifold was ready.
-        public var end: Double { self.steps.last?.end ?? 0 }
+        var end: Double { self.steps.last?.end ?? 0 }
 
         /// The steps with their durations, in one line.
         var text: String {
@@ -122,12 +117,12 @@ public struct Timeline: Sendable, Hashable, Codable {
     }
 
     /// How long the last start of one manifold took.
-    public struct Blame: Sendable, Hashable, Codable {
+    struct Blame: Sendable, Hashable, Codable {
         /// The name of the manifold.
-        public var name: String
+        var name: String
         /// The duration from the call of the start function until the manifold was ready, or until now if it is not ready
         /// yet.
-        public var startTook: Double
+        var startTook: Double
 
         enum CodingKeys: String, CodingKey {
             case name
@@ -148,47 +143,27 @@ public struct Timeline: Sendable, Hashable, Codable {
     }
 
     /// When the timeline was created.
-    public var now: Double
+    var now: Double
     /// When the engine began to run. Nil if it has not run yet.
-    public var runAt: Double?
+    var runAt: Double?
     /// When the first start of the engine was complete. Nil if it is not complete yet. The first start also includes
     /// workers that became ready shortly after the others.
-    public var startSettled: Double?
-    /// All manifolds that have started since they were last installed, in the order of their first starts. Those of nested
-    /// engines follow, with paths as names.
-    public var rows: [Row]
+    var startSettled: Double?
+    /// All manifolds that have started since they were last installed, in the order of their first starts.
+    var rows: [Row]
     /// The critical chain of the first start: the steps that determined how long it took.
-    public var start: Chain?
+    var start: Chain?
     /// The critical chain of the last restart: the steps that determined how long it took.
-    public var bounce: Chain?
+    var bounce: Chain?
     /// How long the last start of each manifold took, longest first.
-    public var blame: [Blame]
+    var blame: [Blame]
     /// The number of older state changes that are no longer stored.
-    public var forgotten: Int
+    var forgotten: Int
 
     enum CodingKeys: String, CodingKey {
         case rows, start, bounce, blame, forgotten
         case now = "now-ms"
         case runAt = "run-ms"
         case startSettled = "start-settled-ms"
-    }
-}
-
-extension Timeline {
-    /// Adds the manifolds of a nested engine.
-    fileprivate mutating func add(_ inner: Timeline, under parent: String, createdAt offset: Double) {
-        for var row in inner.rows {
-            row.name = "\(parent)/\(row.name)"
-            row.firstBegan? += offset
-            row.firstReady? += offset
-            for index in row.marks.indices { row.marks[index].at += offset }
-            for index in row.spans.indices {
-                row.spans[index].begin += offset
-                row.spans[index].end? += offset
-            }
-            self.rows.append(row)
-        }
-        self.blame += inner.blame.map { Blame(name: "\(parent)/\($0.name)", startTook: $0.startTook) }
-        self.blame.sort { $0.startTook > $1.startTook }
     }
 }

@@ -202,7 +202,7 @@ extension TimelineBuilder {
     }
 
     private func providers(of id: ManifoldID) -> [ManifoldID] {
-        self.machine.nodes[id].inputs.filter { $0.kind != .deferred && !$0.isLive }.map(\.provider)
+        self.machine.nodes[id].inputs.filter { $0.kind != .deferred }.map(\.provider)
     }
 
     private func step(_ id: ManifoldID, _ state: ManifoldState, _ begin: Duration, _ end: Duration)

@@ -1,22 +1,17 @@
 package import Glibc
 
 /// A directory that contains plugins. Each file `*.so` is a plugin, except hidden files and files in subdirectories.
-public struct PluginDirectory: Sendable, Hashable {
+package struct PluginDirectory: Sendable, Hashable {
     /// The path of the directory.
-    public var path: String
+    package var path: String
 
     /// Creates a reference to a directory. The directory is not accessed yet.
-    public init(path: String) {
+    package init(path: String) {
         self.path = path
     }
 
     /// The maximum number of plugins in a directory.
     static let largestCount = 256
-
-    /// Returns the file names of the plugins, sorted. The files themselves are not examined.
-    public func plugins() throws(PluginDirectoryError) -> [String] {
-        try self.resolved().list()
-    }
 
     /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a
     /// directory, or if another user can change its content or replace it. `owner` does not count as another user.
@@ -85,7 +80,7 @@ extension stat {
 }
 
 /// Why a directory of plugins cannot be used.
-public enum PluginDirectoryError: Error, Sendable, Hashable, CustomStringConvertible {
+package enum PluginDirectoryError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The directory does not exist.
     case missing(path: String)
     /// The path refers to a file.
@@ -99,7 +94,7 @@ public enum PluginDirectoryError: Error, Sendable, Hashable, CustomStringConvert
     case tooMany(path: String, limit: Int)
 
     /// One sentence that says what is wrong and what to do.
-    public var description: String {
+    package var description: String {
         switch self {
         case .missing(let path):
             "the plugin directory \(path) does not exist: create it, or remove it from the configuration"

@@ -2,17 +2,17 @@ import DependencyEngine
 import Glibc
 
 /// A program that can load plugins.
-public struct PluginHost: Sendable, Hashable {
+package struct PluginHost: Sendable, Hashable {
     /// Identifies the build of the program. A plugin is rejected if it does not contain an equal stamp.
-    public var stamp: PluginStamp
+    package var stamp: PluginStamp
 
     /// Describes a program. Use `current()` for the running one.
-    public init(stamp: PluginStamp) {
+    package init(stamp: PluginStamp) {
         self.stamp = stamp
     }
 
     /// Describes the running program. Throws an error if the program was linked in a way that does not allow plugins.
-    public static func current() throws(PluginHostError) -> PluginHost {
+    package static func current() throws(PluginHostError) -> PluginHost {
         guard let engine = Self.engineObject() else { throw .engineNotExported }
         guard let runtime = Self.object(with: "swift_retain"), runtime.base != engine.base else {
             throw .runtimeNotShared
@@ -51,7 +51,7 @@ public struct PluginHost: Sendable, Hashable {
 }
 
 /// Why plugins cannot be loaded into this program.
-public enum PluginHostError: Error, Sendable, Hashable, CustomStringConvertible {
+package enum PluginHostError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The program does not export the symbols of the engine, so plugins cannot use it.
     case engineNotExported
     /// The Swift runtime is linked statically, so plugins would load a second one.
@@ -60,7 +60,7 @@ public enum PluginHostError: Error, Sendable, Hashable, CustomStringConvertible 
     case noBuildID
 
     /// One sentence that says what is wrong and what to do.
-    public var description: String {
+    package var description: String {
         switch self {
         case .engineNotExported:
             "this program does not export its engine to plugins: link it with -Xlinker --export-dynamic"
@@ -77,28 +77,28 @@ public enum PluginHostError: Error, Sendable, Hashable, CustomStringConvertible 
 ///
 /// A plugin works only with the build that it was compiled against, because the compiler copies memory layouts and
 /// functions of the engine into the plugin. In another build, they can be different.
-public struct PluginStamp: Sendable, Hashable {
+package struct PluginStamp: Sendable, Hashable {
     /// The version of the engine.
-    public var engine: String
+    package var engine: String
     /// The version of the Swift compiler.
-    public var toolchain: String
+    package var toolchain: String
     /// The build id of the program, in hexadecimal.
-    public var build: String
+    package var build: String
 
     /// Creates a stamp. The values must be printable ASCII without spaces.
-    public init(engine: String, toolchain: String, build: String) {
+    package init(engine: String, toolchain: String, build: String) {
         self.engine = engine
         self.toolchain = toolchain
         self.build = build
     }
 
     /// The stamp as one line of text. Each plugin contains such a line.
-    public var text: String {
+    package var text: String {
         "\(Self.mark) engine=\(self.engine) swift=\(self.toolchain) build=\(self.build)"
     }
 
     /// Parses a line that `text` has created. Returns nil if it is not valid.
-    public init?(text: String) {
+    package init?(text: String) {
         let words = text.split(separator: " ", omittingEmptySubsequences: false)
         guard words.count == 4, words[0] == Self.mark,
             let engine = Self.value("engine", in: words[1]),
@@ -152,5 +152,5 @@ enum EngineSymbols {
     static let pluginModulePrefix = "$s13EnginePlugins"
     /// The symbol for the type descriptor of `PluginEntry`. Only an object file that contains this module defines this
     /// symbol.
-    static let pluginEntryDescriptor = "$s13EnginePlugins11PluginEntryOMn"
+    static let pluginEntryDescriptor = "$s13EnginePlugins11PluginEntryCMn"
 }

@@ -1,107 +1,38 @@
-public import DependencyEngine
+package import DependencyEngine
 import Glibc
 import HoldfastCCrash
 import HoldfastUtilities
-public import Logging
+package import Logging
 
-/// A loaded plugin.
-public struct Plugin: Sendable {
-    /// The file name of the plugin. Reports show it as the origin of the plugin's manifolds.
-    public let name: String
-    /// The path of the plugin's file.
-    public let path: String
-    /// The manifolds that the plugin declares.
-    public let graph: Graph
-}
-
-/// The result of loading the plugins of a directory.
-public struct PluginLoadResult: Sendable {
-    /// The loaded plugins, in the order of their names.
-    public var plugins: [Plugin] = []
-    /// The plugins that were not loaded, with the reasons.
-    public var rejections: [PluginRejection] = []
-}
-
-/// Loads the plugins of a directory. Before any code of a plugin runs, its file is checked. A rejected plugin does not
+/// Loads shared objects. Before any code of a plugin runs, its file is checked. A rejected plugin does not
 /// affect the others.
 ///
 /// Loading runs the initialisers and the entry point of each plugin on the current
 /// thread. Plugins are never unloaded.
-public struct PluginLoader: Sendable {
+package struct PluginLoader: Sendable {
     /// The program that loads the plugins.
-    public let host: PluginHost
+    package let host: PluginHost
     private let logger: Logger
-    private let settings: Watched<PluginSettings>
     /// The checksum and the private copy of each file that was loaded.
     private let copies = Locked<[String: (checksum: UInt64, path: String)]>([:])
 
     /// The maximum size of a plugin's file, in bytes.
-    public static let largestFile = 256 << 20
+    package static let largestFile = 256 << 20
 
-    /// Creates a loader.
-    ///
-    /// - Parameters:
-    ///   - host: The program for which the plugins must have been built. Usually `PluginHost.current()`.
-    ///   - logger: Receives a line for each plugin. The loggers of the plugins are based on it.
-    ///   - settings: The settings of the plugins. They can change later, while the plugins run.
-    public init(
-        host: PluginHost,
-        logger: Logger,
-        settings: Watched<PluginSettings> = Watched.make(PluginSettings()).watched
-    ) {
+    /// - Parameter host: the program for which the plugins must have been built.
+    package init(host: PluginHost, logger: Logger) {
         self.host = host
         self.logger = logger
-        self.settings = settings
-    }
-
-    /// Loads all plugins of a directory. Throws an error if the directory itself cannot be used.
-    ///
-    /// - Parameters:
-    ///   - directory: The directory.
-    ///   - graph: The manifolds of the program. A plugin is rejected if one of its manifolds has the same name as one
-    ///     of these.
-    public func load(
-        _ directory: PluginDirectory,
-        beside graph: Graph
-    ) throws(PluginDirectoryError) -> PluginLoadResult {
-        let directory = try directory.resolved()
-        var outcome = PluginLoadResult()
-        // Maps the name of each manifold to a text that says where the manifold is declared.
-        var names: [String: String] = [:]
-        for manifold in graph.manifolds { names[manifold.name] = "this program (\(manifold.site))" }
-        for name in try directory.list() {
-            do throws(PluginRejection) {
-                let plugin = try self.load(PluginFile(name, in: directory), names: names)
-                for manifold in plugin.graph.manifolds { names[manifold.name] = "plugin \(name) (\(manifold.site))" }
-                outcome.plugins.append(plugin)
-                self.logger.info(
-                    "plugin loaded",
-                    metadata: ["plugin": "\(name)", "manifolds": "\(plugin.graph.names.joined(separator: " "))"]
-                )
-            } catch {
-                outcome.rejections.append(error)
-                self.logger.error("\(error)", metadata: ["plugin": "\(name)"])
-            }
-        }
-        return outcome
     }
 
     /// Whether code from a file with this name is in the process.
     package func hasLoaded(_ name: String) -> Bool { self.copies.withLock { $0[name] != nil } }
 
-    /// Loads one plugin. `names` says for each existing manifold where it is declared.
-    package func load(_ file: PluginFile, names: [String: String]) throws(PluginRejection) -> Plugin {
-        let (name, path) = (file.name, file.path)
-        let graph = try attributingCrashes(to: name) {
-            Result { () throws(PluginFileError) in try self.graph(of: self.open(file), name: name, path: path) }
-        }.mapError { PluginRejection(plugin: name, reason: $0.reason) }.get()
-        var names = names
-        for manifold in graph.manifolds {
-            if let owner = names.updateValue("itself (\(manifold.site))", forKey: manifold.name) {
-                throw PluginRejection(plugin: name, reason: .nameTaken(manifold: manifold.name, by: owner))
-            }
-        }
-        return Plugin(name: name, path: path, graph: graph)
+    /// Loads one plugin, and returns its main type.
+    package func load(_ file: PluginFile) throws(PluginRejection) -> any EnginePlugin.Type {
+        try attributingCrashes(to: file.name) {
+            Result { () throws(PluginFileError) in try self.plugin(in: self.open(file)) }
+        }.mapError { PluginRejection(plugin: file.name, reason: $0.reason) }.get()
     }
 
     /// Loads a private copy of the file. The process would crash if somebody overwrote a file that it has loaded.
@@ -125,7 +56,7 @@ public struct PluginLoader: Sendable {
         return object
     }
 
-    private func graph(of object: SharedObject, name: String, path: String) throws(PluginFileError) -> Graph {
+    private func plugin(in object: SharedObject) throws(PluginFileError) -> any EnginePlugin.Type {
         // Check that the plugin uses the engine of the program. A library that the plugin needs can contain another
         // copy of the engine. `PluginInspection` checks only the names of these libraries, so it does not find a copy
         // in a library with another name.
@@ -136,26 +67,10 @@ public struct PluginLoader: Sendable {
             throw PluginFileError(.ownEngine(in: library.name))
         }
         guard let entry = object.address(of: PluginEntry.symbol) else { throw PluginFileError(.noEntry) }
-        let context = PluginContext(name: name, path: path, logger: self.logger, settings: self.settings)
-        switch PluginEntry.call(unsafeBitCast(entry, to: PluginEntry.Function.self), context) {
-        case .success(let graph)?: return Graph(graph.manifolds.map { $0.origin(name).quarantinable() })
-        case .failure(let error)?: throw PluginFileError(.entryFailed("\(error)"))
-        case nil: throw PluginFileError(.entryFailed("its entry point returned nothing"))
+        guard let plugin = PluginEntry.call(unsafeBitCast(entry, to: PluginEntry.Function.self)) else {
+            throw PluginFileError(.entryFailed("its entry point returned nothing"))
         }
-    }
-}
-
-extension Engine {
-    /// Installs the manifolds of plugins. If the engine rejects one manifold, it installs no manifold of the same
-    /// plugin. Returns the plugins that were not installed, with the reasons.
-    public func install(_ plugins: [Plugin]) -> [PluginRejection] {
-        var rejections: [PluginRejection] = []
-        for plugin in plugins {
-            do throws(InstallError) { try self.install(plugin.graph) } catch {
-                rejections.append(PluginRejection(plugin: plugin.name, reason: .notInstalled(error)))
-            }
-        }
-        return rejections
+        return plugin
     }
 }
 

@@ -1,9 +1,9 @@
-public import DependencyEngine
+package import DependencyEngine
 
 /// Why a plugin was rejected. The program and the other plugins are not affected.
-public struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertible {
+package struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertible {
     /// What is wrong with the plugin.
-    public enum Reason: Sendable, Hashable {
+    package enum Reason: Sendable, Hashable {
         /// The file cannot be opened or read. The text says why.
         case unreadable(String)
         /// The file is not a regular file, but for example a link or a directory.
@@ -33,8 +33,6 @@ public struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertibl
         /// The plugin did not return its manifolds, usually because its function `graph(_:)` threw an error. The text
         /// says why.
         case entryFailed(String)
-        /// Another manifold already has the same name. The text says where that manifold is declared.
-        case nameTaken(manifold: String, by: String)
         /// The engine has rejected the manifolds of the plugin. See `InstallError`.
         case notInstalled(InstallError)
         /// Another version of the plugin is already loaded, and cannot be unloaded.
@@ -42,18 +40,18 @@ public struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertibl
     }
 
     /// The plugin's file name.
-    public var plugin: String
+    package var plugin: String
     /// What is wrong with the plugin.
-    public var reason: Reason
+    package var reason: Reason
 
     /// Creates a rejection of a plugin.
-    public init(plugin: String, reason: Reason) {
+    package init(plugin: String, reason: Reason) {
         self.plugin = plugin
         self.reason = reason
     }
 
     /// One sentence that says what is wrong and what to do.
-    public var description: String {
+    package var description: String {
         let rebuild = "build it again with this program's plugin SDK"
         let problem =
             switch self.reason {
@@ -78,8 +76,6 @@ public struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertibl
             case .noEntry: "has no entry point \(PluginEntry.symbol): compile the SDK's Entry.swift into it"
             case .notLoaded(let why): "cannot be loaded (\(why)): \(rebuild)"
             case .entryFailed(let why): "returned no manifolds: \(why)"
-            case .nameTaken(let manifold, let other):
-                "has a manifold \(manifold), but \(other) already has one: rename one of them"
             case .notInstalled(let error): "cannot be installed: \(error)"
             }
         return "plugin \(self.plugin) \(problem)"

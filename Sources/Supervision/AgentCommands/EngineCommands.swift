@@ -101,7 +101,7 @@ struct ReportCommand<Address: EngineAddress>: AsyncParsableCommand {
                 let origin = worker.origin ?? "built in"
                 let name = worker.name + (origin == "built in" ? "" : " [\(origin)]")
                 let retry = worker.retryInMilliseconds.map { seconds(.milliseconds($0)) } ?? ""
-                let hasWarning = worker.abandoned != 0 || worker.failingNested != nil
+                let hasWarning = worker.abandoned != 0
                 let problem = (hasWarning ? nil : worker.lastError) ?? worker.reason
                 let process = worker.details?["pid"].map { "pid \($0); " } ?? ""
                 let details = problem.map { process + $0 } ?? Self.details(worker)
@@ -161,7 +161,7 @@ struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
     @Flag(help: "Also draw the healthy workers that only observe others, such as a controller's metrics.")
     var all = false
 
-    @Flag(help: "Draw each nested engine as one box.")
+    @Flag(help: "Draw the workers under each prefix as one box.")
     var fold = false
 
     @Option(help: ArgumentHelp("Draw only this worker, what it needs, and what needs it.", valueName: "worker"))
@@ -254,7 +254,7 @@ protocol WorkerCommand: AsyncParsableCommand {
 }
 
 struct WorkerOptions<Address: EngineAddress>: ParsableArguments {
-    @Argument(help: "The name of the worker, or a path such as models/shop/db for a nested one.")
+    @Argument(help: "The name of the worker, with its prefix if it has one, as in models/shop/db.")
     var worker: String
 
     @OptionGroup var engine: EngineOptions<Address>

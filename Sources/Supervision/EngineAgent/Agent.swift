@@ -16,8 +16,10 @@ public protocol Agent: SendableMetatype {
     static var name: String { get }
     /// The text for `--version` and the log.
     static var version: String { get }
-    /// The workers that must be ready before the agent is ready and healthy. Nil means all except nested and quarantinable ones.
+    /// The workers that must be ready before the agent is ready and healthy. Nil means all except those under a prefix and quarantinable ones.
     static var essentialWorkers: [String]? { get }
+    /// The plugins that are part of this program.
+    static var plugins: [LinkedPlugin] { get }
     /// The directory of plugins if there is no option `--plugins`.
     static var pluginDirectory: String? { get }
     /// The time limits of the engine.
@@ -48,6 +50,8 @@ extension Agent {
     public static var essentialWorkers: [String]? { nil }
     /// Nil.
     public static var pluginDirectory: String? { nil }
+    /// None.
+    public static var plugins: [LinkedPlugin] { [] }
     /// The default configuration.
     public static var engineConfiguration: EngineConfiguration { EngineConfiguration() }
     /// Adds nothing.
@@ -63,4 +67,13 @@ extension Agent {
         AgentCommand<Self>.exitIfSubcommandIsUnknown()
         await AgentCommand<Self>.main(nil)
     }
+}
+
+/// A plugin that is compiled into an agent. Its workers behave like those of a shared object.
+public struct LinkedPlugin: Sendable {
+    let name: String
+    let type: any EnginePlugin.Type
+
+    /// Gives a plugin the name that reports show as the origin of its workers. Its settings are under the key `plugins.NAME`.
+    public init(_ name: String, _ type: any EnginePlugin.Type) { (self.name, self.type) = (name, type) }
 }

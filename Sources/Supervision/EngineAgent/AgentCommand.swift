@@ -121,6 +121,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
             engine,
             settings: settings,
             stateDirectory: state,
+            linkedPlugins: Program.plugins,
             pluginDirectory: self.plugins ?? Program.pluginDirectory,
             logger: logger
         ) {

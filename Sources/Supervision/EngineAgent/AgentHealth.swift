@@ -24,7 +24,7 @@ extension Engine {
         let standby = report.standbyNames
         let own =
             essential
-            ?? installed.filter { $0.parent == nil && (try? self.isQuarantinable($0.name)) != true }.map(\.name)
+            ?? installed.filter { $0.prefix == nil && (try? self.isQuarantinable($0.name)) != true }.map(\.name)
         let programs = plugins?.essentialWorkers ?? []
         let missing = (own + programs).first { !ready.contains($0) && !standby.contains($0) }
         // A program without a probe is ready for a moment even if it fails at each start.

@@ -3,19 +3,19 @@ import FoundationEssentials
 import Glibc
 import HoldfastCAgent
 import HoldfastCProcess
-public import HoldfastSystemd
+package import HoldfastSystemd
 import HoldfastUtilities
-public import Logging
+package import Logging
 import UnixSignals
 
 /// The process around an engine: its log, signals, control socket, messages to systemd, and exit status.
 ///
-/// `Agent` uses this type. Use it directly if your program has its own command line or format for settings.
-public struct AgentProcess: Sendable {
+/// `Agent` and `holdfastd` use this type.
+package struct AgentProcess: Sendable {
     /// Writes the log to the journal or to standard error. Set its `level` from your settings.
-    public let sink: LogSink
+    package let sink: LogSink
     /// The logger for the engine.
-    public let logger: Logger
+    package let logger: Logger
     let name: String
     private let terminal = TerminalWatch()
 
@@ -29,7 +29,7 @@ public struct AgentProcess: Sendable {
     ///   - messageIDs: The `MESSAGE_ID` for each value of the metadata `event`, if the program has its own catalogue.
     ///   - metadataProvider: Adds metadata to all log lines.
     ///   - logHandler: Wraps or replaces the handler of each logger; see `Agent.logHandler(label:standard:)`.
-    public init(
+    package init(
         name: String,
         messageIDs: [String: String]? = nil,
         metadataProvider: Logger.MetadataProvider? = nil,
@@ -62,7 +62,7 @@ public struct AgentProcess: Sendable {
     }
 
     /// Sets how the process reacts to signals until the engine runs. `init` calls this, but a program can do so earlier.
-    public static func prepareSignals() {
+    package static func prepareSignals() {
         // There is nothing to reload or to shut down yet.
         signal(SIGHUP, SIG_IGN)
         for number in [SIGTERM, SIGINT] { signal(number) { _ in _exit(0) } }
@@ -76,23 +76,21 @@ public struct AgentProcess: Sendable {
     /// libdispatch logs with `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
     package static func silenceDispatch() { setenv("LIBDISPATCH_LOG", "NO", 0) }
 
-    /// Reads the settings for the start, sets the log level, and removes the secrets from the environment.
+    /// Reads the settings for the start, and sets the log level.
     package func start<Settings>(version: String, path: String?) throws -> LoadedSettings<Settings> {
         let settings = try LoadedSettings<Settings>(agent: self.name, path: path)
-        for name in settings.secretVariables { unsetenv(name) }
         self.sink.level = settings.logLevel
         self.logger.notice(
             "starting version \(version) with \(path ?? "no file of settings")",
             metadata: ["event": "agent-started"]
         )
-        for warning in settings.warnings { self.logger.warning("\(warning)") }
         return settings
     }
 
     /// Calls `prepare`, which reads the settings and installs the workers. Then runs the engine, and ends the process after it.
     ///
     /// The exit status is 0 after a clean shutdown, that of an `ExitStatusError` such as `ConfigurationError`, or 1.
-    public func run(_ prepare: () async throws -> any Supervised) async -> Never {
+    package func run(_ prepare: () async throws -> any Supervised) async -> Never {
         // Handle SIGHUP before the settings are read, so that no change is missed.
         let reloads = await UnixSignalsSequence(trapping: .sighup)
         let agent: any Supervised
@@ -146,7 +144,7 @@ public struct AgentProcess: Sendable {
     }
 
     /// Descriptions of the metrics that the engine reports, by their labels.
-    public static let engineMetrics = [
+    package static let engineMetrics = [
         "engine_starts": "Starts of a worker.",
         "engine_failures": "Failures of a worker.",
         "engine_bounces": "Restarts of a worker without a failure.",

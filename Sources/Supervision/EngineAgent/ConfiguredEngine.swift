@@ -1,6 +1,5 @@
 import ArgumentParser
 package import DependencyEngine
-import EnginePlugins
 import Glibc
 import HoldfastCommandLineSupport
 import HoldfastSystemd
@@ -11,15 +10,16 @@ package import Logging
 package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
 
     package var control: EngineControl
-    private let graph: ReloadableGraph<Settings>
+    private let graph: @Sendable (Setting<Settings>) throws -> Graph
+    private let linkedPlugins: [LinkedPlugin]
     private let loaded: Locked<LoadedSettings<Settings>>
-    private let setPluginSettings: Watched<PluginSettings>.Setter
 
     /// Installs the graph and the plugins. Every problem is a `ConfigurationError`, because a restart cannot help.
     package init(
         _ engine: Engine,
         settings: LoadedSettings<Settings>,
         stateDirectory: String?,
+        linkedPlugins: [LinkedPlugin] = [],
         pluginDirectory: String?,
         logger: Logger,
         graph: @escaping @Sendable (Setting<Settings>) throws -> Graph
@@ -28,24 +28,47 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         if let stateDirectory {
             control.faults = await FaultHistory(directory: stateDirectory, engine: engine, logger: logger)
         }
-        do { self.graph = try await ReloadableGraph(settings.value, in: engine, graph: graph) } catch {
-            throw ConfigurationError("\(error)")
+        control.plugins = pluginDirectory.map { AgentPlugins(directory: $0, faults: control.faults, logger: logger) }
+        (self.control, self.graph, self.linkedPlugins, self.loaded) = (control, graph, linkedPlugins, Locked(settings))
+        do {
+            var settings = settings
+            let plugins = try self.readPlugins(addingTo: &settings)
+            _ = try await self.install(settings, plugins)
+        } catch { throw ConfigurationError("\(error)") }
+        for warning in self.settings.warnings { logger.warning("\(warning)") }
+    }
+
+    /// Reads the plugin directory, and decodes the settings of all plugins.
+    private func readPlugins(addingTo settings: inout LoadedSettings<Settings>) throws -> AgentPlugins.Contents? {
+        for plugin in self.linkedPlugins { try settings.addPlugin(plugin.name, plugin.type) }
+        if let plugins = self.control.plugins { return try plugins.read(addingTo: &settings) }
+        guard let name = settings.unknownPlugins.first else { return nil }
+        throw ConfigurationError(
+            "\(settings.path ?? ""): there is no plugin for \"plugins.\(name)\": correct the name, or start the agent with a directory of plugins"
+        )
+    }
+
+    /// Makes the workers of the agent and of all its plugins match these settings, in one step. Changes nothing if it throws.
+    private func install(_ settings: LoadedSettings<Settings>, _ contents: AgentPlugins.Contents?) async throws
+        -> GraphChanges
+    {
+        let (engine, loaded) = (self.control.engine, self.loaded)
+        let own = try Graph {
+            try Setting.declare(settings.value, latest: { loaded.withLock { $0.value } }, graph: self.graph)
+            for plugin in self.linkedPlugins {
+                try settings.graph(of: plugin.type, named: plugin.name, origin: plugin.name, latest: loaded)
+            }
         }
-        let (plugins, setPlugins) = Watched.make(settings.plugins)
-        if let pluginDirectory {
-            control.plugins = try await AgentPlugins(
-                directory: pluginDirectory,
-                engine: engine,
-                faults: control.faults,
-                logger: logger,
-                settings: plugins
-            )
-        } else if !settings.plugins.plugins.isEmpty {
-            throw ConfigurationError(
-                "\(settings.plugins.file): \"plugins\" needs a directory of plugins: specify it too"
-            )
+        var contents = contents
+        try await contents?.declare(beside: own, in: engine) {
+            try settings.graph(of: $0.type, named: $0.name, origin: $1, latest: loaded)
         }
-        (self.control, self.loaded, self.setPluginSettings) = (control, Locked(settings), setPlugins)
+        for name in settings.secretVariables { unsetenv(name) }
+        let changes = try await engine.reload(own.adding { contents?.graph ?? Graph() }) {
+            loaded.withLock { $0 = settings }
+        }
+        if let contents { self.control.plugins?.commit(contents) }
+        return changes
     }
 
     package var settings: LoadedSettings<Settings> { self.loaded.withLock { $0 } }
@@ -55,7 +78,6 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
     /// - Parameter path: the settings file to read if the agent has run without one. Otherwise it reads the same file as before, which must still exist.
     package func reload(in process: AgentProcess, path: String? = nil) async throws -> String {
         let new = try LoadedSettings<Settings>(agent: process.name, path: self.settings.path ?? path)
-        for name in new.secretVariables { unsetenv(name) }
         let (summary, warnings) = try await self.reload(new)
         process.sink.level = new.logLevel
         for warning in warnings { process.logger.warning("\(warning)") }
@@ -63,10 +85,12 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
     }
 
     package func reload(_ given: LoadedSettings<Settings>) async throws -> (summary: String, warnings: [String]) {
+        var given = given
+        let plugins = try self.readPlugins(addingTo: &given)
         let (old, restartKeys, liveKeys) = (
             self.settings, self.settings.restartKeys + given.restartKeys, given.liveKeys
         )
-        var postponed = given.keysChanged(since: old).filter { key in
+        let postponed = given.keysChanged(since: old).filter { key in
             restartKeys.contains {
                 key.starts(with: $0) || $0.starts(with: key) && Settings.restartKeys.contains($0.dotted)
             }
@@ -77,15 +101,10 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 "restart the agent, because \(postponed.map(\.dotted).abbreviated()) cannot change while it runs, and \(error)"
             )
         }
-        var changed = new.keysChanged(since: old)
-        let changes = try await self.graph.reload(new.value)
+        let changed = new.keysChanged(since: old)
+        let changes = try await self.install(new, plugins)
         let unused = changed.filter {
             !liveKeys.contains(where: $0.starts) && !new.isReflected($0, in: changes, since: old)
-        }
-        self.loaded.withLock { $0 = new }
-        self.setPluginSettings.set(new.plugins)
-        if new.plugins.plugins != old.plugins.plugins {
-            if self.control.plugins == nil { postponed.append(["plugins"]) } else { changed.append(["plugins"]) }
         }
 
         func describe(_ lists: (text: String, names: [String])...) -> [String] {
@@ -118,13 +137,17 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         prepare: (LoadedSettings<Settings>, Logger) async throws -> Self
     ) async throws {
         do {
-            let settings = try LoadedSettings<Settings>(agent: agent, path: path)
-            for warning in settings.warnings { Terminal.printError("warning: \(warning)") }
+            let configured = try await prepare(
+                LoadedSettings(agent: agent, path: path),
+                Logger(label: agent, factory: SwiftLogNoOpLogHandler.init)
+            )
+            let (settings, control) = (configured.settings, configured.control)
+            for warning in settings.warnings + (control.plugins?.warnings ?? []) {
+                Terminal.printError("warning: \(warning)")
+            }
             if showsValues {
                 Terminal.write(settings.table.map { "\($0.key) = \($0.value) (\($0.source))\n" }.joined())
             }
-            let control = try await prepare(settings, Logger(label: agent, factory: SwiftLogNoOpLogHandler.init))
-                .control
             try control.plugins?.requireAll()
             let required = await control.engine.report().manifolds.flatMap(\.inputs).filter { $0.kind == .required }
                 .map(\.name)

@@ -1,4 +1,4 @@
-public import DependencyEngine
+package import DependencyEngine
 import DependencyEngineTools
 import FoundationEssentials
 import HoldfastAPIMessages
@@ -6,31 +6,31 @@ import HoldfastJSON
 import HoldfastProcesses
 
 /// Executes the `engine` commands inside the agent. Thread-safe.
-public struct EngineControl: Sendable {
+package struct EngineControl: Sendable {
     /// The error of a command.
-    public struct Failure: Error, Hashable {
+    package struct Failure: Error, Hashable {
         /// `not found`, `not valid`, `forbidden`, `not implemented` or `try again`. Empty for all other errors.
-        public var code: String
+        package var code: String
         /// The problem and its remedy.
-        public var message: String
+        package var message: String
     }
 
     /// The engine that receives the commands.
-    public let engine: Engine
+    package let engine: Engine
     /// Whether `engine fail` is allowed, for tests and drills.
-    public var faultInjection = false
+    package var faultInjection = false
     /// Stores parks and knows the crashes, if the agent has a directory for its state.
-    public var faults: FaultHistory?
+    package var faults: FaultHistory?
     /// The plugins, if the agent has a directory for them.
-    public var plugins: AgentPlugins?
+    package var plugins: AgentPlugins?
     /// The workers that only observe others. Their many inputs would clutter the graph, so it shows them only if they fail, or on request.
     package var observers: Set<String> = []
 
     /// Creates the control for an engine.
-    public init(_ engine: Engine) { self.engine = engine }
+    package init(_ engine: Engine) { self.engine = engine }
 
     /// Runs `Report`, `Plugins`, `Why`, `Impact`, `Graph`, `Timeline`, `Fail`, `Bounce`, `Park`, `Resume` or `Signal`. The parameters and the result are JSON objects.
-    public func call(_ method: String, parameters: [UInt8]) async throws(Failure) -> [UInt8] {
+    package func call(_ method: String, parameters: [UInt8]) async throws(Failure) -> [UInt8] {
         do {
             guard let method = EngineMethod(rawValue: method) else {
                 throw Failure(
@@ -46,7 +46,9 @@ public struct EngineControl: Sendable {
             throw error
         } catch EngineError.unknownManifold(let name) {
             let installed = await self.engine.report().manifolds.filter { $0.state != .unknown }.map(\.name)
-            let suggestion = EngineMachine.mostSimilar(to: name, in: installed).map { "did you mean \($0)?" }
+            let similar =
+                installed.first { $0.hasPrefix("\(name)/") } ?? EngineMachine.mostSimilar(to: name, in: installed)
+            let suggestion = similar.map { "did you mean \($0)?" }
             throw Failure(
                 code: "not found",
                 message: "there is no worker \(name): \(suggestion ?? "the command 'engine report' lists all workers")"
@@ -93,7 +95,7 @@ public struct EngineControl: Sendable {
             if request.workers != "all", !self.observers.contains(focus ?? "") {
                 report = report.hidingHealthy(self.observers)
             }
-            if request.nested == "folded" { report = report.foldingNested(except: focus) }
+            if request.nested == "folded" { report = report.foldingPrefixes(except: focus) }
             if let focus { report = try report.focusing(on: focus) }
             if request.edges == "reduced" { report = report.withoutImpliedEdges() }
             return try encoder.encode(EngineText(text: report.graph(format), format: format.rawValue))
@@ -135,12 +137,19 @@ public struct EngineControl: Sendable {
         return Data("{}".utf8)
     }
 
-    /// Changes what the agent remembers about a worker, if that is quarantinable. Returns false if the disk fails.
-    private func save(_ worker: String, _ change: @escaping @Sendable (inout FaultRecord, String) -> Void) async throws
+    /// Changes what the agent remembers about the quarantinable workers with this name or prefix. Returns false if the disk fails.
+    private func save(_ name: String, _ change: @escaping @Sendable (inout FaultRecord, String) -> Void) async throws
         -> Bool
     {
-        guard let faults = self.faults, try await self.engine.isQuarantinable(worker) else { return true }
-        return await Task(executorPreference: Engine.threads) { faults.update { change(&$0, worker) } }.value
+        guard let faults = self.faults else { return true }
+        var workers: [String] = []
+        for worker in await self.engine.names(matching: name) where try await self.engine.isQuarantinable(worker) {
+            workers.append(worker)
+        }
+        guard !workers.isEmpty else { return true }
+        return await Task(executorPreference: Engine.threads) { [workers] in
+            faults.update { for worker in workers { change(&$0, worker) } }
+        }.value
     }
 
     private struct Why: Encodable {

@@ -1,14 +1,14 @@
-public import DependencyEngine
+package import DependencyEngine
 import FoundationEssentials
 import Glibc
 import HoldfastCCrash
 import HoldfastUtilities
-public import Logging
+package import Logging
 
 /// Remembers crashes and an operator's parks across restarts, and parks the affected workers; see `Manifold.quarantinable()`.
 ///
 /// Pass it to `EngineControl` and `AgentPlugins`. Thread-safe.
-public struct FaultHistory: Sendable {
+package struct FaultHistory: Sendable {
     private let file: URL
     private let logger: Logger
     private let record = Locked(FaultRecord())
@@ -16,7 +16,7 @@ public struct FaultHistory: Sendable {
     private let saved = Locked(FaultRecord())
 
     /// Reads the files `faults.json` and `last-crash` in `directory`, and begins to record crashes. Call this once, before installing manifolds.
-    public init(directory: String, engine: Engine, logger: Logger) async {
+    package init(directory: String, engine: Engine, logger: Logger) async {
         self.file = URL(filePath: directory).appending(path: "faults.json")
         self.logger = logger
         do {

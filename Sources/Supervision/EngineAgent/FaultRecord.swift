@@ -6,7 +6,7 @@ struct FaultRecord: Codable, Equatable, Sendable {
         /// Counts the crashes, because the wall clock can go back.
         var number: Int
         var time: Date
-        /// The path of the worker, or the name of a plugin that was being loaded.
+        /// The name of the worker, or the name of a plugin that was being loaded.
         var worker: String?
         /// If no worker is known, the plugin whose code was on the stack.
         var plugin: String?
@@ -48,12 +48,12 @@ struct FaultRecord: Codable, Equatable, Sendable {
         }
     }
 
-    /// The crashes of a worker, of its nested workers, and of its plugin's code outside all workers.
+    /// The crashes of a worker, and of its plugin's code outside all workers.
     func crashes(of worker: String, plugin: String?) -> [Crash] {
         let cleared = max(self.cleared[worker] ?? 0, plugin.flatMap { self.cleared[$0] } ?? 0)
         return self.crashes.filter { crash in
             let isOwn =
-                crash.worker.map { "\($0)/".hasPrefix("\(worker)/") } ?? (plugin != nil && crash.plugin == plugin)
+                crash.worker.map { $0 == worker } ?? (plugin != nil && crash.plugin == plugin)
             return isOwn && crash.number > cleared
         }
     }

@@ -25,9 +25,7 @@ struct MonitorPages: Sendable {
                     + [event.kind.rawValue, event.reason, event.error].compactMap(\.self).joined(separator: ": ")
                 self.recentEvents.withLock { recent in
                     recent[event.manifold] = recent[event.manifold, default: []].suffix(19) + [String(line.prefix(500))]
-                    if event.kind == .uninstalled {
-                        recent = recent.filter { !"\($0.key)/".hasPrefix("\(event.manifold)/") }
-                    }
+                    if event.kind == .uninstalled { recent[event.manifold] = nil }
                 }
             }
         }
@@ -62,8 +60,9 @@ struct MonitorPages: Sendable {
     private func workers(focus: String?) async throws -> String {
         let all = await focus == nil ? self.engine.report() : self.engine.detailedReport(within: .seconds(1))
         let health = await self.engine.health(all, essential: self.essentialWorkers, plugins: self.plugins)
-        var (report, explanation) = (all.foldingNested(except: focus), "")
-        if let focus {
+        var (report, explanation) = (all.foldingPrefixes(except: focus), "")
+        // The name of a folded prefix ends with a slash. Its page only unfolds it.
+        if let focus, !focus.hasSuffix("/") {
             explanation =
                 "<h2>\(focus.escapedForMarkup)</h2><pre>\(try await self.engine.why(focus).text.escapedForMarkup)</pre>"
             let details = all[focus]?.details?["pid"].map { ["pid: \($0)"] } ?? []
@@ -71,8 +70,7 @@ struct MonitorPages: Sendable {
             for (title, lines) in [("Process", details), ("Recent events", events)] where !lines.isEmpty {
                 explanation += "<h3>\(title)</h3><pre>\(lines.joined(separator: "\n").escapedForMarkup)</pre>"
             }
-            // The worker is missing while its nested engine is down.
-            report = (try? report.focusing(on: focus)) ?? report
+            report = try report.focusing(on: focus)
         }
         let rows = (report.manifolds.filter { $0.reason != nil } + report.manifolds.filter { $0.reason == nil }).map {
             worker in

@@ -84,8 +84,8 @@ struct ProgramPlugin: AgentSettings {
         return copy
     }
 
-    /// Reads and checks a file. `workers` are the names that it may need.
-    static func read(_ file: PluginFile, in directory: PluginDirectory, workers: Set<String>) throws(ConfigurationError)
+    /// Reads and checks a file.
+    static func read(_ file: PluginFile, in directory: PluginDirectory) throws(ConfigurationError)
         -> Self
     {
         do {
@@ -94,21 +94,25 @@ struct ProgramPlugin: AgentSettings {
                 // Keep the links in the path, so that each start follows them.
                 plugin.directory = "\(directory.path)/\(plugin.directory)"
             }
-            for name in plugin.needs + plugin.after {
-                try Self.require(
-                    workers.contains(name),
-                    plugin.needs.contains(name) ? .needs : .after,
-                    "contains the unknown worker \(name): use \(workers.sorted().abbreviated(to: 40))"
-                )
-            }
-            try Self.require(
-                plugin.lease == nil || workers.contains(Resource<any ProgramLeases>.programLeases.name),
-                .lease,
-                "needs a cluster: give the agent a client configuration in /etc/holdfast/client.json or HOLDFAST_CONFIG. An agent of your own also needs Graph.programLeases"
-            )
             try plugin.checkFiles()
             return plugin
         } catch { throw ConfigurationError("\(file.path): \(error)") }
+    }
+
+    /// Checks that the program needs only these workers.
+    func checkInputs(among workers: Set<String>) throws {
+        for name in self.needs + self.after {
+            try Self.require(
+                workers.contains(name),
+                self.needs.contains(name) ? .needs : .after,
+                "contains the unknown worker \(name): use \(workers.sorted().abbreviated(to: 40))"
+            )
+        }
+        try Self.require(
+            self.lease == nil || workers.contains(Resource<any ProgramLeases>.programLeases.name),
+            .lease,
+            "needs a cluster: give the agent a client configuration in /etc/holdfast/client.json or HOLDFAST_CONFIG. An agent of your own also needs Graph.programLeases"
+        )
     }
 
     func validate() throws {
@@ -242,8 +246,14 @@ struct ProgramPlugin: AgentSettings {
     func manifold(_ name: String) -> Manifold {
         let watchdog = Duration.seconds(self.watchdogLimit)
         let leases: [Resource<any ProgramLeases>] = self.lease == nil ? [] : [.programLeases]
-        let order = NamedInputs(self.after, isOnlyOrder: true)
-        var manifold = Manifold.process(name, needs: NamedInputs(self.needs), order, .all(of: leases)) { _, _, leases in
+        let order = NamedInputs(self.after, isAfter: true)
+        var manifold = Manifold.process(
+            name,
+            needs: NamedInputs(self.needs),
+            order,
+            .all(of: leases),
+            Setting(self.behaviour)
+        ) { _, _, leases, _ in
             let program = self.program(self.command)
             guard let lease = self.lease else { return program }
             return leases[0].program(
@@ -251,12 +261,13 @@ struct ProgramPlugin: AgentSettings {
                 holding: lease,
                 for: .seconds(self.leaseSeconds ?? Self.defaultLeaseSeconds)
             )
-        } ready: { _, _, _ in
+        } ready: { _, _, _, _ in
             try await self.program(self.probe).run(logLevel: .debug, stopTime: .zero)
         }
         .readiness(self.readiness)
         .stopping(graceful: .seconds(self.stopSeconds))
-        manifold.releasesInputs = self.job
+        manifold.form = self.job ? .job : .worker
+        manifold.hasProbe = !self.probe.isEmpty
         guard watchdog > .zero else { return manifold }
         return manifold.liveness(
             self.probe.isEmpty

@@ -1,8 +1,7 @@
-public import DependencyEngine
-import Glibc
+package import DependencyEngine
 
 /// What an `AgentProcess` needs to know about its program. It calls the methods from any task.
-public protocol Supervised: Sendable {
+package protocol Supervised: Sendable {
     /// The engine with its manifolds, which must not run yet.
     var control: EngineControl { get }
 
@@ -24,19 +23,8 @@ public protocol Supervised: Sendable {
 
 extension Supervised {
     /// Returns immediately, so the watchdog checks only the engine's threads.
-    public func respond() async {}
+    package func respond() async {}
 
     /// Returns the error's own exit status.
-    public func exitStatus(after error: EngineError) -> Int32 { error.exitStatus }
-}
-
-/// A problem that an operator must solve, for example invalid settings. A restart does not help.
-public struct ConfigurationError: ExitStatusError, Hashable, CustomStringConvertible {
-    /// The problem and its remedy.
-    public var description: String
-    /// 78 (`EX_CONFIG`), after which the unit does not restart the agent.
-    public var exitStatus: Int32 { EX_CONFIG }
-
-    /// Creates an error with a message for the operator.
-    public init(_ description: String) { self.description = description }
+    package func exitStatus(after error: EngineError) -> Int32 { error.exitStatus }
 }

@@ -36,10 +36,7 @@ struct SystemdReporter: Sendable {
     func reload() async {
         await self.notifier.reloading {
             do {
-                var result = try await self.agent.reload()
-                if let changed = await self.agent.control.plugins?.reload(), !changed.isEmpty {
-                    result += "; among the plugins, changed \(changed.abbreviated(to: 64))"
-                }
+                let result = try await self.agent.reload()
                 self.logger.notice("reloaded the configuration: \(result)", metadata: ["event": "reloaded"])
                 self.reloadError.withLock { $0 = nil }
             } catch {
@@ -83,14 +80,11 @@ struct SystemdReporter: Sendable {
     }
 
     private func reportStop(_ events: AsyncStream<EngineEvent>) async throws {
-        for await event in events where event.engineState != .running {
-            // The event can also be from a nested engine.
-            if await ![.idle, .running].contains(self.engine.state) { break }
-        }
+        _ = await events.first { ![.idle, .running].contains($0.engineState) }
         self.notifier.notify(.stopping, .status(""), .extendTimeout(Self.extraTime))
         while true {
             try await self.engine.clock.sleep(for: .seconds(1))
-            let names = await self.engine.report().manifolds.filter { $0.state == .stopping }.map(\.name)
+            let names = await self.engine.endingWorkers
             self.notifier.notify(
                 .status(names.isEmpty ? "" : "stopping \(names.abbreviated())"),
                 .extendTimeout(Self.extraTime)

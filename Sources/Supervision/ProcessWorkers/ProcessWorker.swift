@@ -19,7 +19,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
     init(_ program: Program, as manifold: Manifold) async throws {
         self.program = program
         self.stopTime = manifold.deadlines.graceful
-        self.isJob = manifold.releasesInputs
+        self.isJob = manifold.isJob
         self.waitsForReady = manifold.readiness.isSignalled && !self.isJob
         if case .heartbeat(let limit) = manifold.liveness {
             self.program.environment["WATCHDOG_USEC"] = "\(limit.wholeMilliseconds)000"
@@ -32,7 +32,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
 
     func run(_ context: WorkerContext) async throws {
         try await self.runProgram(context)
-        if self.isJob, !context.stop.isDraining { context.ready() }
+        if self.isJob, !context.stop.isDraining { context.finishJob(()) }
         context.finishedDraining()
         await context.stop.wait()
     }

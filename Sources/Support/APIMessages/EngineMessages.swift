@@ -88,7 +88,6 @@ package struct WorkerList: Decodable, Sendable {
         package let lastError: String?
         package let retryInMilliseconds: Int?
         package let abandoned: Int
-        package let failingNested: Int?
         package let details: [String: String]?
         package let detailsMissing: String?
 
@@ -98,7 +97,6 @@ package struct WorkerList: Decodable, Sendable {
             case failureCount = "failure-count"
             case lastError = "last-error"
             case retryInMilliseconds = "retry-in-ms"
-            case failingNested = "failing-nested"
             case detailsMissing = "details-missing"
         }
     }

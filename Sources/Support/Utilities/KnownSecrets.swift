@@ -3,14 +3,19 @@ package enum KnownSecrets {
     package static let placeholder = "<secret>"
     /// Shorter texts occur in ordinary words and numbers, where a placeholder would reveal them.
     private static let shortest = 6
-    private static let longestFirst = Locked<[String]>([])
+    private static let finder = Locked<SecretFinder?>(nil)
 
     /// Adds each line of a secret, because the output of programs is logged line by line. Also adds the forms that it has in
     /// the description of a structure and in a URL.
     package static func add(_ secret: String) {
         let lines = secret.split(whereSeparator: \.isNewline).map(String.init).filter { $0.count >= Self.shortest }
         let forms = lines.flatMap { [$0, String($0.debugDescription.dropFirst().dropLast()), Self.percentEncoded($0)] }
-        Self.longestFirst.withLock { $0 = Set($0 + forms).sorted { $0.utf8.count > $1.utf8.count } }
+        Self.finder.withLock { finder in
+            for form in forms {
+                if finder == nil { finder = SecretFinder() }
+                finder?.add(Array(form.utf8))
+            }
+        }
     }
 
     private static func percentEncoded(_ text: String) -> String {
@@ -24,6 +29,44 @@ package enum KnownSecrets {
 
     /// Replaces each secret in `text` with a placeholder.
     package static func hide(in text: String) -> String {
-        Self.longestFirst.withLock { $0 }.reduce(text) { $0.replacing($1, with: Self.placeholder) }
+        guard let finder = Self.finder.withLock({ $0 }) else { return text }
+        return finder.hide(in: Array(text.utf8)).map { String(decoding: $0, as: UTF8.self) } ?? text
+    }
+
+    /// Replaces each secret in `bytes` with a placeholder. The bytes need not be UTF-8.
+    package static func hide(inBytes bytes: [UInt8]) -> [UInt8] {
+        Self.finder.withLock { $0 }?.hide(in: bytes) ?? bytes
+    }
+}
+
+/// Finds any number of secrets in one pass over a text. It looks them up by a hash of their first bytes.
+private struct SecretFinder {
+    private static let hashedBytes = 4
+    private static let bucketCount = 4_096
+
+    private var buckets = [[[UInt8]]](repeating: [], count: Self.bucketCount)
+
+    private static func bucket(of bytes: [UInt8], at start: Int) -> Int {
+        (start..<start + Self.hashedBytes).reduce(0) { $0 * 31 + Int(bytes[$1]) } % Self.bucketCount
+    }
+
+    mutating func add(_ secret: [UInt8]) {
+        let index = Self.bucket(of: secret, at: 0)
+        if !self.buckets[index].contains(secret) { self.buckets[index].append(secret) }
+    }
+
+    /// Returns nil if the text contains no secret. Secrets that overlap get one placeholder.
+    func hide(in text: [UInt8]) -> [UInt8]? {
+        var (result, hiddenUpTo) = ([UInt8](), 0)
+        for start in text.indices.dropLast(Self.hashedBytes - 1) {
+            for secret in self.buckets[Self.bucket(of: text, at: start)] where text[start...].starts(with: secret) {
+                if start >= hiddenUpTo {
+                    result += text[hiddenUpTo..<start]
+                    result += KnownSecrets.placeholder.utf8
+                }
+                hiddenUpTo = max(hiddenUpTo, start + secret.count)
+            }
+        }
+        return hiddenUpTo == 0 ? nil : result + text[hiddenUpTo...]
     }
 }

@@ -11,7 +11,7 @@ import Testing
         #expect(MachineFailure(Broken()).kind == .failed)
         let verdicts: [(Verdict?, MachineFailure.Kind)] = [
             (nil, .failed), (.retry(after: .seconds(9), because: Broken()), .failed), (.park("no"), .parked),
-            (.bounce("again"), .bounce), (.uninstall, .uninstall), (.fatal(Broken()), .fatal),
+            (.bounce("again"), .bounce), (.fatal(Broken()), .fatal),
         ]
         for (verdict, kind) in verdicts {
             let failure = MachineFailure(Broken()) { _ in verdict }
@@ -24,7 +24,7 @@ import Testing
     @Test("a verdict is never classified")
     func verdicts() throws {
         let verdicts: [(Verdict, MachineFailure.Kind)] = [
-            (.park("x"), .parked), (.bounce("x"), .bounce), (.uninstall, .uninstall), (.fatal(Broken()), .fatal),
+            (.park("x"), .parked), (.bounce("x"), .bounce), (.fatal(Broken()), .fatal),
             (.retry(after: .seconds(1), because: Broken()), .failed),
         ]
         for (verdict, kind) in verdicts {
@@ -62,17 +62,6 @@ import Testing
         rig.ended("b", failure: MachineFailure(Broken()) { _ in .park("no") })
         rig.send(.request(.resume, rig.id("b")))
         #expect(rig.state("b") == .starting)
-    }
-
-    @Test("an error classified as uninstall removes the manifold, also after a requested stop")
-    func uninstall() throws {
-        var rig = try MachineRig([declare("a"), declare("b")])
-        rig.started("a", "b")
-        rig.ended("a", failure: MachineFailure(Broken()) { _ in .uninstall })
-        #expect(rig.state("a") == .unknown)
-        rig.send(.request(.bounce, rig.id("b")))
-        rig.ended("b", failure: MachineFailure(Broken()) { _ in .uninstall })
-        #expect(rig.state("b") == .unknown)
     }
 
     @Test("a requested delay can exceed the maximum delay and does not grow, and the error counts as a failure")
@@ -120,7 +109,7 @@ import Testing
             journal.append("classify \(error)")
             return .bounce("again")
         }
-        try await withEngine([manifold]) { engine, _ in
+        try await withManualEngine([manifold]) { engine, _ in
             await journal.wait(for: "start", count: 3)
             try await engine.ready(["x"])
             try await engine.fail("x", Broken())

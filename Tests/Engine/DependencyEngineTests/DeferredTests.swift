@@ -23,7 +23,7 @@ import Testing
         } provides: { _ in
             "full"
         }
-        try await withEngine([watcher]) { engine, _ in
+        try await withManualEngine([watcher]) { engine, _ in
             await handles.wait(for: "empty")
             try await engine.install([provider])
             await handles.wait(for: "full")
@@ -39,7 +39,7 @@ import Testing
     @Test("the first deferred handle of a provider that is already ready contains its value")
     func lateHandle() async throws {
         let values = Journal()
-        try await withEngine([.constant(.a, "full")]) { engine, _ in
+        try await withManualEngine([.constant(.a, "full")]) { engine, _ in
             try await engine.ready(["a"])
             try await engine.install([.job("reader", needs: .a.deferred) { values.append($0.current ?? "empty") }])
             try await engine.ready(["reader"])

@@ -21,7 +21,7 @@ private struct Talking: ReportingWorker {
             Manifold("talks") { Talking(journal: journal) },
             Manifold("quiet") { Recording(name: "quiet", journal: Journal()) },
         ]
-        try await withEngine(manifolds) { engine, _ in
+        try await withManualEngine(manifolds) { engine, _ in
             try await engine.ready(["talks", "quiet"])
             #expect(await engine.report()["talks"]?.details == nil)
             #expect(journal.lines.isEmpty)
@@ -48,7 +48,7 @@ private struct Talking: ReportingWorker {
             },
             Manifold("quick") { Talking() },
         ]
-        try await withEngine(manifolds) { engine, clock in
+        try await withManualEngine(manifolds) { engine, clock in
             try await engine.ready(["slow", "quick"])
             let asking = Task { await engine.detailedReport(within: .seconds(2)) }
             await journal.wait(for: "asked")
@@ -76,7 +76,7 @@ private struct Talking: ReportingWorker {
                 Dictionary(uniqueKeysWithValues: (100..<200).map { ("key \($0)", String(repeating: "x", count: 9999)) })
             }
         }
-        try await withEngine([manifold]) { engine, _ in
+        try await withManualEngine([manifold]) { engine, _ in
             try await engine.ready(["talks"])
             let details = try #require(await engine.detailedReport(within: .seconds(1))["talks"]?.details)
             #expect(details.count == 32 && details["key 100"]?.utf8.count == 256)

@@ -27,7 +27,7 @@ private final class Canary: Sendable {
     func noEdge() async throws {
         let manifold = Manifold("insider", needs: .engine) { Insider(engine: $0) }
         #expect(manifold.edges.isEmpty)
-        try await withEngine([manifold]) { engine, _ in
+        try await withManualEngine([manifold]) { engine, _ in
             try await engine.ready(["insider"])
             #expect(await engine.report()["insider"]?.inputs.isEmpty == true)
             #expect(await !engine.graph(.dot).contains("->"))
@@ -40,7 +40,7 @@ private final class Canary: Sendable {
         let insider = Manifold("insider", needs: .a, .engine) { a, engine in
             Insider(engine: engine) { journal.append("\(a) \(ObjectIdentifier($0))") }
         }
-        try await withEngine([recordingChain(Journal())[0], insider]) { engine, _ in
+        try await withManualEngine([recordingChain(Journal())[0], insider]) { engine, _ in
             await journal.wait(for: "a \(ObjectIdentifier(engine))")
         }
     }
@@ -55,7 +55,7 @@ private final class Canary: Sendable {
                 journal.append(try await engine.why("insider").reason)
             }
         }
-        try await withEngine([insider]) { _, _ in await journal.wait(for: "running") }
+        try await withManualEngine([insider]) { _, _ in await journal.wait(for: "running") }
         #expect(journal.lines == ["ready", "running"])
     }
 
@@ -65,7 +65,7 @@ private final class Canary: Sendable {
         let insider = Manifold("insider", needs: .engine) { engine in
             Insider(engine: engine) { try await $0.install(recordingChain(journal)) }
         }
-        try await withEngine([insider]) { engine, _ in
+        try await withManualEngine([insider]) { engine, _ in
             await journal.wait(for: "run c")
             try await engine.uninstall("insider")
             try await engine.settled()
@@ -79,7 +79,7 @@ private final class Canary: Sendable {
         let insider = Manifold("insider", needs: .engine) { engine in
             Insider(engine: engine) { try await $0.install([Manifold("insider") { IdleWorker() }]) }
         }
-        try await withEngine([insider.restart(.exact())] + recordingChain(Journal())) { engine, _ in
+        try await withManualEngine([insider.restart(.exact())] + recordingChain(Journal())) { engine, _ in
             try await until(engine) { $0["insider"]?.state == .backingOff && $0["c"]?.state == .ready }
             let error = await engine.report()["insider"]?.lastError
             #expect(error?.contains("insider declared at DependencyEngineTests/EngineInputTests.swift") == true)
@@ -101,7 +101,7 @@ private final class Canary: Sendable {
                 $0.engine
             },
         ]
-        try await withEngine(manifolds) { engine, _ in
+        try await withManualEngine(manifolds) { engine, _ in
             await journal.wait(for: "\(ObjectIdentifier(engine))")
         }
     }
@@ -117,7 +117,7 @@ private final class Canary: Sendable {
                 }
             }
         }
-        try await withEngine(parents) { engine, _ in
+        try await withManualEngine(parents) { engine, _ in
             try await until(engine) { report in
                 report.manifolds.count == 200 && report.manifolds.allSatisfy { $0.state == .ready }
             }
@@ -127,7 +127,7 @@ private final class Canary: Sendable {
 
     @Test("exactly one of a hundred concurrent installs of the same name succeeds")
     func race() async throws {
-        try await withEngine { engine, _ in
+        try await withManualEngine { engine, _ in
             let tasks = (0..<100).map { _ in
                 Task { try await engine.install([Manifold("same") { IdleWorker() }]) }
             }
@@ -150,8 +150,10 @@ private final class Canary: Sendable {
             }
         }
         let parking = Manifold("parking", needs: .engine) { Insider(engine: $0) { try await $0.park("parking") } }
-        let leaving = Manifold("leaving", needs: .engine) { Insider(engine: $0) { try await $0.uninstall("leaving") } }
-        try await withEngine([bouncing, parking, leaving]) { engine, _ in
+        let leaving = Manifold("leaving", needs: .engine) {
+            Insider(engine: $0) { try await $0.update(removing: ["leaving"]) }
+        }
+        try await withManualEngine([bouncing, parking, leaving]) { engine, _ in
             try await until(engine) {
                 $0["bouncing"]?.generation == 2 && $0["bouncing"]?.state == .ready && $0["parking"]?.state == .parked
                     && $0["leaving"] == nil
@@ -170,24 +172,6 @@ private final class Canary: Sendable {
         ])
         try await engine.run()
         #expect(journal.ends.suffix(3) == ["end c", "end b", "end a"])
-    }
-
-    @Test("inside a nested engine, the engine as an input is the inner one")
-    func nested() async throws {
-        let journal = Journal()
-        let outer = Manifold.service("inner engine") {
-            let inner = Engine(clock: ManualClock())
-            let identity = ObjectIdentifier(inner)
-            try await inner.install([
-                Manifold("insider", needs: .engine) { engine in
-                    Insider(engine: engine) { journal.append("inner \(ObjectIdentifier($0) == identity)") }
-                }
-            ])
-            return inner
-        }
-        try await withEngine([outer]) { _, _ in
-            await journal.wait(for: "inner true")
-        }
     }
 
     @Test("an engine that its workers have stored is released after its end")

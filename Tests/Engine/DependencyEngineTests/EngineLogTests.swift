@@ -19,7 +19,7 @@ import Testing
             }
         }
         .restart(.exact())
-        try await withEngine([manifold], logger: self.logger(log)) { _, clock in
+        try await withManualEngine([manifold], logger: self.logger(log)) { _, clock in
             await log.wait(
                 for: "warning x failed: broken (next attempt in 1000 ms) "
                     + "{attempt=2 error=broken event=backing-off generation=1 manifold=x retry-in-ms=1000}"
@@ -44,7 +44,7 @@ import Testing
             Manifold("database") { IdleWorker() },
             Manifold("web", needs: Resource<Void>("databse")) { _ in IdleWorker() },
         ]
-        try await withEngine(manifolds, logger: .writing(to: log, level: .warning)) { engine, clock in
+        try await withManualEngine(manifolds, logger: .writing(to: log, level: .warning)) { engine, clock in
             try await engine.ready(["database"])
             clock.advance(by: .seconds(10))
             let problem = "needs databse, which is not installed; did you mean database?"
@@ -68,7 +68,7 @@ import Testing
             }
         }
         .restart(.exact())
-        try await withEngine(recordingChain(journal) + [failing], logger: logger) { engine, clock in
+        try await withManualEngine(recordingChain(journal) + [failing], logger: logger) { engine, clock in
             try await until(engine) { $0["x"]?.state == .backingOff && $0["c"]?.state == .ready }
             try await engine.bounce("a")
             await journal.wait(for: "run c", count: 2)

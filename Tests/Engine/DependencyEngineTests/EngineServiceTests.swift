@@ -48,7 +48,7 @@ private struct NoLocals: Worker {
             "server"
         }
         let user = Manifold("user", needs: .a) { _ in Recording(name: "user", journal: journal) }
-        try await withEngine([manifold, user]) { engine, _ in
+        try await withManualEngine([manifold, user]) { engine, _ in
             await journal.wait(for: "serve")
             try await engine.bounce("a")
             await journal.wait(for: "serve", count: 2)
@@ -61,7 +61,7 @@ private struct NoLocals: Worker {
     func signalling() async throws {
         let gate = Gate()
         let server = Manifold.service("server") { SlowServer(gate: gate) }.readiness(.signalled)
-        try await withEngine([server]) { engine, _ in
+        try await withManualEngine([server]) { engine, _ in
             try await until(engine) { $0["server"]?.state == .started }
             gate.open()
             try await engine.ready(["server"])
@@ -73,7 +73,7 @@ private struct NoLocals: Worker {
     func failing() async throws {
         let journal = Journal()
         let manifold = Manifold.service("server") { Server(journal: journal, failing: true) }.restart(.exact())
-        try await withEngine([manifold]) { engine, clock in
+        try await withManualEngine([manifold]) { engine, clock in
             try await until(engine) { $0["server"]?.failureCount == 1 }
             #expect(await engine.report()["server"]?.lastError == "broken")
             clock.advance(by: .seconds(1))
@@ -102,7 +102,7 @@ private struct NoLocals: Worker {
             try await engine.install(recordingChain(journal))
             return engine
         }
-        try await withEngine([manifold]) { engine, _ in
+        try await withManualEngine([manifold]) { engine, _ in
             await journal.wait(for: "run c")
             try await engine.bounce("inner")
             await journal.wait(for: "run c", count: 2)
@@ -113,7 +113,7 @@ private struct NoLocals: Worker {
     @Test("a worker does not inherit task-local values from the task that caused its start")
     func taskLocals() async throws {
         let journal = Journal()
-        try await withEngine([]) { engine, _ in
+        try await withManualEngine([]) { engine, _ in
             try await NoLocals.$leak.withValue("something") {
                 try await engine.install([Manifold("x") { NoLocals(journal: journal) }])
             }

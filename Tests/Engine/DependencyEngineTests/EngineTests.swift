@@ -18,7 +18,7 @@ import Testing
                 return Recording(name: "user", journal: journal)
             },
         ]
-        try await withEngine(manifolds) { engine, _ in
+        try await withManualEngine(manifolds) { engine, _ in
             try await engine.ready(["user"])
             #expect(journal.lines.contains("value of a, no b, no c"))
         }
@@ -31,14 +31,14 @@ import Testing
             Manifold("plain") { Recording(name: "plain", journal: journal) },
             Manifold("user", needs: Resource<Void>("plain")) { _ in Recording(name: "user", journal: journal) },
         ]
-        try await withEngine(manifolds) { engine, _ in try await engine.ready(["plain", "user"]) }
+        try await withManualEngine(manifolds) { engine, _ in try await engine.ready(["plain", "user"]) }
         #expect(journal.ends.suffix(2) == ["end user", "end plain"])
     }
 
     @Test("a bounce stops dependents before their input and restarts all in order")
     func bounce() async throws {
         let journal = Journal()
-        try await withEngine(recordingChain(journal)) { engine, _ in
+        try await withManualEngine(recordingChain(journal)) { engine, _ in
             try await engine.ready(["c"])
             await journal.wait(for: "run c")
             try await engine.bounce("a")
@@ -60,7 +60,7 @@ import Testing
             }
         }
         .restart(.exact())
-        try await withEngine([manifold]) { engine, clock in
+        try await withManualEngine([manifold]) { engine, clock in
             for (delay, failures) in [(1, 1), (2, 2)] {
                 try await until(engine) { $0["x"]?.failureCount == failures }
                 #expect(await engine.report()["x"]?.retryInMilliseconds == delay * 1000)
@@ -86,7 +86,7 @@ import Testing
         }
         .readiness(.signalled)
         let user = Manifold("user", needs: .a) { _ in Recording(name: "user", journal: journal) }
-        try await withEngine([flag, user]) { engine, _ in
+        try await withManualEngine([flag, user]) { engine, _ in
             try await engine.settled()
             let report = await engine.report()
             #expect(report["user"]?.state == .waiting)
@@ -107,7 +107,7 @@ import Testing
                 journal.append("run asked \(context.stop.isRequested) cancelled \(Task.isCancelled)")
             }
         }
-        try await withEngine([manifold]) { engine, _ in
+        try await withManualEngine([manifold]) { engine, _ in
             await journal.wait(for: "start")
             try await engine.park("x")
             gate.open()
@@ -131,7 +131,7 @@ import Testing
                 }
             }
         }
-        try await withEngine([manifold] + recordingChain(journal)) { engine, clock in
+        try await withManualEngine([manifold] + recordingChain(journal)) { engine, clock in
             await journal.wait(for: "run")
             try await engine.park("deaf")
             clock.advance(by: .seconds(10))
@@ -204,7 +204,7 @@ import Testing
     @Test("manifolds can be installed and uninstalled while the engine runs")
     func dynamic() async throws {
         let journal = Journal()
-        try await withEngine([]) { engine, _ in
+        try await withManualEngine([]) { engine, _ in
             try await engine.install(recordingChain(journal))
             try await engine.ready(["a", "b", "c"])
             try await engine.uninstall("b")
@@ -220,7 +220,7 @@ import Testing
     @Test("an injected failure restarts the worker after its back-off, and its dependents")
     func fail() async throws {
         let journal = Journal()
-        try await withEngine(recordingChain(journal).map { $0.restart(.exact()) }) { engine, clock in
+        try await withManualEngine(recordingChain(journal).map { $0.restart(.exact()) }) { engine, clock in
             try await engine.ready(["c"])
             try await engine.fail("a", Broken())
             try await engine.settled()
@@ -233,21 +233,21 @@ import Testing
 
     @Test("requests with an unknown name throw an error that says what to do")
     func unknownNames() async throws {
-        try await withEngine([]) { engine, _ in
+        try await withManualEngine([]) { engine, _ in
             let error = await #expect(throws: EngineError.self) { try await engine.bounce("x") }
             #expect(error?.description == "no manifold is called \"x\"; see the report for the names")
             await #expect(throws: EngineError.self) { try await engine.why("x") }
             await #expect(throws: EngineError.self) { try await engine.fail("x", Broken()) }
             await #expect(throws: EngineError.self) { try await engine.park("x") }
             await #expect(throws: EngineError.self) { try await engine.resume("x") }
-            await #expect(throws: EngineError.self) { try await engine.uninstall("x") }
+            await #expect(throws: InstallError.self) { try await engine.uninstall("x") }
         }
     }
 
     @Test("requests and questions accept a resource instead of a name")
     func resources() async throws {
         let journal = Journal()
-        try await withEngine(recordingChain(journal)) { engine, _ in
+        try await withManualEngine(recordingChain(journal)) { engine, _ in
             try await engine.ready(.a, .b, .c)
             try await engine.bounce(.a)
             await journal.wait(for: "run c", count: 2)
@@ -256,7 +256,7 @@ import Testing
             #expect(try await engine.why(.b).reason == "parked on request")
             try await engine.resume(.b)
             try await engine.ready(.a, .b, .c)
-            try await engine.uninstall(.c)
+            try await engine.uninstall("c")
             try await until(engine) { $0["c"] == nil }
         }
     }
@@ -272,7 +272,7 @@ import Testing
             }
         }
         .readiness(.signalled)
-        try await withEngine([manifold]) { engine, _ in
+        try await withManualEngine([manifold]) { engine, _ in
             await journal.wait(for: "waits")
             let explanation = try await engine.why("shard")
             #expect(explanation.reason == "has not called ready() yet; waits for its lease")
@@ -291,7 +291,7 @@ import Testing
                 await context.stop.wait()
             }
         }
-        try await withEngine([manifold]) { engine, clock in
+        try await withManualEngine([manifold]) { engine, clock in
             await journal.wait(for: "sleeps")
             clock.advance(by: .seconds(3600))
             await journal.wait(for: "awake")
@@ -307,7 +307,7 @@ import Testing
         engine.shutdown()
         try await engine.run()
         await #expect(throws: EngineError.self) { try await engine.run() }
-        await #expect(throws: InstallError.ended) { try await engine.install([]) }
+        await #expect(throws: InstallError.ended) { try await engine.install([declare("late")]) }
         #expect(!journal.lines.contains("run c"))
     }
 

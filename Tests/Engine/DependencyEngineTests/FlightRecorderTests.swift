@@ -21,7 +21,7 @@ import Testing
         let log = Journal()
         let configuration = EngineConfiguration(seed: 1, flightRecorderLines: 3, flightRecorderLevel: .trace)
         let logger = Logger.writing(to: log, level: .info)
-        try await withEngine([self.talkative], configuration: configuration, logger: logger) { engine, clock in
+        try await withManualEngine([self.talkative], configuration: configuration, logger: logger) { engine, clock in
             try await engine.ready(["x"])
             clock.advance(by: .seconds(2))
             try await engine.fail("x", Broken())
@@ -46,7 +46,7 @@ import Testing
     @Test("by default, only debug lines are recorded, and they are written only for a new error")
     func repeated() async throws {
         let log = Journal()
-        try await withEngine([self.talkative], logger: .writing(to: log, level: .info)) { engine, clock in
+        try await withManualEngine([self.talkative], logger: .writing(to: log, level: .info)) { engine, clock in
             for failures in 1...3 {
                 try await until(engine) { $0["x"]?.generation == failures && $0["x"]?.state == .ready }
                 try await engine.fail("x", Broken())
@@ -71,7 +71,7 @@ import Testing
             }
             .classifying { _ in .park("the error is permanent") }
         }
-        try await withEngine(manifolds, logger: .writing(to: log, level: .info)) { engine, _ in
+        try await withManualEngine(manifolds, logger: .writing(to: log, level: .info)) { engine, _ in
             try await engine.ready(["quiet", "x"])
             for name in ["quiet", "x"] { await Self.untilRecorded(engine, name, lines: 1) }
             try await engine.park("quiet")
@@ -103,7 +103,7 @@ import Testing
             ]
             let configuration = EngineConfiguration(seed: 1, flightRecorderLines: lines)
             let logger = Logger.writing(to: log, level: .info)
-            try await withEngine(manifolds, configuration: configuration, logger: logger) { engine, _ in
+            try await withManualEngine(manifolds, configuration: configuration, logger: logger) { engine, _ in
                 try await until(engine) { $0["x"]?.state == .backingOff }
                 try await engine.bounce("quiet")
                 try await until(engine) { $0["quiet"]?.generation == 2 }
@@ -134,7 +134,7 @@ import Testing
             .readiness(.signalled(within: .seconds(5))),
         ]
         let logger = Logger.writing(to: log, level: .info)
-        try await withEngine(manifolds, logger: logger) { engine, clock in
+        try await withManualEngine(manifolds, logger: logger) { engine, clock in
             await waiting.wait(for: "start")
             await waiting.wait(for: "run ready")
             try await until(engine) { $0["ready"]?.state == .started }

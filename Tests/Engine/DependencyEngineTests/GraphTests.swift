@@ -77,7 +77,7 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
             noting(journal, .b, needs: .a)
         }
         let tested = try graph.replacing(.a, with: "a fake")
-        try await withEngine(tested.manifolds) { engine, _ in
+        try await withManualEngine(tested.manifolds) { engine, _ in
             try await engine.ready(.a, .b)
             #expect(journal.lines == ["b got a fake", "run b"] || journal.lines == ["b got a fake"])
             #expect(
@@ -103,7 +103,7 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
         let engine = try await Engine(clock: ManualClock()) { Manifold.constant(.a, "one") }
         let run = Task { try await engine.run() }
         try await engine.ready(.a)
-        try await engine.install { noting(journal, .b, needs: .a) }
+        try await engine.install([noting(journal, .b, needs: .a)])
         try await engine.install(Graph { noting(journal, .c, needs: .b) })
         try await engine.ready(.a, .b, .c)
         #expect(journal.count("b got one") == 1)
@@ -141,7 +141,7 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
             noting(journal, .b, needs: .a)
             noting(journal, .c, needs: .b)
         }
-        try await withEngine(graph.manifolds) { engine, _ in
+        try await withManualEngine(graph.manifolds) { engine, _ in
             try await engine.ready(.a, .b, .c)
             try await engine.update(removing: ["a", "c"], installing: Graph { Manifold.constant(.a, "new") })
             try await engine.settled()
@@ -155,7 +155,7 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
 
     @Test("a rejected change has no effect on a running engine")
     func refused() async throws {
-        try await withEngine(recordingChain(Journal())) { engine, _ in
+        try await withManualEngine(recordingChain(Journal())) { engine, _ in
             try await engine.ready(.a, .b, .c)
             await #expect(throws: InstallError.notInstalled("d")) {
                 try await engine.update(removing: ["a", "d"], installing: Graph { Manifold.constant(.a, "new") })

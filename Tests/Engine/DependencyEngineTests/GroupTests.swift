@@ -26,7 +26,7 @@ extension ResourceGroup where Value == String {
     @Test("a manifold that needs a group receives the outputs of the current members, ordered by name")
     func life() async throws {
         let journal = Journal()
-        try await withEngine([self.reader(journal)]) { engine, clock in
+        try await withManualEngine([self.reader(journal)]) { engine, clock in
             await journal.wait(for: "reads ")
             try await engine.install(["d", "b", "c", "a"].map { self.word($0, journal) })
             try await engine.ready(["a", "b", "c", "d"])
@@ -68,7 +68,7 @@ extension ResourceGroup where Value == String {
         }
         #expect(all.edges.map(\.name) == ["c", "a", "b", "a"])
         #expect(all.edges.allSatisfy { $0.kind == .required })
-        try await withEngine([all] + chain) { engine, _ in
+        try await withManualEngine([all] + chain) { engine, _ in
             await journal.wait(for: "all c a b, [\"a\"]")
             try await engine.park("a")
             try await until(engine) { $0["all"]?.state == .waiting }

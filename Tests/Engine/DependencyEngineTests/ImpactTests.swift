@@ -151,7 +151,7 @@ import Testing
 
     @Test("an impact is available only for installed manifolds")
     func engine() async throws {
-        try await withEngine(recordingChain(Journal())) { engine, _ in
+        try await withManualEngine(recordingChain(Journal())) { engine, _ in
             try await engine.settled()
             let impact = try await engine.impact("b")
             #expect(self.names(impact.stops) == [["c"], ["b"]])

@@ -31,7 +31,7 @@ private final class Token: Sendable {
             self.counting(), .computed(.b, needs: .a) { a in "b of \(a)" },
             Manifold("user", needs: .b) { b in Recording(name: b, journal: journal) },
         ]
-        try await withEngine(manifolds) { engine, _ in
+        try await withManualEngine(manifolds) { engine, _ in
             await journal.wait(for: "run b of a1")
             try await engine.bounce(.a)
             await journal.wait(for: "run b of a2")
@@ -41,7 +41,7 @@ private final class Token: Sendable {
     @Test("an error while a value is computed is a failure")
     func failedComputation() async throws {
         let failing = Manifold.computed(.a) { () async throws -> String in throw Broken() }
-        try await withEngine([failing]) { engine, _ in
+        try await withManualEngine([failing]) { engine, _ in
             try await until(engine) { $0["a"]?.state == .backingOff }
             #expect(await engine.report()["a"]?.lastError == "broken")
         }
@@ -59,7 +59,7 @@ private final class Token: Sendable {
         let server = Manifold("server", needs: Resource<Void>("migration")) { _ in
             Recording(name: "server", journal: journal)
         }
-        try await withEngine([server, migration]) { engine, clock in
+        try await withManualEngine([server, migration]) { engine, clock in
             await journal.wait(for: "migration begins")
             try await until(engine) { $0["migration"]?.state == .started }
             #expect(
@@ -89,7 +89,7 @@ private final class Token: Sendable {
             },
             Manifold("user", needs: .b) { b in Recording(name: b, journal: journal) },
         ]
-        try await withEngine(manifolds) { engine, _ in
+        try await withManualEngine(manifolds) { engine, _ in
             await journal.wait(for: "run result of a1")
             try await engine.bounce(.a)
             try await until(engine) { $0["a"]?.generation == 2 && $0["a"]?.state == .ready }
@@ -111,7 +111,7 @@ private final class Token: Sendable {
             journal.append("cancelled \(Task.isCancelled)")
             try Task.checkCancellation()
         }
-        try await withEngine([self.counting(), job]) { engine, _ in
+        try await withManualEngine([self.counting(), job]) { engine, _ in
             await journal.wait(for: "work with a1")
             try await engine.bounce(.a)
             await journal.wait(for: "work with a2")
@@ -128,7 +128,7 @@ private final class Token: Sendable {
             journal.append("work")
             if journal.count("work") == 1 { throw Broken() }
         }
-        try await withEngine([job.restart(.exact())]) { engine, clock in
+        try await withManualEngine([job.restart(.exact())]) { engine, clock in
             try await until(engine) { $0["job"]?.state == .backingOff }
             clock.advance(by: .seconds(1))
             try await engine.ready(["job"])
@@ -140,7 +140,7 @@ private final class Token: Sendable {
     func bounced() async throws {
         let journal = Journal()
         let job = Manifold.job("job") { journal.append("work") }
-        try await withEngine([job]) { engine, _ in
+        try await withManualEngine([job]) { engine, _ in
             try await engine.ready(["job"])
             try await engine.bounce("job")
             await journal.wait(for: "work", count: 2)
@@ -152,9 +152,9 @@ private final class Token: Sendable {
         let journal = Journal()
         let token = Resource<Token>("token")
         let job = Manifold.job("job", needs: token) { _ in journal.append("work") }
-        try await withEngine([.computed(token) { Token(journal) }, job]) { engine, _ in
+        try await withManualEngine([.computed(token) { Token(journal) }, job]) { engine, _ in
             try await engine.ready(["job"])
-            try await engine.uninstall(token)
+            try await engine.park(token)
             await journal.wait(for: "token released")
             #expect(await engine.report()["job"]?.state == .ready)
         }
@@ -164,7 +164,7 @@ private final class Token: Sendable {
     func unaffected() throws {
         var rig = try MachineRig([
             declare("a"), declare("o"), declare("l"),
-            declare("job", needs: ["a"], optional: ["o"], live: ["l"], readiness: .signalled, releasesInputs: true),
+            declare("job", needs: ["a"], optional: ["o"], after: ["l"], readiness: .signalled, isJob: true),
             declare("user", needs: ["job"]),
         ])
         rig.started("a", "o", "l")
@@ -177,7 +177,7 @@ private final class Token: Sendable {
             rig.started(name)
         }
         rig.advance(.seconds(1))
-        for name in ["a", "o", "l"] { rig.send(.request(.uninstall, rig.id(name))) }
+        for name in ["a", "o", "l"] { rig.send(.request(.park, rig.id(name))) }
         rig.ended("a", "o", "l")
         rig.advance(.seconds(1))
         #expect(rig.state("job") == .ready && rig.state("user") == .ready)

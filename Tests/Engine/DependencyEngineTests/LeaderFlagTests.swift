@@ -67,7 +67,7 @@ private final class FlagWorker: Worker {
             $0.output
         }.readiness(.signalled)
         let user = Manifold("user", needs: .a) { term in Recording(name: "user in \(term)", journal: journal) }
-        try await withEngine([flag, user]) { engine, clock in
+        try await withManualEngine([flag, user]) { engine, clock in
             await elections.set(leading: true)
             await journal.wait(for: "run user in term 1")
             clock.advance(by: .seconds(1))
@@ -96,7 +96,9 @@ private final class FlagWorker: Worker {
             "flag"
         }
         .readiness(.signalled)
-        try await withEngine([flag, Manifold("user", needs: .a) { Recording(name: $0, journal: journal) }]) { _, _ in
+        try await withManualEngine([flag, Manifold("user", needs: .a) { Recording(name: $0, journal: journal) }]) {
+            _,
+            _ in
             await journal.wait(for: "run flag")
         }
         #expect(journal.lines == ["run flag", "end flag"])

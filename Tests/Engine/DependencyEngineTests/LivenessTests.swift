@@ -3,8 +3,8 @@ import DependencyEngineTesting
 import Testing
 
 @Suite(.timeLimit(.minutes(5))) struct LivenessTests {
-    private func pass(seconds: Int, of clock: ManualClock) async {
-        await clock.sleepers(atLeast: 1)
+    private func pass(seconds: Int, of clock: ManualClock) async throws {
+        try await clock.sleepers(atLeast: 1)
         clock.advance(by: .seconds(seconds))
     }
 
@@ -15,15 +15,17 @@ import Testing
             continuation.yield(context)
             await context.stop.wait()
         }
-        try await withEngine([Manifold("a") { worker }.liveness(.heartbeat(within: .seconds(10)))]) { engine, clock in
+        try await withManualEngine([Manifold("a") { worker }.liveness(.heartbeat(within: .seconds(10)))]) {
+            engine,
+            clock in
             let context = try #require(await contexts.first { _ in true })
             try await engine.ready(["a"])
             for _ in 0..<5 {
-                await self.pass(seconds: 9, of: clock)
+                try await self.pass(seconds: 9, of: clock)
                 context.heartbeat()
             }
             #expect(await engine.report()["a"]?.failureCount == 0)
-            await self.pass(seconds: 10, of: clock)
+            try await self.pass(seconds: 10, of: clock)
             try await until(engine) { $0["a"]?.state == .backingOff }
             #expect(await engine.report()["a"]?.lastError == "it sent no heartbeat for 10.0 seconds")
         }
@@ -38,9 +40,11 @@ import Testing
         } ready: { _ in
             if hangs { await gate.pass() } else { throw Broken() }
         }
-        try await withEngine([manifold.readiness(.started).liveness(.probed()).restart(.never)]) { engine, clock in
+        try await withManualEngine([manifold.readiness(.started).liveness(.probed()).restart(.never)]) {
+            engine,
+            clock in
             try await engine.ready(["a"])
-            for _ in 0..<2 { await self.pass(seconds: 10, of: clock) }
+            for _ in 0..<2 { try await self.pass(seconds: 10, of: clock) }
             #expect(await engine.report()["a"]?.state == .ready)
             while await engine.report()["a"]?.state == .ready {
                 try Task.checkCancellation()

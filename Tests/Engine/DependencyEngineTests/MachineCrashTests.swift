@@ -68,7 +68,7 @@ import Testing
         var rig = try self.chain()
         rig.send(.fail(rig.id("a"), MachineFailure(kind: .failed, message: "broken")))
         #expect(rig.report["watcher"]?.inputs.first?.available == false)
-        #expect(rig.report["a"]?.reason == "it failed")
+        #expect(rig.report["a"]?.reason == "it failed; waits for b to end")
         #expect(rig.report["a"]?.failureCount == 1)
         rig.advance(.seconds(2))
         rig.ended("c", "b")

@@ -117,7 +117,7 @@ import Testing
         #expect(rig.node("c").received == [1, 1, 1])
         _ = rig.take()
 
-        rig.send(.request(.uninstall, rig.id("m0")))
+        try rig.update(removing: ["m0"])
         #expect(rig.take() == ["retract c", "stop c"])
         rig.ended("c")
         #expect(rig.take() == ["retract m0", "stop m0"])
@@ -137,7 +137,7 @@ import Testing
         rig.started("m1", "m2")
         rig.started("c")
         _ = rig.take()
-        rig.send(.request(.uninstall, rig.id("m0")))
+        try rig.update(removing: ["m0"])
         #expect(rig.take() == [])
         #expect(rig.node("c").received == [1, 1])
         self.checkEdges(rig)
@@ -150,7 +150,8 @@ import Testing
         var rig = try MachineRig(self.members(2) + [declare("c", collects: ["g"])])
         rig.started("m0", "m1")
         rig.started("c")
-        rig.ended("m0", error: Verdict.uninstall)
+        try rig.update(removing: ["m0"])
+        rig.ended("m0")
         #expect(self.names(of: rig, "c") == ["m0", "m1"])
         try rig.install([declare("m0", joins: ["g"])])
         self.checkEdges(rig)
@@ -162,7 +163,8 @@ import Testing
         #expect(rig.node("c").received.sorted() == [1, 2])
         self.checkEdges(rig)
 
-        rig.ended("m0", error: Verdict.uninstall)
+        try rig.update(removing: ["m0"])
+        rig.ended("m0")
         try rig.install([declare("m0")])
         rig.ended("c")
         #expect(self.names(of: rig, "c") == ["m1"])
@@ -177,13 +179,13 @@ import Testing
         ])
         rig.started("x", "y", "z", "r")
         #expect(self.names(of: rig, "c") == ["r", "x", "x", "y", "z"])
-        rig.send(.request(.uninstall, rig.id("x")))
+        try rig.update(removing: ["x"])
         rig.ended("c", "d")
         rig.ended("x")
         self.checkEdges(rig)
         #expect(self.names(of: rig, "c") == ["r", "y", "z"])
         #expect(self.names(of: rig, "d") == ["z"])
-        rig.send(.request(.uninstall, rig.id("c")))
+        try rig.update(removing: ["c"])
         try rig.install([declare("x", joins: ["g", "h"])])
         rig.started("x")
         self.checkEdges(rig)
@@ -238,7 +240,7 @@ import Testing
                 + "(Graph/m.swift:1); declare the group once, and the Resource of each member with the type of the group"
         )
         rig.started("m")
-        rig.send(.request(.uninstall, rig.id("m")))
+        try rig.update(removing: ["m"])
         rig.ended("m")
         try rig.install([user])
     }
@@ -268,7 +270,7 @@ import Testing
         rig.started("m0")
         _ = rig.take()
         rig.send(.request(.park, rig.id("m1")))
-        #expect(rig.take() == ["stop m1", "cancel start of m1", "start c"])
+        #expect(rig.take().sorted() == ["cancel start of m1", "start c", "stop m1"])
         #expect(rig.node("c").received == [1, 0])
         self.checkEdges(rig)
     }
@@ -276,11 +278,11 @@ import Testing
     @Test("a manifold stops waiting for a member that is parked or uninstalled")
     func waitingMember() throws {
         let member = declare("m1", needs: ["x"], joins: ["g"])
-        for request in [OperatorRequest.park, .uninstall] {
+        for isParked in [true, false] {
             var rig = try MachineRig([declare("c", collects: ["g"])] + self.members(1) + [member])
             rig.started("m0")
             _ = rig.take()
-            rig.send(.request(request, rig.id("m1")))
+            if isParked { rig.send(.request(.park, rig.id("m1"))) } else { try rig.update(removing: ["m1"]) }
             #expect(rig.take().contains("start c"))
             self.checkEdges(rig)
         }
@@ -291,8 +293,8 @@ import Testing
         var rig = try MachineRig([declare("c", collects: ["g"])] + self.members(2))
         rig.started("m0")
         _ = rig.take()
-        rig.send(.request(.uninstall, rig.id("m1")))
-        #expect(rig.take() == ["start c", "stop m1", "cancel start of m1"])
+        try rig.update(removing: ["m1"])
+        #expect(rig.take().sorted() == ["cancel start of m1", "start c", "stop m1"])
         rig.ended("m1", error: CancellationError())
         #expect(rig.node("c").received == [1])
         self.checkEdges(rig)
@@ -325,7 +327,7 @@ import Testing
         rig.started("m0")
         _ = rig.take()
         rig.send(.fail(rig.id("m1"), MachineFailure(Broken())))
-        #expect(rig.take() == ["stop m1", "cancel start of m1", "start c"])
+        #expect(rig.take().sorted() == ["cancel start of m1", "start c", "stop m1"])
     }
 
     @Test("a former member of a group can need the manifold that uses the group")

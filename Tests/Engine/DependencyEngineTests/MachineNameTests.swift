@@ -115,7 +115,7 @@ import Testing
         var rig = try MachineRig([declare("old")])
         rig.started("old")
         let old = rig.id("old")
-        rig.send(.request(.uninstall, old))
+        try rig.update(removing: [rig.machine.nodes[old].name])
         rig.advance(.seconds(15))
         try rig.install([declare("second")])
         #expect(rig.id("second") != old)
@@ -144,7 +144,7 @@ import Testing
         // The contexts and the engine refer to each other.
         defer { contexts.withLock { $0 = [] } }
         let journal = Journal()
-        try await withEngine([self.signalling("old", contexts, journal)]) { engine, _ in
+        try await withManualEngine([self.signalling("old", contexts, journal)]) { engine, _ in
             await journal.wait(for: "run old")
             let index = await engine.index(of: "old")
             try await engine.uninstall("old")

@@ -174,30 +174,14 @@ import Testing
         #expect(rig.take().contains("stop b"))
     }
 
-    @Test("a worker that asks for a restart during a drain stops in the usual order")
+    @Test("the users of a lease that runs out during a drain stop at once")
     func asksWhileDraining() throws {
         var rig = try MachineRig([declare("a"), declare("b", needs: ["a"], draining: .seconds(5))])
         rig.started("a", "b")
         rig.send(.shutdown(.graceful))
         _ = rig.take()
-        rig.send(.worker(rig.id("a"), generation: 1, .requestsBounce("changed")))
-        #expect(rig.take() == [])
-        rig.advance(.seconds(5))
+        rig.send(.worker(rig.id("a"), generation: 1, .requestsBounce("lost")))
         #expect(rig.take() == ["retract b", "stop b"])
-    }
-
-    @Test("a drain without a shutdown stops nothing")
-    func heldDrain() throws {
-        var rig = try MachineRig([declare("a", draining: .seconds(5))])
-        rig.started("a")
-        _ = rig.take()
-        rig.send(.drain)
-        rig.send(.worker(rig.id("a"), generation: 1, .finishedDraining))
-        rig.advance(.seconds(10))
-        #expect(rig.take() == ["drain a"])
-        #expect(rig.machine.hasDrained)
-        rig.send(.shutdown(.graceful))
-        #expect(rig.take() == ["retract a", "stop a"])
     }
 
     @Test("in the last quarter of a shutdown, all remaining workers are cancelled at the same time")
@@ -270,7 +254,7 @@ import Testing
     func softInputs() throws {
         var rig = try MachineRig([
             declare("disk"), declare("hub", deferred: ["raft", "disk"]), declare("raft", needs: ["hub"]),
-            declare("cache", deferred: ["hub"]), declare("http", live: ["cache"]),
+            declare("cache", deferred: ["hub"]), declare("http", after: ["cache"]),
         ])
         rig.started("disk", "hub", "raft", "cache", "http")
         rig.send(.shutdown(.graceful))

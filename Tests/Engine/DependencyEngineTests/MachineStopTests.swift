@@ -53,7 +53,7 @@ import Testing
         "if a worker ends by itself, the reason for the stops of its dependents says why",
         arguments: [
             (Broken(), "broken"), (Verdict.bounce("another controller leads"), "another controller leads"),
-            (Verdict.park("a key"), "a key"), (Verdict.uninstall, "asked to be uninstalled"),
+            (Verdict.park("a key"), "a key"),
             (nil, "ended by itself"),
         ] as [((any Error)?, String)]
     )
@@ -183,7 +183,7 @@ import Testing
     @Test("uninstalling stops dependents first, and they restart with a new manifold of the same name")
     func uninstall() throws {
         var rig = try self.chain()
-        rig.send(.request(.uninstall, rig.id("b")))
+        try rig.update(removing: ["b"])
         rig.ended("c")
         rig.ended("b")
         #expect(rig.take() == ["retract c", "stop c", "retract b", "stop b"])

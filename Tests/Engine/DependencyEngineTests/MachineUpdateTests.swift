@@ -146,7 +146,7 @@ import Testing
     func uninstalledMeanwhile() throws {
         var rig = try self.running()
         try rig.update(removing: ["c"], installing: [declare("c")])
-        rig.send(.request(.uninstall, rig.id("c")))
+        try rig.update(removing: ["c"])
         rig.ended("c")
         #expect(rig.state("c") == .unknown)
         try rig.update(removing: ["b"], installing: [declare("b")])
@@ -160,7 +160,7 @@ import Testing
     @Test("a manifold can be installed again while its old instance stops")
     func installedAgain() throws {
         var rig = try self.running()
-        rig.send(.request(.uninstall, rig.id("c")))
+        try rig.update(removing: ["c"])
         try rig.install([declare("c", needs: ["a"])])
         #expect(rig.take() == ["retract c", "stop c"])
         rig.ended("c")
@@ -204,7 +204,7 @@ import Testing
         rig.ended("c", "b", "a")
         #expect(rig.outcome == .completed)
         #expect(!rig.take().contains { $0.hasPrefix("start") })
-        #expect(throws: InstallError.ended) { try rig.update(removing: ["b"]) }
+        #expect(throws: InstallError.ended) { try rig.install([declare("d")]) }
     }
 
     @Test("errors of a replaced instance are not counted for its successor")

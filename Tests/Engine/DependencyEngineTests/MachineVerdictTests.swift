@@ -103,20 +103,6 @@ import Testing
         #expect(rig.state("a") == .starting)
     }
 
-    @Test("Verdict.uninstall removes the manifold, stops its dependents, and frees the name")
-    func uninstall() throws {
-        var rig = try MachineRig([declare("a"), declare("b", needs: ["a"])])
-        rig.started("a", "b")
-        _ = rig.take()
-        rig.ended("a", error: Verdict.uninstall)
-        #expect(rig.take() == ["retract a", "retract b", "stop b"])
-        try rig.install([declare("a")])
-        #expect(rig.take().isEmpty, "the old b still runs")
-        rig.ended("b")
-        rig.started("a")
-        #expect(rig.take() == ["start a", "publish a", "start b"])
-    }
-
     @Test("a fatal error stops all workers, and the engine ends with it")
     func fatal() throws {
         var rig = try MachineRig([declare("a"), declare("b", needs: ["a"])])

@@ -115,7 +115,7 @@ import Testing
     func uninstalled() throws {
         var rig = try MachineRig([declare("a")])
         rig.started("a")
-        rig.send(.request(.uninstall, rig.id("a")))
+        try rig.update(removing: ["a"])
         rig.ended("a")
         let factory = TestMetrics()
         self.take(rig, into: factory)

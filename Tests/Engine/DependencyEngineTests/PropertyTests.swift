@@ -3,7 +3,7 @@ import Testing
 
 @testable import DependencyEngine
 
-/// Tests with random graphs and simulated time. Together, they run for the number of seconds in the environment
+/// Tests with random graphs and simulated time. `RandomWorld` checks the order of every stop. Together, they run for the number of seconds in the environment
 /// variable `ENGINE_PROPERTY_SECONDS`, or for 20 seconds if it is not set. Half of the seeds are the same in each run,
 /// and the others are random. If `ENGINE_SEED` is set, each test uses only this seed.
 @Suite(.serialized, .timeLimit(.minutes(60))) struct PropertyTests {
@@ -44,11 +44,6 @@ import Testing
         try await Self.eachSeed("chaos", share: 0.4) { seed in
             var world = try RandomWorld(seed: seed, allowsFatalErrors: true)
             try self.sendRandomRequests(to: &world, steps: Int.random(in: 1...40, using: &world.random))
-            if world.chance(0.3) && world.outcome == nil {
-                // Sometimes drain first, as a nested engine does before its shutdown.
-                world.send(.drain)
-                world.run(until: world.now + .seconds(world.chance(0.5) ? 1 : 5))
-            }
             if world.outcome == nil { world.send(.shutdown(world.chance(0.8) ? .graceful : .cancelled)) }
             // Each worker that hangs adds its own time to the shutdown.
             world.run(until: world.now + .seconds(600))
@@ -80,7 +75,7 @@ import Testing
             try self.sendRandomRequests(to: &world, steps: 20)
             world.isHealed = true
             // Do this twice. During the first round, workers that were started before `isHealed` was set can still
-            // fail. Their manifolds can then be parked or uninstalled.
+            // fail. Their manifolds can then be parked.
             for _ in 1...2 {
                 try world.reinstall()
                 for id in world.machine.nodes.indices { world.send(.request(.resume, id)) }
@@ -90,11 +85,6 @@ import Testing
                 let state = world.machine.manifoldState(id)
                 let why = world.machine.explain(id, now: world.now).text
                 #expect(state == .ready, "seed \(seed): \(why)")
-                let node = world.machine.nodes[id]
-                for input in node.inputs where input.isLive {
-                    let provider = world.machine.nodes[input.provider]
-                    #expect(input.generation == provider.generation, "\(provider.name) not delivered, seed \(seed)")
-                }
             }
             #expect(world.machine.isSettled, "seed \(seed)")
             let starts = world.starts
@@ -116,6 +106,38 @@ import Testing
                 Issue.record("seed \(seed): \(world.machine.explain(id, now: world.now).text)")
             }
             if isPlain { #expect(world.starts == world.size, "seed \(seed)") }
+        }
+    }
+
+    @Test("after any reloads, the workers and their inputs are those of a fresh start, apart from parks")
+    func reloads() async throws {
+        try await Self.eachSeed("reloads", share: 0.2) { seed in
+            var world = try RandomWorld(seed: seed, failing: false)
+            world.send(.run)
+            let parked = world.declared[0].name
+            for step in 1...8 {
+                world.run(until: world.now + .seconds(world.chance(0.5) ? 0.1 : 60))
+                if step == 4 { world.send(.request(.park, try #require(world.machine.ids[parked]))) }
+                try world.reload(isComplete: step == 8)
+            }
+            world.run(until: world.now + .seconds(600))
+            let id = try #require(world.machine.ids[parked])
+            #expect(world.machine.manifoldState(id) == .parked, "seed \(seed)")
+            world.send(.request(.resume, id))
+            world.run(until: world.now + .seconds(600))
+            let fresh = try MachineRig(world.declared).report.manifolds
+            let workers = world.machine.makeReport(now: world.now).manifolds
+            #expect(workers.map(\.name) == fresh.map(\.name), "seed \(seed)")
+            for (worker, expected) in zip(workers, fresh) {
+                #expect(
+                    worker.state == .ready
+                        && worker.inputs.map(\.name).sorted() == expected.inputs.map(\.name).sorted(),
+                    "seed \(seed)"
+                )
+            }
+            for (key, instance) in world.instances {
+                #expect(instance.versions == world.freshVersions(of: world.machine.nodes[key.id].name), "seed \(seed)")
+            }
         }
     }
 }

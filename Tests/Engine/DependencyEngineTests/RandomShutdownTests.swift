@@ -4,12 +4,12 @@ import Testing
 
 @testable import DependencyEngine
 
-/// A random graph of real workers, with all kinds of inputs, cycles, nested engines and workers that fail during their stop.
+/// A random graph of real workers, with all kinds of inputs, cycles and workers that fail during their stop.
 private struct RandomGraph {
     struct Edge {
         let user: Int
         let provider: Int
-        /// Whether this is a deferred or live input.
+        /// Whether this is a `deferred` or `after` input.
         let isHandle: Bool
     }
 
@@ -29,20 +29,20 @@ private struct RandomGraph {
                 inputs.append(
                     InputEdge(
                         name: "\(provider)",
-                        kind: kind == 0 ? .deferred : kind == 4 ? .required : .optional,
+                        kind: kind == 0 ? .deferred : kind == 1 || kind == 4 ? .required : .optional,
                         valueType: Void.self,
-                        isLive: kind == 1,
+                        isAfter: kind == 1,
                         isGroup: kind == 2
                     )
                 )
                 self.edges.append(Edge(user: index, provider: provider, isHandle: kind <= 1))
             }
-            self.add("\(index)", inputs, isNested: random.nextUnit() < 0.3, fails: random.nextUnit() < 0.2)
+            self.add("\(index)", inputs, fails: random.nextUnit() < 0.2)
         }
     }
 
-    private mutating func add(_ name: String, _ inputs: [InputEdge], isNested: Bool, fails: Bool) {
-        let worker = Manifold(name) { [journal] in
+    private mutating func add(_ name: String, _ inputs: [InputEdge], fails: Bool) {
+        let model = Manifold(name) { [journal] in
             ClosureWorker { context in
                 await context.stop.wait()
                 journal.append("stop \(name)")
@@ -51,8 +51,7 @@ private struct RandomGraph {
                 if fails { throw Broken() }
             }
         }
-        let model = isNested ? Manifold.nested(name, until: [name]) { worker } : worker
-        var manifold = Manifold(
+        let manifold = Manifold(
             Resource<Void>(name),
             site: model.site,
             edges: inputs,
@@ -62,8 +61,6 @@ private struct RandomGraph {
                 return try await model.start(values)
             }
         )
-        manifold.readiness = model.readiness
-        manifold.nesting = model.nesting
         self.manifolds.append(manifold.joining(ResourceGroup<Void>(name)))
         if fails { self.failing.insert(name) }
     }
@@ -80,21 +77,23 @@ private struct RandomGraph {
     @Test("in random graphs, each worker ends before its providers stop, except for handles inside a cycle")
     func order() async throws {
         for seed in Array(1...100) + (1...100).map({ _ in UInt64.random(in: .min ... .max) }) {
-            var graph = RandomGraph(seed: seed)
+            let graph = RandomGraph(seed: seed)
             var failed: Set<String> = []
             do {
-                try await withEngine(graph.manifolds) { engine, _ in
+                try await withManualEngine(graph.manifolds) { engine, _ in
                     try await engine.ready(graph.manifolds.map(\.name))
                 }
             } catch EngineError.failedStops(let problems) { failed = Set(problems.keys) }
-            // A worker can start without an optional input, and then does not use it.
-            graph.edges = graph.edges.filter { graph.journal.count("\($0.user) receives \($0.provider)") > 0 }
             #expect(failed == graph.failing, "seed \(seed)")
             func check(_ user: Int, endsBefore provider: Int) throws {
                 let end = try #require(graph.journal.lines.firstIndex(of: "end \(user)"))
                 #expect(graph.journal.lines[end...].contains("stop \(provider)"), "seed \(seed)")
             }
-            for edge in graph.edges where !edge.isHandle { try check(edge.user, endsBefore: edge.provider) }
+            // A worker can start without an optional input, and then does not use it.
+            for edge in graph.edges
+            where !edge.isHandle && graph.journal.count("\(edge.user) receives \(edge.provider)") > 0 {
+                try check(edge.user, endsBefore: edge.provider)
+            }
             // All members of a cycle wait for its outside users.
             for edge in graph.edges where !graph.providers(of: edge.provider).contains(edge.user) {
                 for member in graph.providers(of: edge.provider)

@@ -94,7 +94,7 @@ private struct Serving: Service {
         }
         .readiness(.probed(every: .seconds(2), within: .seconds(60)))
         let user = Manifold("user", needs: .a) { value in Recording(name: "user of \(value)", journal: journal) }
-        try await withEngine([manifold, user]) { engine, clock in
+        try await withManualEngine([manifold, user]) { engine, clock in
             await Self.untilReason(engine, "its probe fails: broken")
             #expect(await engine.report()["user"]?.state == .waiting)
             isUp.withLock { $0 = true }
@@ -116,7 +116,7 @@ private struct Serving: Service {
             try Task.checkCancellation()
         }
         .readiness(.probed(every: .seconds(3), within: .seconds(60)))
-        try await withEngine([manifold]) { engine, clock in
+        try await withManualEngine([manifold]) { engine, clock in
             await journal.wait(for: "try")
             clock.advance(by: .seconds(3))
             await Self.untilReason(engine, "its probe fails: no answer within 3.0 seconds")
@@ -136,7 +136,7 @@ private struct Serving: Service {
         }
         .readiness(.probed(every: .seconds(1), within: .seconds(5)))
         .restart(.exact())
-        try await withEngine([manifold]) { engine, clock in
+        try await withManualEngine([manifold]) { engine, clock in
             try await until(engine) { $0["a"]?.state == .started }
             await journal.wait(for: "try")
             clock.advance(by: .seconds(5))
@@ -163,7 +163,7 @@ private struct Serving: Service {
             journal.append("try ended, cancelled \(Task.isCancelled)")
             throw Broken()
         }
-        try await withEngine([manifold]) { engine, clock in
+        try await withManualEngine([manifold]) { engine, clock in
             await journal.wait(for: "try")
             try await engine.park("a")
             await journal.wait(for: "try ended, cancelled true")
@@ -183,7 +183,7 @@ private struct Serving: Service {
         } ready: {
             try await $0.check()
         }
-        try await withEngine([manifold]) { engine, _ in
+        try await withManualEngine([manifold]) { engine, _ in
             try await engine.ready(["web"])
             #expect(journal.lines.contains("checked"))
         }

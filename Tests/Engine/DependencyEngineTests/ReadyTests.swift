@@ -40,7 +40,7 @@ import Testing
                 await oldMayEnd.wait()
             }
         }
-        try await withEngine([cache, web]) { engine, _ in
+        try await withManualEngine([cache, web]) { engine, _ in
             try await engine.ready(["web"])
             let new = Graph { Manifold("web") { ClosureWorker { await $0.stop.wait() } } }
             try await engine.update(removing: ["web", "cache"], installing: new)
@@ -61,7 +61,7 @@ import Testing
             }
         }
         .readiness(.signalled)
-        try await withEngine([database, self.user("web", needs: self.database)]) { engine, clock in
+        try await withManualEngine([database, self.user("web", needs: self.database)]) { engine, clock in
             await journal.wait(for: "waits")
             let waiting = await self.wait(for: "web", in: engine, within: .seconds(60))
             clock.advance(by: .seconds(60))
@@ -81,7 +81,7 @@ import Testing
             self.user("parked"), self.user("uninstalled"),
         ]
         let users = manifolds.map { self.user("user of \($0.name)", needs: Resource<Void>($0.name)) }
-        try await withEngine(manifolds + users) { engine, _ in
+        try await withManualEngine(manifolds + users) { engine, _ in
             try await engine.park("parked")
             try await engine.uninstall("uninstalled")
             try await until(engine) { report in
@@ -104,7 +104,7 @@ import Testing
     @Test("ready throws an error as soon as a manifold is parked that it waits for")
     func parkedMeanwhile() async throws {
         let gate = Gate()
-        try await withEngine([self.slow("database", gate), self.user("web", needs: self.database)]) { engine, _ in
+        try await withManualEngine([self.slow("database", gate), self.user("web", needs: self.database)]) { engine, _ in
             let waiting = await self.wait(for: "web", in: engine)
             try await engine.park("database")
             let error = await #expect(throws: EngineError.self) { try await waiting.value }
@@ -121,7 +121,7 @@ import Testing
             self.user("right", needs: self.database),
             self.user("web", needs: Resource<Void>("left"), Resource<Void>("right")),
         ]
-        try await withEngine(manifolds) { engine, _ in
+        try await withManualEngine(manifolds) { engine, _ in
             let waiting = await self.wait(for: "web", in: engine)
             gate.open()
             try await waiting.value
@@ -143,7 +143,7 @@ import Testing
         let report = Manifold("report", needs: self.database) { _ in
             ClosureWorker { context in if context.generation > 1 { await context.stop.wait() } }
         }
-        try await withEngine([database, report]) { engine, _ in
+        try await withManualEngine([database, report]) { engine, _ in
             try await until(engine) { $0["report"]?.state == .finished }
             try await engine.bounce("database")
             let waiting = await self.wait(for: "report", in: engine)

@@ -164,7 +164,7 @@ import Testing
 
     @Test("a report is ordered by name, including new manifolds")
     func order() async throws {
-        try await withEngine([Manifold("m") { IdleWorker() }]) { engine, _ in
+        try await withManualEngine([Manifold("m") { IdleWorker() }]) { engine, _ in
             #expect(await engine.report().manifolds.map(\.name) == ["m"])
             try await engine.install([Manifold("z") { IdleWorker() }, Manifold("a") { IdleWorker() }])
             #expect(await engine.report().manifolds.map(\.name) == ["a", "m", "z"])

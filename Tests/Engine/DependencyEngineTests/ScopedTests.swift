@@ -12,7 +12,7 @@ import Testing
             await provide("b of \(a)")
         }
         let user = Manifold("user", needs: .b) { b in Recording(name: b, journal: journal) }
-        try await withEngine([.constant(.a, "a"), scope, user]) { engine, clock in
+        try await withManualEngine([.constant(.a, "a"), scope, user]) { engine, clock in
             try await until(engine) { $0["b"]?.lastError == "broken" }
             clock.advance(by: .seconds(2))
             try await engine.ready(["user"])
@@ -28,7 +28,7 @@ import Testing
             defer { journal.append("closed") }
             try await ManualClock().sleep(for: .seconds(1))
         }
-        try await withEngine([scope.starting(within: .seconds(3))]) { engine, clock in
+        try await withManualEngine([scope.starting(within: .seconds(3))]) { engine, clock in
             await journal.wait(for: "opened")
             clock.advance(by: .seconds(3))
             try await until(engine) { $0["a"]?.state == .backingOff }
@@ -42,8 +42,83 @@ import Testing
             withUnsafeCurrentTask { $0?.cancel() }
             if provides { await provide("a") }
         }
-        try await withEngine([scope]) { engine, _ in
+        try await withManualEngine([scope]) { engine, _ in
             try await until(engine) { $0["a"]?.lastError?.hasPrefix("its closure returned") == true }
         }
+    }
+
+    @Test("the probe of a scope decides when it is ready, and when it is stuck")
+    func probe() async throws {
+        let calls = Box()
+        let scope = Manifold.scoped(.a) { provide in
+            await provide("a")
+        } ready: { _ in
+            calls.value += 1
+            if calls.value != 2 { throw Broken() }
+        }
+        let checked = scope.readiness(.probed(every: .zero)).liveness(.probed(every: .milliseconds(1))).restart(.never)
+        try await withEngine([checked], failing: ["a"]) { engine in
+            try await until(engine, within: .seconds(25)) { $0["a"]?.state == .parked }
+        }
+        #expect(calls.value >= 2)
+    }
+
+    @Test("a scope can signal its readiness even before it provides its value")
+    func signalled() async throws {
+        let scope = Manifold.scoped(.a) { provide in
+            WorkerContext.current?.ready()
+            await provide("a")
+        }
+        #expect(try await withEngine([scope.readiness(.signalled)]) { try await $0.value(of: .a) } == "a")
+    }
+
+    @Test("a stop during a call that blocks does not cancel the clean-up")
+    func blockingOpen() async throws {
+        let (journal, condition) = (Journal(), Condition())
+        let scope = Manifold.scoped(.a) { provide in
+            journal.append("opens")
+            condition.wait()
+            await provide("a")
+            journal.append("closed, cancelled: \(Task.isCancelled)")
+        }
+        try await withEngine([scope.stopping(cancelled: .seconds(60))]) { engine in
+            await journal.wait(for: "opens")
+            try await engine.park(.a)
+            // This start runs after the engine has cancelled the other one.
+            try await engine.install([.constant(.b, "b")])
+            try await engine.ready(.b)
+            condition.open()
+        }
+        #expect(journal.lines.last == "closed, cancelled: false")
+    }
+
+    @Test("options that cannot work with a form are rejected with a remedy")
+    func rejectedOptions() {
+        let (value, job) = (Manifold.constant(.a, "a"), Manifold.job("a") {})
+        let probed = Manifold.computed(.a) {
+            "a"
+        } ready: { _ in
+        }
+        let cases = [
+            (value.readiness(.signalled), "Manifold.scoped"),
+            (value.liveness(.heartbeat(within: .seconds(1))), "Manifold.scoped"),
+            (value.draining(upTo: .seconds(1)), "workers that need it"),
+            (value.readiness(.probed()), "add a ready: closure"),
+            (job.readiness(.started), ".signalled(within:)"), (job.liveness(.probed()), ".heartbeat"),
+            (probed.readiness(.started), "never be called"),
+        ]
+        for (manifold, remedy) in cases {
+            let error = #expect(throws: InstallError.self) { try MachineRig([manifold]) }
+            #expect(error?.description.contains(remedy) == true)
+        }
+    }
+
+    @Test("a job that calls ready() is still not ready before its work is done")
+    func earlyJob() async throws {
+        let job = Manifold.job(.a) {
+            WorkerContext.current?.ready()
+            return "done"
+        }
+        #expect(try await withEngine([job]) { try await $0.value(of: .a) } == "done")
     }
 }

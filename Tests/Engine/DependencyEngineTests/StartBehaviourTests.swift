@@ -20,7 +20,7 @@ private struct Undeclared: Input {
     @Test("a resource that was not declared as an input is not available")
     func undeclared() async throws {
         let sneaky = Manifold("sneaky", needs: Undeclared()) { _ in IdleWorker() }.restart(.exact())
-        try await withEngine(recordingChain(Journal())) { engine, _ in
+        try await withManualEngine(recordingChain(Journal())) { engine, _ in
             try await engine.ready(["a"])
             try await engine.install([sneaky])
             try await until(engine) { $0["sneaky"]?.state == .backingOff }
@@ -46,7 +46,7 @@ private struct Undeclared: Input {
                 return Recording(name: "user", journal: journal) { _ in _ = worker }
             },
         ]
-        try await withEngine(manifolds) { engine, _ in
+        try await withManualEngine(manifolds) { engine, _ in
             try await engine.ready(["user"])
             try await engine.bounce("worker")
             await journal.wait(for: "run user", count: 2)
@@ -67,7 +67,7 @@ private struct Undeclared: Input {
                 await context.stop.wait()
             }
         }
-        try await withEngine([manifold.readiness(.signalled)]) { engine, _ in try await engine.ready(["a"]) }
+        try await withManualEngine([manifold.readiness(.signalled)]) { engine, _ in try await engine.ready(["a"]) }
         #expect(journal.lines == ["running"])
     }
 
@@ -81,7 +81,7 @@ private struct Undeclared: Input {
             try Task.checkCancellation()
             return IdleWorker()
         }
-        try await withEngine([slow]) { _, _ in await journal.wait(for: "start") }
+        try await withManualEngine([slow]) { _, _ in await journal.wait(for: "start") }
         #expect(journal.lines == ["start", "cancelled true"])
     }
 
@@ -96,7 +96,7 @@ private struct Undeclared: Input {
             }
             return IdleWorker()
         }
-        try await withEngine([recordingChain(Journal())[0], slow]) { engine, _ in
+        try await withManualEngine([recordingChain(Journal())[0], slow]) { engine, _ in
             await journal.wait(for: "start")
             try await engine.bounce("a")
             try await until(engine) { $0["slow"]?.state == .ready && $0["a"]?.startCount == 2 }
@@ -107,7 +107,7 @@ private struct Undeclared: Input {
 
     @Test("an engine without manifolds can run")
     func empty() async throws {
-        try await withEngine { engine, _ in
+        try await withManualEngine { engine, _ in
             try await engine.install([])
             try await engine.settled()
             #expect(await engine.report().manifolds.isEmpty)
@@ -123,7 +123,7 @@ private struct Undeclared: Input {
             Manifold("bad", needs: Resource<Int>("c")) { _ in IdleWorker() },
             Manifold("bad", needs: Resource<Void>("bad")) { _ in IdleWorker() },
         ]
-        try await withEngine { engine, _ in
+        try await withManualEngine { engine, _ in
             for one in bad {
                 await #expect(throws: InstallError.self) { try await engine.install(good + [one]) }
                 #expect(await engine.report().manifolds.isEmpty)
@@ -160,7 +160,7 @@ private struct Undeclared: Input {
             "deaf"
         }
         let user = Manifold("user", needs: .a) { _ in IdleWorker() }
-        try await withEngine([deaf, user]) { engine, _ in
+        try await withManualEngine([deaf, user]) { engine, _ in
             defer { gate.open() }
             await journal.wait(for: "run")
             try await engine.bounce("a")

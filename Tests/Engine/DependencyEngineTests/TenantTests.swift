@@ -8,63 +8,73 @@ import Testing
 @Suite(.timeLimit(.minutes(5))) struct TenantTests {
     @TaskLocal static var user = "nobody"
 
-    private let models = Manifold.nested("models") {
-        Manifold.nested("shop") {
+    private let models = Graph(prefix: "models") {
+        Graph(prefix: "shop") {
             Manifold("db") { () -> ClosureWorker in throw Broken() }.restart(.exact())
             Manifold.computed(.a) { Self.user }
             Manifold("web", needs: Resource<Void>("db")) { _ in ClosureWorker { await $0.stop.wait() } }
         }
     }
 
-    @Test("nested workers appear by path, and their parents show that they are failing")
-    func paths() async throws {
-        try await withEngine([self.models]) { engine, _ in
-            try await engine.ready(["models/shop/a"])
-            let report = await engine.report()
-            #expect(
-                report.manifolds.map(\.name) == [
-                    "models", "models/shop", "models/shop/a", "models/shop/db", "models/shop/web",
-                ]
-            )
-            #expect(report["models"]?.reason == "nested workers are failing: models/shop/db")
-            for name in ["models", "models/shop/web"] {
-                #expect(try await engine.why(name).rootCauses.map(\.name) == ["models/shop/db"])
-            }
-            #expect(await engine.timeline().rows.contains { $0.name == "models/shop/a" })
-            #expect(try await engine.impact("models/shop").nestedCount == 3)
-            #expect(
-                report.foldingNested().manifolds.count == 1
-                    && report.foldingNested().graph(.svg).contains("1 failing inside")
-            )
-            try await engine.bounce("models/shop/db")
-            try await until(engine) { $0["models/shop/db"]?.failureCount == 2 }
-            await #expect(throws: EngineError.self) { try await engine.bounce("models/other/db") }
+    @Test("workers under a prefix are explained by their full names, and can be folded and parked together")
+    func names() async throws {
+        try await withEngine(self.models, clock: ManualClock(), failing: ["models"]) { engine in
+            try await until(engine) { $0["models/shop/db"]?.state == .backingOff }
+            #expect(try await engine.why("models/shop/web").rootCauses.map(\.name) == ["models/shop/db"])
+            #expect(await engine.report().foldingPrefixes()["models/"]?.lastError == "broken")
+            #expect(await engine.report().foldingPrefixes(except: "models/").manifolds.map(\.name) == ["models/shop/"])
+            try await engine.park("models/shop")
+            try await until(engine) { $0.manifolds.allSatisfy { $0.state == .parked } }
+            await #expect(throws: EngineError.self) { try await engine.bounce("models/sho") }
         }
     }
 
-    @Test("workers inherit the task-local values of the caller of run, even in nested engines")
+    @Test("an input refers to the graph's own manifold or group first, and otherwise to the outer one")
+    func scopes() async throws {
+        let (own, shared) = (ResourceGroup<String>("own"), ResourceGroup<String>("shared"))
+        let graph = Graph {
+            Manifold.constant(.a, "outer a").joining(own)
+            Manifold.constant(.b, "outer b")
+            Manifold.computed(.c, needs: .all(of: shared)) { $0.joined(separator: "; ") }
+            for name in ["x", "y"] {
+                Graph(prefix: name) {
+                    Manifold.constant(.a, name).joining(own)
+                    Manifold.computed(.c, needs: .a, .a.after, .b, .all(of: own)) {
+                        "\($0) \($1.current ?? "") \($2) \($3.joined())"
+                    }.joining(shared)
+                }
+            }
+        }
+        // The fake must stay in its group.
+        let value = try await withEngine(graph.replacing(.a.under("y"), with: "z"), clock: ManualClock()) {
+            try await $0.value(of: .c)
+        }
+        #expect(value == "x x outer b x; z z outer b z")
+    }
+
+    @Test("workers inherit the task-local values of the caller of run")
     func taskLocal() async throws {
         try await Self.$user.withValue("alice") {
-            try await withEngine([self.models]) { engine, _ in
-                let user = try await engine.value(of: Resource<String>("models/shop/a"))
+            try await withEngine(self.models, failing: ["models/shop/db"]) { engine in
+                let user = try await engine.value(of: .a.under("models/shop"))
                 #expect(user == "alice")
                 await #expect(throws: InstallError.self) { try await engine.value(of: Resource<Int>("models/shop/a")) }
             }
         }
     }
 
-    @Test("stop waits for the end of a worker, throws its error, and frees its name")
-    func stop() async throws {
+    @Test("uninstall waits for the end of the workers, reports their errors, and frees their names")
+    func uninstall() async throws {
         let worker = ClosureWorker { context in
             await context.stop.wait()
             throw Broken()
         }
-        try await withEngine([.nested("models") {}]) { engine, _ in
-            let models = try await engine.value(of: Resource<Engine>("models"))
+        try await withEngine(failing: ["shop"]) { engine in
             for _ in 1...2 {
-                try await models.install([Manifold("shop") { worker }])
-                try await engine.ready(["models/shop"])
-                await #expect(throws: Broken.self) { try await engine.stop("models/shop") }
+                try await engine.install(Graph(prefix: "shop") { Manifold("db") { worker } })
+                try await engine.ready(["shop"])
+                let error = await #expect(throws: EngineError.self) { try await engine.uninstall("shop") }
+                #expect(error?.description == "workers did not stop cleanly: shop/db (broken)")
             }
         }
     }
@@ -72,7 +82,7 @@ import Testing
     @Test("a service that returns without a request has failed")
     func returningService() async throws {
         struct Returning: Service { func run() {} }
-        try await withEngine([.service("web") { Returning() }]) { engine, _ in
+        try await withManualEngine([.service("web") { Returning() }]) { engine, _ in
             try await until(engine) { $0["web"]?.state == .backingOff }
         }
     }
@@ -96,18 +106,18 @@ import Testing
         #expect(journal.lines == ["false"])
     }
 
-    @Test("an abandoned worker stays in the report after its nested engine has ended")
+    @Test("an abandoned worker stays in the report after its graph was removed")
     func abandoned() async throws {
         let gate = Gate()
-        let tenant = Manifold.nested("shop") {
+        let tenant = Graph(prefix: "shop") {
             Manifold("db") { ClosureWorker { _ in await Task.detached { await gate.pass() }.value } }.stopping(
                 graceful: .zero,
                 cancelled: .zero
             )
         }
-        try await withEngine([tenant]) { engine, _ in
+        try await withManualEngine(tenant.manifolds) { engine, _ in
             try await engine.ready(["shop/db"])
-            await #expect(throws: EngineError.self) { try await engine.stop("shop") }
+            await #expect(throws: EngineError.self) { try await engine.uninstall("shop") }
             #expect(await engine.report()["shop/db"]?.abandoned == 1)
             gate.open()
             while await engine.report()["shop/db"] != nil { try Task.checkCancellation() }

@@ -15,7 +15,7 @@ import Testing
                 journal.append("\(seconds)")
             }
         }
-        await clock.sleepers(atLeast: 3)
+        try await clock.sleepers(atLeast: 3)
         #expect(clock.sleepers == 3)
         for seconds in 1...3 {
             clock.advance(by: .seconds(1))
@@ -32,7 +32,7 @@ import Testing
     func cancelledSleep() async throws {
         let clock = ManualClock()
         let asleep = Task { try await clock.sleep(for: .seconds(1)) }
-        await clock.sleepers(atLeast: 1)
+        try await clock.sleepers(atLeast: 1)
         asleep.cancel()
         await #expect(throws: CancellationError.self) { try await asleep.value }
         let gate = Gate()
@@ -47,27 +47,27 @@ import Testing
     }
 
     @Test("waiting for sleepers ends when there are enough, or when the task is cancelled")
-    func barrier() async {
+    func barrier() async throws {
         let clock = ManualClock()
-        await clock.sleepers(atLeast: 0)
-        let waiting = Task { await clock.sleepers(atLeast: 1) }
+        try await clock.sleepers(atLeast: 0)
+        let waiting = Task { try await clock.sleepers(atLeast: 1) }
         waiting.cancel()
-        await waiting.value
-        #expect(clock.sleepers == 0)
+        await #expect(throws: CancellationError.self) { try await waiting.value }
+        await #expect(throws: EngineError.self) { try await clock.sleepers(atLeast: 1, within: .zero) }
     }
 
     @Test("withEngine shuts the engine down and returns the result or the error of the closure")
     func withEngineEnds() async throws {
         let journal = Journal()
         await #expect(throws: Broken.self) {
-            try await withEngine(recordingChain(journal)) { engine, _ in
+            try await withManualEngine(recordingChain(journal)) { engine, _ in
                 try await engine.ready(["c"])
                 await journal.wait(for: "run c")
                 throw Broken()
             }
         }
         #expect(journal.ends.suffix(3) == ["end c", "end b", "end a"])
-        let state = try await withEngine(recordingChain(Journal())) { engine, _ in
+        let state = try await withManualEngine(recordingChain(Journal())) { engine, _ in
             try await engine.ready(["c"])
             return await engine.report().state
         }
@@ -83,7 +83,7 @@ import Testing
             "a"
         }
         await #expect(throws: Broken.self) {
-            try await withEngine([stubborn]) { engine, _ in
+            try await withManualEngine([stubborn]) { engine, _ in
                 try await engine.ready(["a"])
                 throw Broken()
             }
@@ -91,36 +91,14 @@ import Testing
         isReleased.withLock { $0 = true }
     }
 
-    @Test("engine expectations wait for a state and find root causes")
-    func expectations() async throws {
-        let failing = Manifold(.a) {
-            ClosureWorker { _ in throw Broken() }
-        } provides: { _ in
-            "a"
-        }
-        .restart(.exact()).readiness(.signalled)
-        let chain = [failing] + recordingChain(Journal()).dropFirst()
-        try await withEngine(chain) { engine, _ in
-            let expectations = EngineExpectations(engine)
-            try await expectations.until("a", is: .backingOff)
-            #expect(try await expectations.rootCauses(of: "c") == ["a"])
-            try await expectations.require("c", isDownBecauseOf: "a", saying: "broken")
-            let wrong = await #expect(throws: ExpectationError.self) {
-                try await expectations.require("c", isDownBecauseOf: "b")
+    @Test("an unexpected failure ends the waits of a test, and fails it", arguments: [false, true])
+    func unexpectedFailure(waitsForEver: Bool) async {
+        let error = await #expect(throws: EngineError.self) {
+            try await withEngine([Manifold("a") { ClosureWorker { _ in throw Broken() } }]) { engine in
+                try await until(engine) { !waitsForEver && $0["a"]?.failureCount == 1 }
             }
-            #expect(
-                wrong?.description == """
-                    expected c to be down because of b, but:
-                    a: backing-off: attempt 2 in 1000 ms, last error: broken
-                    └─ affects b → c
-                    c: waiting: waits for b
-                    """
-            )
-            await #expect(throws: ExpectationError.self) {
-                try await expectations.require("c", isDownBecauseOf: "a", saying: "another")
-            }
-            await #expect(throws: EngineError.self) { try await expectations.require("x", isDownBecauseOf: "a") }
         }
+        #expect(error?.description.hasPrefix("manifold a ended the engine: broken") == true)
     }
 
     @Test("waiting for a report ends with the engine")
@@ -137,12 +115,13 @@ import Testing
     func cannotStart() async throws {
         let failing = Manifold.computed(.a) { () -> String in throw Broken() }
         let server = Manifold.computed(.b, needs: .a.deferred) { try await $0.value(timeout: .seconds(20)) }
-        try await withEngine([failing, server]) { engine, _ in
+        try await withEngine([failing, server], clock: ManualClock(), failing: ["a"], waitLimit: .zero) { engine in
+            while try await !engine.why("b").text.contains("broken\n└─ affects b\n") { try Task.checkCancellation() }
             let expected = "last error: broken\n└─ affects b\nb: starting: waits for a"
             let error = await #expect(throws: EngineError.self) { try await engine.ready(["b"]) }
             #expect(error?.description.hasSuffix(expected) == true)
-            let timeout = await #expect(throws: WaitTimeoutError.self) {
-                try await until(engine, within: .zero) { _ in false }
+            let timeout = await #expect(throws: EngineError.self) {
+                try await until(engine) { _ in false }
             }
             #expect(timeout?.description.hasSuffix(expected) == true)
         }
@@ -152,7 +131,7 @@ import Testing
     func fatalError() async {
         let failing = Manifold.computed(.a) { () -> String in throw Verdict.fatal(Broken()) }
         let error = await #expect(throws: EngineError.self) {
-            try await withEngine([failing]) { engine, _ in try await engine.ready(["a"]) }
+            try await withManualEngine([failing]) { engine, _ in try await engine.ready(["a"]) }
         }
         #expect(error?.description == "manifold a ended the engine: broken")
     }

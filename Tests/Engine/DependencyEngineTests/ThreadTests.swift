@@ -38,7 +38,7 @@ import Testing
     func earlyShutdown() async throws {
         for _ in 1...200 {
             let engine = Engine(clock: ManualClock())
-            // The task has an executor preference, like the workers that run nested engines. So the engine can process
+            // The task has an executor preference, so the engine can process
             // the shutdown between any two steps of `run`.
             let run = Task(executorPreference: WorkerThreads.shared) { try await engine.run() }
             try await engine.settled()
@@ -115,7 +115,7 @@ import Testing
         let journal = Journal()
         let log = Journal()
         let logger = Logger.writing(to: log, level: .warning)
-        try await withEngine(self.blocking(1, journal, condition), logger: logger) { _, _ in
+        try await withManualEngine(self.blocking(1, journal, condition), logger: logger) { _, _ in
             let problem = "has used a thread for some seconds without a pause; see \"Code that blocks\""
             await log.wait(
                 for:
@@ -136,6 +136,7 @@ import Testing
         #expect(share.adjust(isComputing: true) == nil)
         #expect(share.end() == nil, "the limit has shrunk again")
         #expect((0...ThreadShare<Int>.patience).compactMap { _ in share.adjust(isComputing: true) } == [5])
+        #expect(share.end() == 6 && share.adjust(isComputing: false) == 7, "calls that block only briefly count too")
         #expect(ThreadStatus.current.isComputing)
     }
 
@@ -152,7 +153,7 @@ import Testing
                 }
             }
         }
-        try await withEngine([job]) { _, _ in
+        try await withManualEngine([job]) { _, _ in
             await journal.wait(for: "blocked", count: count)
             condition.open()
         }
@@ -171,10 +172,46 @@ import Testing
                 }
             }
         }
-        try await withEngine([job]) { engine, _ in
+        try await withManualEngine([job]) { engine, _ in
             await journal.wait(for: "computes", count: coreCount)
             try await engine.install(recordingChain(journal))
             await journal.wait(for: "run c")
         }
+    }
+
+    @Test("the number of cores follows the affinity and the smallest quota")
+    func cores() {
+        func count(_ files: [String: String]) -> Int { usableCores(online: 64) { files[$0] ?? "" } }
+        #expect(count([:]) == 64)
+        #expect(count(["/proc/self/status": "Name:\ta\nCpus_allowed:\t01,0000000f\nCpus_allowed_list:\t0-3,32\n"]) == 5)
+        #expect(
+            count([
+                "/proc/self/cgroup": "0::/a/b\n", "/sys/fs/cgroup/a/b/cpu.max": "max 100000\n",
+                "/sys/fs/cgroup/a/cpu.max": "250000 100000\n",
+            ]) == 3
+        )
+        #expect(
+            count([
+                "/sys/fs/cgroup/cpu/cpu.cfs_quota_us": "50000\n", "/sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000\n",
+            ]) == 1
+        )
+    }
+
+    @Test("a probe does not wait behind the backlog of its worker")
+    func probeBeforeBacklog() async throws {
+        let (hasBacklog, wasProbed) = (Gate(), Box())
+        let busy = Manifold("busy") {
+            ClosureWorker { context in
+                await withDiscardingTaskGroup { group in
+                    for _ in 0..<10_000 { group.addTask { while wasProbed.value == 0, !context.stop.isRequested {} } }
+                    hasBacklog.open()
+                }
+                await context.stop.wait()
+            }
+        } ready: { _ in
+            await hasBacklog.pass()
+            wasProbed.value = 1
+        }
+        try await withEngine([busy]) { try await $0.ready(["busy"]) }
     }
 }

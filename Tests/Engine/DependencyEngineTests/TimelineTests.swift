@@ -224,7 +224,7 @@ import Testing
 
     @Test("a running engine returns its timeline")
     func engine() async throws {
-        try await withEngine(recordingChain(Journal())) { engine, _ in
+        try await withManualEngine(recordingChain(Journal())) { engine, _ in
             try await engine.settled()
             let timeline = await engine.timeline()
             #expect(timeline.rows.map(\.name) == ["a", "b", "c"])

@@ -55,7 +55,7 @@ import Testing
             .job("job") { try await call() }, .computed(Resource<Void>("start")) { try await call() },
         ]
         let log = Journal()
-        try await withEngine(manifolds, logger: .writing(to: log, level: .warning)) { _, _ in
+        try await withManualEngine(manifolds, logger: .writing(to: log, level: .warning)) { _, _ in
             await journal.wait(for: "calls", count: 3)
         }
         #expect(log.lines == [])
@@ -68,7 +68,7 @@ import Testing
             journal.append("works")
             try? await ManualClock().sleep(for: .seconds(1))
         }
-        try await withEngine([.constant(.a, "a"), job]) { engine, _ in
+        try await withManualEngine([.constant(.a, "a"), job]) { engine, _ in
             await journal.wait(for: "works")
             try await engine.bounce(.a)
             await journal.wait(for: "works", count: 2)

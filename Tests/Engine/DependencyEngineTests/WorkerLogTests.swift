@@ -17,7 +17,7 @@ import Testing
         } ready: { _ in
             Logger.current.info("trying")
         }
-        try await withEngine([manifold], logger: .writing(to: log)) { engine, _ in
+        try await withManualEngine([manifold], logger: .writing(to: log)) { engine, _ in
             try await engine.ready(["x"])
             await log.wait(for: "info in a task {attempt=1 generation=1 manifold=x}")
         }
@@ -45,7 +45,7 @@ import Testing
         }
         var logger = Logger.writing(to: log, level: .info)
         logger[metadataKey: "host"] = "h"
-        try await withEngine([manifold], logger: logger) { _, _ in
+        try await withManualEngine([manifold], logger: logger) { _, _ in
             await log.wait(for: "info last {attempt=1 generation=1 host=h manifold=x}")
         }
         #expect(log.lines.contains("info mine {attempt=1 generation=1 host=h job=7 manifold=other}"))

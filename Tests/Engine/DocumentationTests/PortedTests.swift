@@ -143,7 +143,7 @@ extension Manifold {
 
     @Test("the manifolds of the migration articles run")
     func manifolds() async throws {
-        try await withEngine([.storage, .api, .database, .indexer, .shopAPI]) { engine, _ in
+        try await withEngine([.storage, .api, .database, .indexer, .shopAPI]) { engine in
             try await engine.ready(["api", "index", "shop-api"])
         }
     }

@@ -17,7 +17,8 @@ import Testing
             Manifold("quotes", needs: settings) { _ in Idle() },
             Manifold("server", needs: quotes) { _ in Idle() },
         ]
-        try await withEngine(manifolds) { engine, clock in
+        let clock = ManualClock()
+        try await withEngine(Graph(manifolds), clock: clock, failing: ["*"]) { engine in
             try await until(engine) { $0["settings"]?.failureCount == 1 }
             clock.advance(by: .seconds(1))
             try await until(engine) { $0["settings"]?.failureCount == 2 }
@@ -40,7 +41,8 @@ import Testing
             Manifold("quotes", needs: settings) { _ -> Idle in throw NoQuotes() }.restart(RestartPolicy(jitter: 0)),
             Manifold("server", needs: settings, quotes) { _, _ in Idle() },
         ]
-        try await withEngine(manifolds) { engine, clock in
+        let clock = ManualClock()
+        try await withEngine(Graph(manifolds), clock: clock, failing: ["*"]) { engine in
             try await until(engine) { $0["quotes"]?.failureCount == 1 }
             clock.advance(by: .seconds(1))
             try await until(engine) { $0["quotes"]?.failureCount == 2 }
@@ -56,7 +58,7 @@ import Testing
 
     @Test("ready throws the error that the article shows if an input is parked")
     func notReady() async throws {
-        try await withEngine(application.manifolds) { engine, _ in
+        try await withEngine(application) { engine in
             try await engine.park(.database)
             try await until(engine) { $0["database"]?.state == .parked }
             let expected = """

@@ -6,24 +6,26 @@ import Testing
 @testable import EnginePlugins
 
 @Suite struct PluginLoaderTests {
-    private static func load(_ folder: PluginFolder, beside graph: Graph = Graph()) throws -> PluginLoadResult {
-        try PluginLoader(host: ElfMaker.host, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
-            .load(folder.directory, beside: graph)
+    private static func rejections(in folder: PluginFolder) throws -> [PluginRejection] {
+        let loader = PluginLoader(host: ElfMaker.host, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+        return try folder.directory.list().compactMap { name in
+            #expect(throws: PluginRejection.self) { _ = try loader.load(PluginFile(name, in: folder.directory)) }
+        }
     }
 
     @Test("a missing or unsafe directory is rejected, and the error says what to do")
     func directories() throws {
         let folder = try PluginFolder()
         #expect(throws: PluginDirectoryError.missing(path: "\(folder.path)/none")) {
-            try PluginDirectory(path: "\(folder.path)/none").plugins()
+            try PluginDirectory(path: "\(folder.path)/none").resolved().list()
         }
         try folder.write("file", [])
         #expect(throws: PluginDirectoryError.notADirectory(path: "\(folder.path)/file")) {
-            try PluginDirectory(path: "\(folder.path)/file").plugins()
+            try PluginDirectory(path: "\(folder.path)/file").resolved().list()
         }
         for mode in [0o777, 0o775] {
             chmod(folder.path, mode_t(mode))
-            let error = #expect(throws: PluginDirectoryError.self) { try folder.directory.plugins() }
+            let error = #expect(throws: PluginDirectoryError.self) { try folder.directory.resolved().list() }
             #expect(error?.description.contains("chmod go-w \(folder.path)") == true)
         }
     }
@@ -38,15 +40,15 @@ import Testing
         try FileManager.default.createSymbolicLink(atPath: "\(folder.path)/link", withDestinationPath: inner)
         for path in [inner, "\(folder.path)/link", "\(inner)/../plugins"] {
             chmod(folder.path, 0o755)
-            #expect(try PluginDirectory(path: path).plugins().isEmpty)
+            #expect(try PluginDirectory(path: path).resolved().list().isEmpty)
             // In a directory with the sticky bit, users can add files, but cannot replace the files of other users.
             chmod(folder.path, 0o1777)
-            #expect(try PluginDirectory(path: path).plugins().isEmpty)
+            #expect(try PluginDirectory(path: path).resolved().list().isEmpty)
             chmod(folder.path, 0o777)
             #expect(
                 throws: PluginDirectoryError.writableByOthers(path: folder.path, "is writable by all users")
             ) {
-                try PluginDirectory(path: path).plugins()
+                try PluginDirectory(path: path).resolved().list()
             }
         }
     }
@@ -55,10 +57,10 @@ import Testing
     func names() throws {
         let folder = try PluginFolder()
         for name in ["b.so", "a.so", ".hidden.so", "read.me", "so"] { try folder.write(name, []) }
-        #expect(try folder.directory.plugins() == ["a.so", "b.so"])
+        #expect(try folder.directory.resolved().list() == ["a.so", "b.so"])
         for index in 0..<PluginDirectory.largestCount { try folder.write("\(index).so", []) }
         #expect(throws: PluginDirectoryError.tooMany(path: folder.path, limit: PluginDirectory.largestCount)) {
-            try folder.directory.plugins()
+            try folder.directory.resolved().list()
         }
     }
 
@@ -74,7 +76,7 @@ import Testing
         try folder.write("e.so", [])
         truncate("\(folder.path)/e.so", PluginLoader.largestFile + 1)
         mkfifo("\(folder.path)/f.so", 0o600)
-        let rejections = try Self.load(folder).rejections
+        let rejections = try Self.rejections(in: folder)
         #expect(rejections.map(\.plugin) == ["a.so", "b.so", "c.so", "d.so", "e.so", "f.so"])
         #expect(
             rejections.map(\.reason) == [
@@ -91,10 +93,10 @@ import Testing
         // Both files pass the inspection, but the dynamic loader cannot load them.
         try folder.write("a.so", ElfMaker.plugin().bytes())
         try await folder.compile("b.so", Self.source(entry: "return missing(request);"))
-        let outcome = try Self.load(folder)
-        #expect(outcome.plugins.isEmpty && outcome.rejections.count == 2)
-        guard case .notLoaded(let why)? = outcome.rejections.last?.reason else {
-            Issue.record("\(outcome.rejections)")
+        let rejections = try Self.rejections(in: folder)
+        #expect(rejections.count == 2)
+        guard case .notLoaded(let why)? = rejections.last?.reason else {
+            Issue.record("\(rejections)")
             return
         }
         #expect(why.contains("missing"))
@@ -110,7 +112,7 @@ import Testing
         try await folder.compile("c.so", Self.source(entry: "return 0;"), ["-Wl,--hash-style=sysv"])
         let engine = "const char engine[] __asm__(\"\(EngineSymbols.engineDescriptor)\") = \"engine\";"
         try await folder.compile("d.so", Self.source(entry: "return 0;") + engine)
-        let rejections = try Self.load(folder).rejections
+        let rejections = try Self.rejections(in: folder)
         #expect(
             rejections.map(\.reason) == [
                 .otherBuild(built: "0123", here: "abcd"), .noStamp, .ownEngine(in: nil), .ownEngine(in: nil),

@@ -1,10 +1,9 @@
 import ControllerServices
 import DependencyEngine
-import EnginePlugins
 
 /// Keeps competing for a lease, and works while it holds it. `Tests/Faults/holders` adds `Work.swift`.
 enum Plugin: EnginePlugin {
-    static func graph(_ context: PluginContext) throws -> Graph {
+    static func graph(_ settings: Setting<NoSettings>) throws -> Graph {
         Manifold("busy", needs: .leases) { leases in
             ClosureWorker { context in
                 try await context.untilStopped {

@@ -11,14 +11,14 @@ import Testing
     @Test("reading the current identity fails while none is provided, and then returns the provided one")
     func start() throws {
         let agent = try TestServices()
-        let source = Live<ControllerIdentity>.standalone()
-        let error = #expect(throws: Verdict.self) { _ = try CurrentIdentity(from: source.live) }
+        let source = Deferred<ControllerIdentity>.standalone()
+        let error = #expect(throws: Verdict.self) { _ = try CurrentIdentity(from: source.handle) }
         guard case .park = error else {
             Issue.record("\(String(describing: error))")
             return
         }
         source.set(agent.identity)
-        #expect(try CurrentIdentity(from: source.live).value.serverTLS === agent.identity.serverTLS)
+        #expect(try CurrentIdentity(from: source.handle).value.serverTLS === agent.identity.serverTLS)
     }
 
     @Test("new connections use the new identity, and existing connections keep the old one")

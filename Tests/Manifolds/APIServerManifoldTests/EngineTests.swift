@@ -148,7 +148,7 @@ import Testing
         try await engine.install([.apiServer(options)])
         let running = Task { try await engine.run() }
         try await engine.settled()
-        #expect(try await engine.why("apiserver").reason == "it has no identity yet")
+        #expect(try await engine.why("apiserver").reason == "waits for identity")
         try await engine.install([Self.fake(.identity, agent.identity)])
         try await engine.ready(["apiserver"])
         #expect(await engine.report()["apiserver"]?.failureCount == 0)
@@ -169,7 +169,7 @@ import Testing
         let kinds = Dictionary(uniqueKeysWithValues: edges.map { ($0.name, "\($0.kind)") })
         #expect(
             kinds == [
-                "identity": "optional", "lease-manager": "deferred", "raft": "deferred", "metrics": "deferred",
+                "identity": "required", "lease-manager": "deferred", "raft": "deferred", "metrics": "deferred",
                 "overview": "deferred", "health-monitor": "deferred",
                 "operation-hub": "deferred",
             ]

@@ -37,7 +37,7 @@ import Testing
             shop engine bounce tenants/web
             await 'shop engine history tenants/web | grep "generation 3.*ready"'
             get /metrics | grep 'engine_starts_total{manifold="tenants/web"} 3'
-            get '/?worker=tenants' | grep '>tenants/web</a>'
+            get '/?worker=tenants/' | grep '>tenants/web</a>'
             get /health | grep '200 OK'
             shop engine park database
             await 'shop engine why tenants/web | head -n 1 | grep "^database: parked"'

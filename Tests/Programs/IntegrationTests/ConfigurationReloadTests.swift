@@ -1,3 +1,4 @@
+import DependencyEngine
 import EngineAgent
 import Foundation
 import HoldfastController

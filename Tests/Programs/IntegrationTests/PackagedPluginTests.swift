@@ -16,10 +16,10 @@ import Testing
             # Builds /template/Audit.so, whose worker on the leader runs the code $1. $2 runs when the plugin is loaded.
             build() {
                 cat >/template/Sources/Plugin.swift <<END
-            import ControllerServices; import DependencyEngine; import EnginePlugins; import Glibc
+            import ControllerServices; import DependencyEngine; import Glibc
             func recurse(_ depth: Int) -> Int { depth < 0 ? 0 : recurse(depth + 1) + 1 }
             enum Plugin: EnginePlugin {
-                static func graph(_ context: PluginContext) -> Graph {
+                static func graph(_ settings: Setting<NoSettings>) -> Graph {
                     let _ = ($2)
                     Manifold("audit", needs: .leadership) { _ in ClosureWorker { context in $1; await context.stop.wait() } }
                 }

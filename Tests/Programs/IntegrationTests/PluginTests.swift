@@ -80,7 +80,7 @@ import Testing
         try configure(["prefix": "job-", "interval": 0])
         cluster.reload(leader)
         try await eventually("the invalid setting is reported") {
-            cluster.log(leader).contains("plugins.LeaseCount.interval")
+            cluster.log(leader).contains(#""plugins.LeaseCount" is not valid: interval"#)
         }
         #expect(try await client.startCount(of: "lease-count") == starts)
         await client.close()
@@ -114,7 +114,7 @@ import Testing
         // worker `lease-count`. So only Again.so is accepted.
         #expect(line("Again").contains("loaded"))
         #expect(line("Carrier").contains("contains its own copy of the engine"))
-        #expect(line("LeaseCount").contains("has a manifold lease-count-settings, but plugin Again.so"))
+        #expect(line("LeaseCount").contains("is already installed from Again/Plugin.swift"))
         #expect(line("Old").contains("was built for build 00"))
         #expect(line("Thrower").contains("returned no manifolds: settings.json is missing"))
         #expect(cluster.log(1).contains("Carrier.so contains its own copy of the engine"))
@@ -185,12 +185,11 @@ struct PluginWorkshop {
         try FileManager.default.copyItem(atPath: "\(self.root)/Examples/PluginTemplate", toPath: template)
         let source = """
             import DependencyEngine
-            import EnginePlugins
 
             struct Problem: Error, CustomStringConvertible { var description: String { "\(text)" } }
 
             enum Plugin: EnginePlugin {
-                static func graph(_ context: PluginContext) throws -> Graph { throw Problem() }
+                static func graph(_ settings: Setting<NoSettings>) throws -> Graph { throw Problem() }
             }
             """
         try source.write(toFile: "\(template)/Sources/Plugin.swift", atomically: true, encoding: .utf8)

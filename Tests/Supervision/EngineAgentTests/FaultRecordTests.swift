@@ -23,9 +23,9 @@ import Testing
         #expect(self.quarantined(self.record(worker: "a", at: [0, 1, 601, 601])) == ["a"])
     }
 
-    @Test("a crash counts for the parent of a nested worker, for all workers of a plugin, or for nobody")
+    @Test("a crash counts for one worker, for all workers of a plugin, or for nobody")
     func blame() {
-        #expect(self.quarantined(self.record(worker: "a/inner")) == ["a"])
+        #expect(self.quarantined(self.record(worker: "a")) == ["a"])
         #expect(self.quarantined(self.record(worker: nil, plugin: "A.so")) == ["a", "ab"])
         #expect(self.quarantined(self.record(worker: nil)) == [])
     }

@@ -9,7 +9,7 @@ import Testing
 @Test("only essential workers determine the health, and the page escapes their errors", arguments: [nil, ["good"]])
 func monitorPages(essential: [String]?) async throws {
     let bad = Manifold("bad") { () -> ClosureWorker in throw ConfigurationError("<script>") }
-    try await withEngine([.constant(Resource<Int>("good"), 1), bad]) { engine, _ in
+    try await withEngine([.constant(Resource<Int>("good"), 1), bad], clock: ManualClock(), failing: ["*"]) { engine in
         try await engine.settled()
         let pages = MonitorPages(
             name: "shop",
@@ -41,7 +41,7 @@ func healthyStandby() async throws {
         Manifold("c") { Standby() }, .job("b", needs: Resource<Void>("c")) { _ in },
         .job("a", needs: Resource<Void>("b")) { _ in },
     ]
-    try await withEngine(manifolds) { engine, _ in
+    try await withEngine(Graph(manifolds)) { engine in
         try await until(engine) { $0["c"]?.standby == true }
         let health = await engine.health(engine.report(), essential: nil)
         #expect(health.isReady && health.text == "0 of 3 workers are ready, 3 on standby")
@@ -50,7 +50,7 @@ func healthyStandby() async throws {
 
 @Test("a worker that has ended makes the agent unhealthy, but a finished job does not")
 func endedWorker() async throws {
-    try await withEngine([.job("import") {}, Manifold("consumer") { ClosureWorker { _ in } }]) { engine, _ in
+    try await withEngine([.job("import") {}, Manifold("consumer") { ClosureWorker { _ in } }]) { engine in
         try await until(engine) { $0["consumer"]?.state == .finished && $0["import"]?.state == .ready }
         #expect(await !engine.health(engine.report(), essential: nil).isReady)
         #expect(await engine.health(engine.report(), essential: ["import"]).isReady)

@@ -21,18 +21,21 @@ import Testing
         }
         try write(Self.valid)
         try write("", to: "open.sh", mode: 0o666)
-        return try await withEngine([.constant(Resource<Int>("port"), 1)]) { engine, _ in
-            let plugins = try await AgentPlugins(
-                directory: directory,
-                engine: engine,
-                faults: nil,
-                logger: Logger(label: "test", factory: SwiftLogNoOpLogHandler.init)
-            )
+        return try await withEngine { engine in
+            let settings = try LoadedSettings<NoSettings>(agent: "test", path: nil)
+            let logger = Logger(label: "test", factory: SwiftLogNoOpLogHandler.init)
+            let agent = try await ConfiguredEngine(
+                engine,
+                settings: settings,
+                stateDirectory: nil,
+                pluginDirectory: directory,
+                logger: logger
+            ) { _ in [.constant(Resource<Int>("port"), 1)] }
             try await engine.ready(["job"])
             if let text { try write(text) } else { unlink("\(directory)/job.program.json") }
-            await plugins.reload()
+            _ = try await agent.reload(settings)
             try await engine.settled()
-            return (await engine.report()["job"]?.generation, plugins.rejections)
+            return (await engine.report()["job"]?.generation, agent.control.plugins?.rejections ?? [])
         }
     }
 

@@ -79,7 +79,7 @@ import Testing
                         worker(settings.queues[index], "", settings.current.captured)
                     }
                     for tenant in settings.current.tenants.keys {
-                        Manifold.nested(tenant) {
+                        Graph(prefix: tenant) {
                             for queue in settings.current.tenants[tenant] ?? [] {
                                 worker(Setting(queue), "\(tenant)/", "")
                             }
@@ -102,9 +102,8 @@ import Testing
                 }
                 guard isQuiet else { continue }
                 self.starts.withLock { $0 = $0.filter { report[$0.key] != nil } }
-                // A nested engine is not ready while one of its first workers is starting.
                 return report.manifolds.reduce(into: [:]) {
-                    $0[$1.name] = ($1.state == .started ? .ready : $1.state, $1.generation, starts[$1.name]?.queue)
+                    $0[$1.name] = ($1.state, $1.generation, starts[$1.name]?.queue)
                 }
             }
         }
@@ -113,7 +112,9 @@ import Testing
     private func withShop<Result>(_ settings: Settings, _ body: (Shop, Engine) async throws -> Result) async throws
         -> Result
     {
-        try await withEngine { engine, _ in try await body(Shop(settings, in: engine), engine) }
+        try await withEngine(clock: ManualClock(), failing: ["*"]) { engine in
+            try await body(Shop(settings, in: engine), engine)
+        }
     }
 
     private func change(_ settings: Settings, using random: inout SeededGenerator) -> Settings {
@@ -199,21 +200,37 @@ import Testing
         }
     }
 
-    @Test("a nested engine is not declared with new settings and the value of an outdated input")
-    func outdatedInput() async throws {
-        try await withEngine { engine, _ in
-            let count = Resource<Int>("count")
-            let graph = try await ReloadableGraph<[String]>(["a", "b"], in: engine) { names in
-                Graph {
-                    Manifold.constant(count, names.current.count)
-                    Manifold.nested("inner", passing: count) { (count: Int) in
-                        for index in 0..<count { Manifold.job(names.current[index]) {} }
-                    }
-                }
+    @Test("the settings of a plugin follow the agent's rules, and an invalid one changes nothing")
+    func pluginSettings() async throws {
+        enum Plugin: EnginePlugin {
+            static func graph(_ settings: Setting<Settings>) -> Graph {
+                Manifold.computed(Resource<Int>("sum"), needs: settings.database, settings.port) { $0 + $1 }
             }
-            try await engine.ready(["inner/b"])
-            #expect(try await graph.reload(["c"]).restarted == ["count", "inner"])
-            try await engine.ready(["inner/c"])
+            typealias Settings = ReloadTests.Settings
+        }
+        func load(_ plugins: String) throws -> LoadedSettings<NoSettings> {
+            try LoadedSettings(SettingsSources(file: Array(#"{"plugins": {\#(plugins)}}"#.utf8)))
+        }
+        try await withEngine { engine in
+            let agent = try await ConfiguredEngine(
+                engine,
+                settings: load(""),
+                stateDirectory: nil,
+                linkedPlugins: [LinkedPlugin("Sum", Plugin.self)],
+                pluginDirectory: nil,
+                logger: Logger(label: "test")
+            ) { _ in [] }
+            let (summary, warnings) = try await agent.reload(load(#""Sum": {"database": 2, "port": 1}"#))
+            #expect(
+                summary == "changed plugins.Sum.database; restarted sum"
+                    && warnings.first?.hasSuffix("plugins.Sum.port") == true
+            )
+            for (text, key) in [(#""Sum": {"databse": 3}"#, "plugins.Sum.databse"), (#""Sun": {}"#, "plugins.Sun")] {
+                let error = await #expect(throws: ConfigurationError.self) { try await agent.reload(load(text)) }
+                #expect(error?.description.contains(key) == true)
+            }
+            #expect(try await engine.value(of: Resource<Int>("sum")) == 2)
+            #expect(await engine.report()["sum"]?.origin == "Sum")
         }
     }
 

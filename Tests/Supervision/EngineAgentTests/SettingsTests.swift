@@ -1,3 +1,4 @@
+import DependencyEngine
 import FoundationEssentials
 import HoldfastUtilities
 import Testing
@@ -158,5 +159,13 @@ import Testing
         #expect(try self.load(largest, credentials: ["note": largest]).value == Settings(note: largest))
         #expect(throws: ConfigurationError.self) { try self.load(largest + " ") }
         #expect(throws: ConfigurationError.self) { try self.load("{}", credentials: ["note": largest + " "]) }
+    }
+
+    @Test("secrets are hidden at both ends of a text, and where they overlap")
+    func overlappingSecrets() {
+        KnownSecrets.add("zebra-quartz\nquartz-jumps")
+        #expect(
+            KnownSecrets.hide(in: "zebra-quartz-jumps, zebra-qu, é quartz-jumps") == "<secret>, zebra-qu, é <secret>"
+        )
     }
 }

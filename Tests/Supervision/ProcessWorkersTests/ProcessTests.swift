@@ -49,7 +49,7 @@ import Testing
         let manifold = Manifold.process("echo", needs: word) { word in
             Program("sh", ["-c", "echo $0 $WORD $PWD >&2", word], environment: ["WORD": word], directory: "/")
         }
-        try await withEngine([.constant(word, "hi"), manifold]) { engine, _ in
+        try await withEngine([.constant(word, "hi"), manifold], clock: ManualClock(), failing: ["echo"]) { engine in
             try await until(engine) { $0["echo"]?.state == .backingOff }
             #expect(await engine.report()["echo"]?.lastError == "sh ended with status 0; its last output: hi hi /")
         }
@@ -57,7 +57,12 @@ import Testing
 
     @Test("a missing program never becomes ready")
     func missing() async throws {
-        try await withEngine([.process("missing") { Program("/missing") }], logger: self.logger) { engine, _ in
+        try await withEngine(
+            [.process("missing") { Program("/missing") }],
+            clock: ManualClock(),
+            failing: ["missing"],
+            logger: self.logger
+        ) { engine in
             try await until(engine) { $0["missing"]?.state == .backingOff }
             #expect(await engine.report()["missing"]?.lastError == "cannot run /missing: No such file or directory")
         }
@@ -69,18 +74,22 @@ import Testing
         let manifold = self.shell(
             "(trap 'seq -f line%g 3000; exit' TERM; echo $BASHPID; while sleep 0.1; do :; done) & wait"
         )
-        try await withEngine([manifold], logger: self.logger) { engine, _ in
+        try await withEngine([manifold], logger: self.logger) { engine in
             let server = try await self.printedID()
-            try await engine.stop("shell")
+            try await engine.uninstall("shell")
             #expect(kill(server, 0) != 0 && self.lines.contains("line3000"))
         }
     }
 
     @Test("a daemon that ignores the stop signal is killed after the declared time")
     func daemon() async throws {
-        try await withEngine([self.shell("trap '' TERM; setsid sleep 999 & echo $!; wait")], logger: self.logger) {
-            engine,
-            clock in
+        let clock = ManualClock()
+        try await withEngine(
+            [self.shell("trap '' TERM; setsid sleep 999 & echo $!; wait")],
+            clock: clock,
+            failing: ["shell"],
+            logger: self.logger
+        ) { engine in
             let daemon = try await self.printedID()
             try await engine.ready(["shell"])
             try await engine.park("shell")
@@ -92,9 +101,13 @@ import Testing
 
     @Test("a failed program restarts only after its daemons are gone")
     func leftovers() async throws {
-        try await withEngine([self.shell("trap '' TERM; setsid sleep 999 & echo $!")], logger: self.logger) {
-            engine,
-            _ in
+        try await withEngine(
+            [self.shell("trap '' TERM; setsid sleep 999 & echo $!")],
+            clock: ManualClock(),
+            failing: ["shell"],
+            logger: self.logger
+        ) {
+            engine in
             try await until(engine) { $0["shell"]?.state == .backingOff }
             #expect(kill(try await self.printedID(), 0) != 0)
         }
@@ -104,8 +117,10 @@ import Testing
     func killedGuard() async throws {
         try await withEngine(
             [self.shell("setsid sh -c \"echo \\$\\$; kill -9 $PPID; exec sleep 999\" & wait")],
+            clock: ManualClock(),
+            failing: ["shell"],
             logger: self.logger
-        ) { engine, _ in
+        ) { engine in
             try await until(engine) { $0["shell"]?.lastError?.hasSuffix("was killed") == true }
             #expect(kill(try await self.printedID(), 0) != 0)
         }

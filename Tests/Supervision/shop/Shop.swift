@@ -31,8 +31,8 @@ import ProcessWorkers
             }
         }
         for region in settings.current.regions { Manifold.job(region) {} }
-        Manifold.nested("tenants", passing: Resource<Void>("database")) { _ in
-            Manifold("web", needs: settings.greeting) { greeting in
+        Graph(prefix: "tenants") {
+            Manifold("web", needs: settings.greeting, Resource<Void>("database")) { greeting, _ in
                 Logger.current.info("greeting with \(greeting)")
                 return ClosureWorker { await $0.stop.wait() }
             }

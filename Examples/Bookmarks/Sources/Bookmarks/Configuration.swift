@@ -1,3 +1,4 @@
+import DependencyEngine
 import EngineAgent
 
 /// The configuration, with a part for each manifold that uses it.

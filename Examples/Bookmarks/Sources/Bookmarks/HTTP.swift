@@ -15,9 +15,8 @@ extension Input where Self == Resource<Int> {
 extension Manifold {
     /// The HTTP server. It waits for the database at its start, keeps its port open while the database restarts, and stops before it.
     static func http(_ settings: Setting<Configuration.HTTP>) -> Manifold {
-        .service(.http, needs: settings, .database.deferred) { settings, database in
-            _ = try await database.value(timeout: .seconds(25))
-            return HTTPServer(settings, makeRouter(database))
+        .service(.http, needs: settings, .database.after) { settings, database in
+            HTTPServer(settings, makeRouter(database))
         } provides: {
             $0.port.current
         }

@@ -52,7 +52,7 @@ private struct Fixture {
     func tidying() async throws {
         let fixture = try Fixture()
         for _ in 0..<3 { _ = try await fixture.store.add(Bookmark(url: "https://swift.org", title: "Swift")) }
-        try await withEngine(fixture.graph.manifolds, clock: ManualClock()) { engine, _ in
+        try await withEngine(fixture.graph) { engine in
             try await engine.ready(["http", "tidier"])
             while try await fixture.store.all().count > 1 {
                 try Task.checkCancellation()
@@ -64,7 +64,7 @@ private struct Fixture {
     @Test("a changed interval restarts only the tidier, and a changed address only the HTTP server")
     func configuration() async throws {
         let store = try BookmarkStore(DatabaseQueue())
-        try await withEngine { engine, _ in
+        try await withEngine { engine in
             let graph = try await ReloadableGraph(Configuration(http: .init(port: 0)), in: engine) {
                 try Bookmarks.graph($0).replacing(.database, with: store)
             }
@@ -79,7 +79,7 @@ private struct Fixture {
     @Test("bookmarks can be added and listed over HTTP")
     func requests() async throws {
         let fixture = try Fixture()
-        try await withEngine(fixture.graph.manifolds, clock: ManualClock()) { engine, _ in
+        try await withEngine(fixture.graph) { engine in
             try await engine.ready(["client"])
             let added = try await fixture.request("bookmarks", body: #"{"url": "https://swift.org", "title": "Swift"}"#)
             #expect(added.status == 201)
@@ -90,10 +90,10 @@ private struct Fixture {
     @Test("the server is ready when its port is bound, and the explanation shows if the port is in use")
     func portInUse() async throws {
         let first = try Fixture()
-        try await withEngine(first.graph.manifolds, clock: ManualClock()) { engine, _ in
+        try await withEngine(first.graph) { engine in
             try await engine.ready(["client"])
             let second = try Fixture(port: UInt16(first.port.current))
-            try await withEngine(second.graph.manifolds, clock: ManualClock()) { engine, _ in
+            try await withEngine(second.graph) { engine in
                 try await until(engine) { $0["http"]?.state == .backingOff }
                 let why = try await engine.why("client").text
                 #expect(why.contains("http: backing-off") && why.contains("in use"), "\(why)")

@@ -15,10 +15,10 @@ import Testing
         let settings = folder.appending(path: "settings.txt").path
         try Data("port=0\nquotes=\(quotes)\n".utf8).write(to: URL(filePath: settings))
 
-        try await withEngine([.settings(file: settings), .quotes, .server]) { engine, clock in
-            let expectations = EngineExpectations(engine)
-            try await expectations.until("quotes", is: .backingOff)
-            try await expectations.require("server", isDownBecauseOf: "quotes", saying: "cannot be read")
+        let (clock, graph) = (ManualClock(), Graph([.settings(file: settings), .quotes, .server]))
+        try await withEngine(graph, clock: clock, failing: ["quotes"]) { engine in
+            try await until(engine) { $0["quotes"]?.state == .backingOff }
+            #expect(try await engine.why("server").rootCauses.first?.name == "quotes")
 
             try Data("Well begun is half done.\n".utf8).write(to: URL(filePath: quotes))
             clock.advance(by: .seconds(2))

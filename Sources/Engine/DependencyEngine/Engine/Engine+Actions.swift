@@ -11,30 +11,18 @@ extension Engine {
                 self.slots[id].isPublished = true
                 self.slots[id].cell?.set(self.slots[id].output, generation: self.machine.nodes[id].generation)
             case .retract(let id): self.retract(id)
-            case .deliver(let id, let input):
-                for live in self.slots[id].live where live.input == input { self.fill(live.cell, input, of: id) }
             case .drain(let id): self.slots[id].handle?.request(.draining)
             case .stop(let id):
                 if !self.fatalErrors.isEmpty {
                     self.slots[id].handle?.tasks.state.withLock { $0.hasEngineFailed = true }
                 }
                 self.slots[id].handle?.request(.stopping)
-                for live in self.slots[id].live { live.cell.finish() }
             case .cancelStart(let id): self.slots[id].handle?.cancel(onlyStart: true)
             case .cancel(let id): self.slots[id].handle?.cancel()
             case .abandon(let id), .ended(let id):
-                for live in self.slots[id].live {
-                    live.cell.finish()
-                    self.ended.values.append(live.cell)
-                }
                 if let handle = self.slots[id].handle.take() { self.ended.workers.append(handle) }
                 self.retract(id)
                 if let output = self.slots[id].output.take() { self.ended.values.append(output) }
-                self.slots[id].live = []
-                if !self.nested.isEmpty, let inner = self.nested.removeValue(forKey: id) {
-                    self.endedNested.append((self.machine.nodes[id].name, inner))
-                    self.releaseEndedNested()
-                }
             case .event(let event): self.report(event)
             case .finished: self.finish()
             }
@@ -43,7 +31,6 @@ extension Engine {
 
     private func retract(_ id: ManifoldID) {
         guard exchange(&self.slots[id].isPublished, with: false) else { return }
-        self.slots[id].output?.expire()
         self.slots[id].cell?.set(nil, generation: 0)
     }
 
@@ -77,16 +64,11 @@ extension Engine {
         let inputs = self.machine.nodes[id].inputs
         var entries: [InputValues.Entry] = []
         entries.reserveCapacity(inputs.count)
-        for (index, input) in inputs.enumerated() {
+        for input in inputs {
             let name = self.machine.nodes[input.provider].name
             let content: InputValues.Entry.Content
-            if input.kind == .deferred {
+            if input.isHandle {
                 content = .deferred(self.cell(of: input.provider))
-            } else if input.isLive {
-                let cell = OutputCell(name: name)
-                self.fill(cell, index, of: id)
-                self.slots[id].live.append((index, cell))
-                content = .live(cell)
             } else if input.isInUse, let output = self.slots[input.provider].output {
                 let group = self.machine.groupName(input)
                 content = group.map { .member(output, group: $0) } ?? .value(output)
@@ -109,14 +91,6 @@ extension Engine {
         return cell
     }
 
-    /// Copies the current value of a live input to `cell`, where the worker of `id` reads it. Empties the cell if the
-    /// provider is not ready.
-    private func fill(_ cell: OutputCell, _ input: Int, of id: ManifoldID) {
-        let input = self.machine.nodes[id].inputs[input]
-        let output = input.generation == 0 ? nil : self.slots[input.provider].output
-        if let previous = cell.set(output, generation: input.generation) { self.ended.values.append(previous) }
-    }
-
     // MARK: Events
 
     /// Converts `event` to an `EngineEvent`, and sends it to the log, the observers and the metrics.
@@ -128,9 +102,8 @@ extension Engine {
         // A log handler can change its level at any time.
         let isLogged = self.logger.logLevel <= event.logLevel
         // Return early if nothing would receive the event, because creating its texts takes time.
-        let isObserved = self.events.hasObservers || self.ancestors.contains { $0.events.hasObservers }
-        guard mayHaveLines || self.metrics != nil || isLogged || isObserved else { return }
-        var engineEvent = self.machine.engineEvent(from: event)
+        guard mayHaveLines || self.metrics != nil || isLogged || self.events.hasObservers else { return }
+        let engineEvent = self.machine.engineEvent(from: event)
         var lines: [FlightLine] = []
         if mayHaveLines, event.kind == .failed || engineEvent.error != nil, let id = event.manifold {
             // The recorded lines are in the handle of the worker, which either still runs or has just ended.
@@ -140,14 +113,6 @@ extension Engine {
             }
         }
         self.events.send(engineEvent)
-        if event.manifold != nil {
-            let path = self.workerLog.pathPrefix + engineEvent.manifold
-            // The last iteration leaves the whole path in the event, for the log and the metrics.
-            for (events, prefix) in self.ancestors.reversed() {
-                engineEvent.manifold = String(decoding: path.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)
-                events.send(engineEvent)
-            }
-        }
         if isLogged { self.events.log(LogEntry(event: engineEvent, recorded: lines)) }
         self.count(engineEvent)
     }

@@ -7,17 +7,12 @@ extension Engine {
     /// The providers of their inputs can be installed later. A manifold does not start before its required inputs are
     /// ready.
     public func install(_ manifolds: [Manifold]) throws(InstallError) {
-        try self.change(removing: [], installing: manifolds)
+        try self.update(installing: Graph(manifolds))
     }
 
     /// Adds the manifolds of a graph, like the method that takes an array.
     public func install(_ graph: Graph) throws(InstallError) {
         try self.install(graph.manifolds)
-    }
-
-    /// Adds the listed manifolds, like the method that takes an array.
-    public func install(@GraphBuilder _ graph: @Sendable () throws -> Graph) throws {
-        try self.install(graph())
     }
 
     /// Removes and adds manifolds in one step, while the engine continues to run.
@@ -27,31 +22,44 @@ extension Engine {
     ///
     /// The workers that received the output of a removed manifold as a required or optional input stop first. If a name
     /// is both removed and installed, the new manifold replaces the old one, and the stopped workers restart
-    /// afterwards. A manifold that was parked with `park(_:)` stays parked when it is replaced.
+    /// afterwards. A manifold that was parked with `park(_:)` stays parked when it is replaced. A job runs again if it needs
+    /// one of the changed manifolds. A prefix in `removed` stands for all manifolds under it.
     ///
-    /// This method returns before all workers have stopped or started. Use `settled()` or `ready(_:)` to wait for that.
+    /// This method returns before all workers have stopped or started. Use `ready(_:)` to wait for that.
     /// Further changes are possible in the meantime. If a manifold is replaced several times while its old worker is
     /// still stopping, only the last declaration starts.
     public func update(removing removed: [String] = [], installing graph: Graph = Graph()) throws(InstallError) {
-        try self.change(removing: removed, installing: graph.manifolds)
+        try self.machine.update(removing: removed, installing: self.withParks(graph.manifolds), now: self.clock.elapsed)
+        self.performChange()
     }
 
-    /// Stops a manifold and removes it. The workers that received its output as a required or optional input stop
-    /// first. This method returns before the workers have ended.
+    /// Removes a manifold, or all manifolds under a prefix, and waits until their workers have ended.
     ///
-    /// - Throws: `EngineError.unknownManifold` if no manifold with this name or path is installed.
-    public func uninstall(_ name: String) throws(EngineError) {
-        try self.request(.uninstall, name)
+    /// Throws `InstallError.notInstalled` for an unknown name. If a worker does not stop cleanly, it is still removed, and this method throws
+    /// `EngineError.failedStops`. A worker must not call this for itself or its inputs, because it would wait for its own end.
+    public func uninstall(_ name: String) async throws {
+        let workers = self.machine.manifolds(called: name).compactMap { self.slots[$0].handle }
+        let wereStarting = workers.map { $0.tasks.state.withLock { $0.stage == .startFunction } }
+        try self.update(removing: [name])
+        var problems: [String: String] = [:]
+        for (worker, wasStarting) in zip(workers, wereStarting) {
+            try await self.wait(for: .ended(worker))
+            let (error, isLate) = worker.tasks.state.withLock {
+                ($0.error, $0.stage != .ended || $0.isCancelled && !wasStarting)
+            }
+            if isLate { problems[worker.log.manifold] = "it did not end in time" }
+            if let failure = error.map({ MachineFailure($0) }), failure.isError {
+                problems[worker.log.manifold] = failure.message
+            }
+        }
+        if !problems.isEmpty { throw EngineError.failedStops(problems) }
     }
-
-    /// Removes the manifold that provides `resource`, like the method that takes a name.
-    public func uninstall<Value>(_ resource: Resource<Value>) throws(EngineError) { try self.uninstall(resource.name) }
 
     /// Restarts a manifold. The workers that received its output as a required or optional input stop first, and
     /// restart too. If the manifold has failed and waits for its next attempt, this attempt begins immediately. A
     /// parked manifold stays parked.
     ///
-    /// - Throws: `EngineError.unknownManifold` if no manifold with this name or path is installed.
+    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, which stands for all manifolds under it.
     public func bounce(_ name: String) throws(EngineError) {
         try self.request(.bounce, name)
     }
@@ -62,7 +70,7 @@ extension Engine {
     /// Stops a manifold, and keeps it stopped until `resume(_:)` is called. The workers that received its output as a
     /// required or optional input stop first.
     ///
-    /// - Throws: `EngineError.unknownManifold` if no manifold with this name or path is installed.
+    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, which stands for all manifolds under it.
     public func park(_ name: String) throws(EngineError) {
         try self.request(.park, name)
     }
@@ -73,7 +81,7 @@ extension Engine {
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
     /// then treats it as if it had not failed before. Does nothing if the manifold is running.
     ///
-    /// - Throws: `EngineError.unknownManifold` if no manifold with this name or path is installed.
+    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, which stands for all manifolds under it.
     public func resume(_ name: String) throws(EngineError) {
         try self.request(.resume, name)
     }
@@ -87,43 +95,18 @@ extension Engine {
     /// The error is classified like an error of the worker (see `Manifold.classifying(_:)`), which may take some time.
     /// If the manifold restarts in the meantime, the new worker is not affected.
     public func fail(_ name: String, _ error: any Error) async throws(EngineError) {
-        guard let worker = try self.withManifold(name, { $0.slots[$1].handle }) else { return }
+        guard let worker = try self.slots[self.id(of: name)].handle else { return }
         let failure = await Self.classify(error, worker.manifold.classify)
-        await worker.engine.fail(worker, with: failure)
-    }
-
-    private func fail(_ worker: WorkerHandle, with failure: MachineFailure) {
         // Compare the handles, because another manifold may now have the same index and generation.
         if self.slots[worker.id].handle === worker { self.process(.fail(worker.id, failure)) }
-    }
-
-    /// Removes a manifold like `uninstall(_:)`, and waits until its worker has ended.
-    ///
-    /// Throws the error with which the worker has ended, or `EngineError.failedStops` if it had to be cancelled or abandoned, or was
-    /// already down after a failure. A worker must not call this for itself or its inputs, because it would wait for its own end.
-    public func stop(_ name: String) async throws {
-        let (worker, lastError) = try self.withManifold(name) {
-            ($0.slots[$1].handle, $0.machine.nodes[$1].failures.lastError)
-        }
-        let wasStarting = worker?.tasks.state.withLock { $0.stage == .startFunction }
-        try self.uninstall(name)
-        if worker == nil, let lastError { throw EngineError.failedStops([name: lastError]) }
-        guard let worker else { return }
-        try await worker.engine.wait(for: .ended(worker))
-        let (error, isLate) = worker.tasks.state.withLock {
-            ($0.error, $0.stage != .ended || $0.isCancelled && wasStarting == false)
-        }
-        if let error, MachineFailure(error).isError { throw error }
-        if isLate { throw EngineError.failedStops([name: "it did not end in time"]) }
     }
 
     /// Returns what a manifold provides. Nil if it is not ready, or provides another type.
     ///
     /// The worker can stop while the caller uses the value. Workers should declare an input instead.
     public func currentValue<Value>(of resource: Resource<Value>) -> Value? {
-        try? self.withManifold(resource.name) {
-            $0.machine.nodes[$1].isReady ? $0.slots[$1].output?.value(as: Value.self) : nil
-        }
+        guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isReady else { return nil }
+        return self.slots[id].output?.value(as: Value.self)
     }
 
     /// Waits until a manifold is ready, and returns what it provides; see `currentValue(of:)`.
@@ -134,7 +117,7 @@ extension Engine {
         while true {
             try await self.ready([resource.name], within: limit.map { $0 - (self.clock.elapsed - start) })
             if let value = self.currentValue(of: resource) { return value }
-            if let type = try self.withManifold(resource.name, { $0.machine.nodes[$1].manifold?.outputType }),
+            if let type = try self.machine.nodes[self.id(of: resource.name)].manifold?.outputType,
                 type != Value.self
             {
                 throw InstallError.typeMismatch(
@@ -147,18 +130,18 @@ extension Engine {
         }
     }
 
-    /// Sets `parkReason` for all manifolds that are installed later, including nested ones.
-    package func parkOnInstall(_ reason: @escaping @Sendable (_ path: String, _ origin: String?) -> String?) {
+    /// Sets `parkReason` for all manifolds that are installed later.
+    package func parkOnInstall(_ reason: @escaping @Sendable (_ name: String, _ origin: String?) -> String?) {
         self.parkReason = reason
     }
 
     /// Returns a function that sends a signal to a worker's external program. Nil if no such program runs.
-    package func signalSender(of path: String) throws(EngineError) -> (@Sendable (Int32) -> Bool)? {
-        try self.withManifold(path) { $0.slots[$1].handle }?.tasks.state.withLock { $0.sendSignal }
+    package func signalSender(of name: String) throws(EngineError) -> (@Sendable (Int32) -> Bool)? {
+        try self.slots[self.id(of: name)].handle?.tasks.state.withLock { $0.sendSignal }
     }
 
-    package func isQuarantinable(_ path: String) throws(EngineError) -> Bool {
-        try self.withManifold(path) { $0.machine.nodes[$1].manifold?.isQuarantinable == true }
+    package func isQuarantinable(_ name: String) throws(EngineError) -> Bool {
+        try self.machine.nodes[self.id(of: name)].manifold?.isQuarantinable == true
     }
 
     /// Classifies an error. This does not run on the engine's actor, because `classify` is the user's code and may
@@ -170,22 +153,24 @@ extension Engine {
         MachineFailure(error, classify: classify)
     }
 
-    private func request(_ request: OperatorRequest, _ path: String) throws(EngineError) {
-        try self.withManifold(path) { $0.process(.request(request, $1)) }
+    private func request(_ request: OperatorRequest, _ name: String) throws(EngineError) {
+        let ids = self.machine.manifolds(called: name)
+        guard !ids.isEmpty else { throw .unknownManifold(name) }
+        self.process(.request(request, ids))
     }
 
-    /// Calls `body` with an installed manifold and its engine, which can be a nested one.
-    private func withManifold<Result: Sendable>(
-        _ path: String,
-        _ body: @Sendable (isolated Engine, ManifoldID) -> Result
-    ) throws(EngineError) -> Result {
-        let (engine, name, _) = self.resolve(path)
-        let result = engine.assumeIsolated { engine -> Result? in
-            guard let id = engine.machine.ids[name], engine.machine.nodes[id].manifold != nil else { return nil }
-            return body(engine, id)
+    private func id(of name: String) throws(EngineError) -> ManifoldID {
+        guard let id = self.machine.ids[name], self.machine.nodes[id].manifold != nil else {
+            throw .unknownManifold(name)
         }
-        guard let result else { throw .unknownManifold(path) }
-        return result
+        return id
+    }
+
+    /// The manifolds under `name` if that is a prefix, and otherwise `name` itself.
+    package func names(matching name: String) -> [String] {
+        let names = self.machine.manifolds(called: name).filter { self.machine.futureManifold($0, without: []) != nil }
+            .map { self.machine.nodes[$0].name }
+        return names.isEmpty ? [name] : names
     }
 }
 
@@ -194,8 +179,6 @@ extension Engine {
 extension Engine {
     enum Condition {
         case settled
-        /// A shutdown has begun, and the engine no longer waits for workers to finish their current work.
-        case drained
         /// All of these manifolds are ready at the same time.
         case ready([String])
         /// The worker has ended or was abandoned.
@@ -217,11 +200,11 @@ extension Engine {
     ///
     /// Some manifolds may still not be ready then: their worker may need more time, or they may be parked, wait for an
     /// input, or wait for the next attempt after a failure. To wait for certain manifolds, use `ready(_:within:)`.
-    public func settled() async throws {
+    package func settled() async throws {
         try await self.wait(for: .settled)
     }
 
-    /// Returns when all named manifolds are ready at the same time. Waits for those in nested engines one after the other.
+    /// Returns when all named manifolds are ready at the same time. A prefix stands for all manifolds under it.
     ///
     /// Throws `EngineError.notReady` with the cause if one of them is not ready after `limit`. Throws the same error
     /// immediately if one of them cannot become ready by itself, for example because a required input is parked,
@@ -229,18 +212,9 @@ extension Engine {
     /// `EngineError.ended` if the engine ends first, and `CancellationError` if
     /// the current task is cancelled.
     ///
-    /// If a test does not advance its manual clock, this method throws `EngineError.notReady` with the text of `why(_:)` instead of hanging. It does so
-    /// after 5 s of real time if the cause is a restart delay, and otherwise after `EngineConfiguration.startDeadline`.
+    /// In a test, this method throws `EngineError.timedOut` with the text of `why(_:)` instead of hanging.
     public func ready(_ names: [String], within limit: Duration? = nil) async throws {
-        let start = self.clock.elapsed
-        let own = names.map { self.split($0).map { self.machine.nodes[$0.parent].name } ?? $0 }
-        try await self.wait(for: .ready(own), within: limit, failsEarly: true)
-        for (path, parent) in zip(names, own) where path != parent {
-            // Descend only one level, because a deeper engine may not have installed its manifolds yet.
-            let inner = self.split(path).flatMap { parent, rest in self.nested[parent].map { ($0, rest) } }
-            let (engine, name) = inner ?? (self, path)
-            try await engine.ready([name], within: limit.map { $0 - (self.clock.elapsed - start) })
-        }
+        try await self.wait(for: .ready(names.flatMap { self.names(matching: $0) }), within: limit, failsEarly: true)
     }
 
     /// Returns when the providers of all given inputs are ready at the same time. Inputs for a `ResourceGroup` are
@@ -259,7 +233,15 @@ extension Engine {
             self.clock.call(at: self.clock.elapsed + limit) { self.onThread { $0.endWait(id, after: limit) } }
         }
         defer { timer?.cancel() }
-        if failsEarly, !self.clock.isReal { self.watchTestClock(for: id, stillFor: .zero) }
+        let testTimer = self.testWaitLimit.map { testLimit in
+            let time = self.clock.isReal ? testLimit + (limit ?? .zero) : testLimit
+            return EngineThread.shared.call(after: time) {
+                self.assumeIsolated {
+                    $0.waiters.removeValue(forKey: id)?.continuation.resume(throwing: $0.timeoutError)
+                }
+            }
+        }
+        defer { testTimer.map(EngineThread.shared.cancel) }
         try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, any Error>) in
                 if Task.isCancelled {
@@ -276,25 +258,18 @@ extension Engine {
         }
     }
 
-    /// Makes `ready` throw if a test has not advanced its manual clock for too long.
-    private func watchTestClock(for id: UInt64, stillFor: Duration) {
-        let interval = Duration.seconds(5)
-        _ = EngineThread.shared.call(after: interval) { [weak self, time = self.clock.elapsed] in
-            self?.assumeIsolated { engine in
-                guard case .ready(let names)? = engine.waiters[id]?.condition else { return }
-                guard engine.clock.elapsed == time else { return engine.watchTestClock(for: id, stillFor: .zero) }
-                let isOverdue = stillFor + interval >= engine.machine.configuration.startDeadline
-                let missing = names.filter { !engine.isReady($0) }.compactMap { try? engine.why($0) }
-                guard let stuck = missing.first(where: { isOverdue || $0.rootCauses.first?.state == .backingOff })
-                else {
-                    return engine.watchTestClock(for: id, stillFor: stillFor + interval)
-                }
-                let cause = "the test's clock stands still, so restarts and probes wait for advance(by:)\n\(stuck.text)"
-                engine.waiters.removeValue(forKey: id)?.continuation.resume(
-                    throwing: EngineError.notReady(manifold: stuck.name, cause: cause)
-                )
-            }
+    package func limitWaits(to limit: Duration) { self.testWaitLimit = limit }
+
+    /// The error for a test that has waited too long. It explains the first manifolds that are not ready.
+    package var timeoutError: EngineError {
+        var lines = self.report().manifolds.filter { $0.state != .ready }.prefix(10).compactMap {
+            try? self.why($0.name).text
         }
+        if lines.isEmpty { lines = ["all manifolds are ready"] }
+        if !self.clock.isReal {
+            lines.insert("restarts, probes and time limits wait until the test advances its clock", at: 0)
+        }
+        return .timedOut(lines.joined(separator: "\n"))
     }
 
     /// Called when the time limit of a wait has passed.
@@ -318,7 +293,6 @@ extension Engine {
         // whole machine to read it.
         case .settled: return self.machine.state != .idle && self.machine.movingCount == 0
         case .ended(let worker): return self.slots[worker.id].handle !== worker
-        case .drained: return self.machine.hasDrained
         case .ready(let names):
             let areReady = names.allSatisfy { self.isReady($0) }
             if !areReady && self.machine.state == .stopped { throw .ended }

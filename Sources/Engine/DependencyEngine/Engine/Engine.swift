@@ -22,13 +22,10 @@ public actor Engine: Service {
         var output: (any Output)?
         /// Whether other workers may use `output`.
         var isPublished = false
-        /// The live inputs of the running worker. `input` is the index in `MachineNode.inputs`. The worker reads the
-        /// current value of the input from `cell`.
-        var live: [(input: Int, cell: OutputCell)] = []
     }
 
     /// The version of the engine. Plugins that were built for another version are rejected.
-    public static var version: String { "0.7.0" }
+    package static var version: String { "0.7.0" }
 
     let logger: Logger
     private(set) var metrics: EngineMetrics?
@@ -42,25 +39,18 @@ public actor Engine: Service {
     nonisolated let events = EventBroadcast()
     private nonisolated let mailbox = Mailbox()
     private var timer = DeadlineTimer()
-    /// The engines in whose workers this one runs, outermost first. See `Manifold.nested`.
-    let ancestors: [(events: EventBroadcast, pathPrefix: String)]
-    /// The engines that workers of this one run.
-    var nested: [ManifoldID: Engine] = [:]
-    /// The names in the most recently declared graph. A reload leaves other manifolds alone, such as those of plugins.
+    /// The names in the most recently declared graph. A reload leaves other manifolds alone, such as those that a worker has installed.
     var declaredNames: [String] = []
-    /// For a nested engine, the inputs from which its graph was declared.
-    var outerValues: InputValues?
-    /// Nested engines that have ended with abandoned workers.
-    var endedNested: [(name: String, engine: Engine)] = []
-    /// Returns why a quarantinable manifold with this path and origin must be installed as parked. Must not block.
+    /// Returns why a quarantinable manifold with this name and origin must be installed as parked. Must not block.
     var parkReason: (@Sendable (String, String?) -> String?)?
-    let metricsFactory: (any MetricsFactory)?
     /// The workers that need a task.
     var unlaunched: [WorkerHandle] = []
     private let launches = AsyncStream.makeStream(of: [WorkerHandle].self)
     var waiters: [UInt64: Waiter] = [:]
     /// Whether all `waiters` wait for `Condition.settled`. The engine then need not check them after most messages.
     var waitsOnlyForSettled = true
+    /// In a test, the real time after which a wait fails with an explanation.
+    package var testWaitLimit: Duration?
     var lastWaiter: UInt64 = 0
     private var hasRun = false
     /// The priority of the task that called `run`.
@@ -84,24 +74,12 @@ public actor Engine: Service {
         metrics: (any MetricsFactory)? = nil,
         clock: any Clock<Duration> = ContinuousClock()
     ) {
-        self.init(configuration, logger: logger, metrics: metrics, clock: clock, pathPrefix: "", ancestors: [])
-    }
-
-    init(
-        _ configuration: EngineConfiguration,
-        logger: Logger,
-        metrics: (any MetricsFactory)?,
-        clock: any Clock<Duration>,
-        pathPrefix: String,
-        ancestors: [(events: EventBroadcast, pathPrefix: String)]
-    ) {
         self.logger = logger
-        self.metricsFactory = metrics
         self.metrics = metrics.map { EngineMetrics($0) }
-        self.ancestors = ancestors
         let clock = EngineClock(clock)
         self.clock = clock
-        self.workerLog = EngineLog(logger, configuration, clock: clock, pathPrefix: pathPrefix)
+        self.workerLog = EngineLog(logger, configuration, clock: clock)
+        self.testWaitLimit = clock.isReal ? nil : .seconds(45)
         self.machine = EngineMachine(configuration: configuration)
     }
 
@@ -151,9 +129,6 @@ public actor Engine: Service {
             self.post(.shutdown(.cancelled))
         }
         self.timer.cancel()
-        for worker in self.abandonedNested() {
-            self.machine.failedStops[worker.name] = "it was abandoned and may still run"
-        }
         let errors =
             self.fatalErrors + (self.machine.failedStops.isEmpty ? [] : [.failedStops(self.machine.failedStops)])
         for other in errors.dropFirst() { self.warn("another error also ended the engine", error: "\(other)") }
@@ -173,10 +148,12 @@ public actor Engine: Service {
         self.post(.shutdown(.graceful))
     }
 
-    /// Returns all future events of the engine and its manifolds, including nested ones. If a reader is more than 1,024 events behind, it
+    /// Returns all future events of the engine and its manifolds. If a reader is more than 1,024 events behind, it
     /// misses the oldest ones.
-    public nonisolated func observe() -> AsyncStream<EngineEvent> {
-        self.events.observe(capacity: 1024)
+    public nonisolated func observe() -> AsyncStream<EngineEvent> { self.observe(capacity: 1024) }
+
+    package nonisolated func observe(capacity: Int) -> AsyncStream<EngineEvent> {
+        self.events.observe(capacity: capacity)
     }
 
     private func waitUntilFinished() async {
@@ -271,17 +248,19 @@ extension Engine {
         if self.machine.movingCount == 0 || !self.waitsOnlyForSettled { self.wakeWaiters() }
     }
 
-    /// Removes and adds manifolds. All variants of `install` and `update` call this method.
-    func change(removing removed: [String], installing manifolds: [Manifold]) throws(InstallError) {
+    /// Marks the new manifolds that must be installed as parked.
+    func withParks(_ manifolds: [Manifold]) -> [Manifold] {
         var manifolds = manifolds
         for index in manifolds.indices where manifolds[index].isQuarantinable {
-            manifolds[index].parkReason = self.parkReason?(
-                self.workerLog.pathPrefix + manifolds[index].name,
-                manifolds[index].origin
-            )
+            let name = manifolds[index].name
+            guard self.machine.ids[name].flatMap({ self.machine.nodes[$0].manifold }) == nil else { continue }
+            manifolds[index].parkReason = self.parkReason?(name, manifolds[index].origin)
         }
-        let now = self.clock.elapsed
-        try self.machine.update(removing: removed, installing: manifolds, now: now)
+        return manifolds
+    }
+
+    /// Carries out the actions that follow from a change of the graph.
+    func performChange() {
         let actions = self.machine.takeActions()
         self.addSlots()
         self.perform(actions)
@@ -333,16 +312,15 @@ extension Engine {
     }
 
     func finish() {
-        // Abandoned workers may block all of Swift's threads, so that the program cannot end. An inner engine leaves this
-        // check to the outer one. In a test with a manual clock, the process must continue.
-        let hasAbandoned = self.machine.nodes.contains { $0.abandonedCount > 0 } || !self.abandonedNested().isEmpty
-        if hasAbandoned && self.ancestors.isEmpty && self.clock.isReal {
+        // Abandoned workers may block all of Swift's threads, so that the program cannot end.
+        // In a test, the process must continue.
+        let hasAbandoned = self.machine.nodes.contains { $0.abandonedCount > 0 }
+        if hasAbandoned && self.testWaitLimit == nil {
             self.endProcessIfBlocked(self.fatalErrors.first)
         }
         for slot in self.slots { slot.cell?.finish() }
         self.launchWorkers()
         self.launches.continuation.finish()
-        if !self.ancestors.isEmpty { self.metrics.take()?.destroyAll() }
         self.finishWaiter?.resume()
         self.finishWaiter = nil
     }

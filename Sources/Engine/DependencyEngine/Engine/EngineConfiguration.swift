@@ -9,7 +9,7 @@ public struct EngineConfiguration: Sendable, Hashable {
     /// The time limit for a start function. If it takes longer, it is cancelled, which counts as a failure.
     /// `Manifold.starting(within:)` sets another limit for one manifold.
     public var startDeadline: Duration
-    /// A time limit for the whole shutdown. By default there is none, and each worker gets its own `StopDeadlines`.
+    /// A time limit for the whole shutdown. By default there is none, and each worker gets its own time to stop.
     ///
     /// After three quarters of this time, the engine cancels all remaining workers at once, so they can lose data.
     public var shutdownDeadline: Duration?

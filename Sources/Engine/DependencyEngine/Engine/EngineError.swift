@@ -25,7 +25,7 @@ public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
     case badName(String, site: String)
     /// The manifold to remove is not installed.
     case notInstalled(String)
-    /// The restart policy or a deadline of the manifold is not valid.
+    /// An option of the manifold is not valid, or does not fit its form.
     case badPolicy(name: String, site: String, problem: String)
     /// The engine is shutting down or has ended.
     case ended
@@ -71,6 +71,8 @@ public enum EngineError: Error, Sendable, CustomStringConvertible {
     /// A manifold was not ready in time, or cannot become ready by itself. The cause says which manifold is responsible,
     /// and why.
     case notReady(manifold: String, cause: String)
+    /// A test has waited too long. The text explains what it may have waited for.
+    case timedOut(String)
     /// `run` was called a second time.
     case alreadyRun
     /// A setting of the engine is not valid. The text says which one.
@@ -87,6 +89,7 @@ public enum EngineError: Error, Sendable, CustomStringConvertible {
             "workers did not stop cleanly: " + problems.map { "\($0) (\($1))" }.sorted().abbreviated()
         case .unknownManifold(let name): "no manifold is called \"\(name)\"; see the report for the names"
         case .notReady(let manifold, let cause): "\(manifold) is not ready: \(cause)"
+        case .timedOut(let explanation): "the test has waited too long:\n\(explanation)"
         case .alreadyRun: "an engine can run only once; create a new one"
         case .badConfiguration(let problem): "the engine cannot run: \(problem)"
         case .ended: "the engine has ended"

@@ -44,7 +44,7 @@ public struct EngineEvent: Sendable, Hashable {
     public var at: Duration
     /// What happened.
     public var kind: Kind
-    /// The name of the manifold, its path if it belongs to a nested engine, or an empty string if the event is about the engine.
+    /// The name of the manifold, or an empty string if the event is about the engine.
     public var manifold: String
     /// How often a manifold with this name had been started when the event occurred. 0 for events of the engine.
     public var generation: Int = 0
@@ -82,7 +82,6 @@ extension EngineEvent {
             metadata["attempt"] = "\(self.attempt)"
         }
         var text = self.subject
-        if self.kind == .engine, let path = logger[metadataKey: "engine"] { text = "\(path): \(text)" }
         if let reason = self.reason {
             metadata["reason"] = "\(reason)"
             text += self.kind == .warning ? reason : ": \(reason)"

@@ -1,5 +1,3 @@
-import Synchronization
-
 /// Something that a manifold needs. Pass inputs as `needs:` when you declare a manifold.
 ///
 /// Usually this is a `Resource`, one of its variants such as `.optional`, or `.all(of:)`.
@@ -20,9 +18,7 @@ public protocol Input: Sendable {
 public enum InputKind: String, Sendable, Hashable, Codable, CaseIterable {
     /// The manifold runs only while the provider is ready.
     case required
-    /// The manifold also runs without the provider. It restarts when the provider becomes ready, stops or restarts. If
-    /// the input is a `LiveInput`, the manifold does not restart, and the running worker receives the new value
-    /// instead.
+    /// The manifold also runs without the provider. It restarts when the provider becomes ready, stops or restarts.
     case optional
     /// The manifold receives a handle, which contains a value while the provider is ready. The manifold also runs
     /// without the provider, and does not restart when the provider starts, stops or restarts.
@@ -33,16 +29,18 @@ public enum InputKind: String, Sendable, Hashable, Codable, CaseIterable {
 /// `GroupInput` create these values.
 public struct InputEdge: Sendable {
     /// The name of the resource or of the group.
-    public let name: String
+    package var name: String
+    /// The name without the prefix that its graph may have added.
+    let declaredName: String
     /// How the manifold depends on the resource.
-    public let kind: InputKind
+    package let kind: InputKind
     /// The type of the value that the manifold expects. `Engine.install` throws an error if the provider declares
     /// another type.
     package let valueType: any Sendable.Type
-    /// Whether this is a `LiveInput`, whose changes the running worker receives without a restart.
-    public let isLive: Bool
+    /// Whether a required input is required only at the start; see `Resource.after`.
+    package let isAfter: Bool
     /// Whether `name` is the name of a `ResourceGroup`. If so, the manifold depends on all members of the group.
-    public let isGroup: Bool
+    package let isGroup: Bool
     /// If this is set, the input is a fixed value and depends on no manifold.
     private(set) var setting: DeclaredSetting?
 
@@ -55,13 +53,14 @@ public struct InputEdge: Sendable {
         name: String,
         kind: InputKind,
         valueType: any Sendable.Type,
-        isLive: Bool = false,
+        isAfter: Bool = false,
         isGroup: Bool = false
     ) {
         self.name = name
+        self.declaredName = name
         self.kind = kind
         self.valueType = valueType
-        self.isLive = isLive
+        self.isAfter = isAfter
         self.isGroup = isGroup
     }
 }
@@ -91,8 +90,6 @@ public struct InputValues: Sendable {
             /// The value of a required or optional input.
             case value(any Output)
             case member(any Output, group: String)
-            /// The cell in which the engine stores the values of a live input while the worker runs.
-            case live(OutputCell)
             /// The provider's own cell.
             case deferred(OutputCell)
         }
@@ -109,7 +106,14 @@ public struct InputValues: Sendable {
 
     var engine: Engine { self.worker.engine }
 
+    /// The name in the engine of an input that the manifold has declared as `name`.
+    func fullName(of name: String, isGroup: Bool = false) -> String {
+        guard self.worker.manifold.prefix != nil else { return name }
+        return self.worker.manifold.edges.first { $0.declaredName == name && $0.isGroup == isGroup }?.name ?? name
+    }
+
     func value<Value: Sendable>(of name: String, as type: Value.Type) -> Value? {
+        let name = self.fullName(of: name)
         for entry in self.entries where entry.provider == name {
             if case .value(let output) = entry.content { return output.value(as: type) }
         }
@@ -123,10 +127,7 @@ public struct InputValues: Sendable {
 /// The value is stored in an object, and not as `any Sendable`, for two reasons. Casting an object to
 /// `TypedOutput<Value>` is much faster than casting an `any Sendable` to `Value`. It also succeeds only if the types
 /// are equal, whereas an `any Sendable` that contains a `Value` can be cast to `Value?` too.
-package protocol Output: AnyObject, Sendable {
-    /// Records that other workers must no longer use the value.
-    func expire()
-}
+package protocol Output: AnyObject, Sendable {}
 
 extension Output {
     /// Returns the value, or nil if it has another type. `Engine.install` has checked the types, so the inputs of an
@@ -139,15 +140,10 @@ extension Output {
 /// An `Output` whose value has the type `Value`.
 @usableFromInline final class TypedOutput<Value: Sendable>: Output {
     @usableFromInline let value: Value
-    private let isExpired = Atomic(false)
 
     init(_ value: Value) {
         self.value = value
     }
-
-    var isCurrent: Bool { !self.isExpired.load(ordering: .acquiring) }
-
-    func expire() { self.isExpired.store(true, ordering: .releasing) }
 }
 
 extension InputValues {

@@ -3,7 +3,7 @@ import HoldfastUtilities
 /// Stores the current value of one provider, so that handles such as `Deferred` can read it.
 ///
 /// A manifold gets a cell when it is first used as a deferred input. The cell stays the same when the manifold restarts,
-/// so handles remain valid. Each live input has a cell of its own, which contains the value that the worker received last.
+/// so handles remain valid.
 ///
 /// Never resume a continuation while holding the lock of the cell, because that can deadlock. Resuming a task acquires
 /// a lock of the task. If another thread cancels the task at the same time, that thread already holds the lock of the
@@ -65,12 +65,11 @@ final class OutputCell: Sendable {
         }
     }
 
-    /// Sets or removes the value, and expires the previous one. The first value has the generation 1, the second 2, and so on. This method is for
+    /// Sets or removes the value. The first value has the generation 1, the second 2, and so on. This method is for
     /// cells that do not belong to a manifold, such as the cell of a `Watched`.
     func setNext(_ value: (any Output)?) -> (any Output)? {
         self.change { state in
             if value != nil { state.lastGeneration += 1 }
-            state.content.value?.expire()
             state.content.value = value
             state.content.generation = value == nil ? 0 : state.lastGeneration
         }

@@ -20,6 +20,13 @@ public struct Resource<Value: Sendable>: Input, Hashable {
     /// value while the provider is ready.
     public var deferred: DeferredInput<Value> { DeferredInput(resource: self) }
 
+    /// An input that is required only at the start. The manifold starts after the provider is ready, and keeps running while the provider
+    /// restarts. The start function receives `Deferred<Value>`.
+    public var after: DeferredInput<Value> { DeferredInput(resource: self, isAfter: true) }
+
+    /// The resource of this name in the graph with this prefix, for use outside that graph.
+    public func under(_ prefix: String) -> Resource { Resource("\(prefix)/\(self.name)") }
+
     /// One required dependency on the provider.
     public var edges: [InputEdge] { [InputEdge(name: self.name, kind: .required, valueType: Value.self)] }
 
@@ -36,12 +43,7 @@ public struct Resource<Value: Sendable>: Input, Hashable {
 /// The manifold restarts when the provider becomes ready, stops or restarts. If several optional inputs become ready
 /// within `EngineConfiguration.settleWindow`, it restarts only once.
 public struct OptionalInput<Value: Sendable>: Input, Hashable {
-    /// The resource.
-    public let resource: Resource<Value>
-
-    /// The same input, but the running worker receives changes without a restart. The start function receives
-    /// `Live<Value>`.
-    public var live: LiveInput<Value> { LiveInput(resource: self.resource) }
+    let resource: Resource<Value>
 
     /// One optional dependency on the provider.
     public var edges: [InputEdge] { [InputEdge(name: self.resource.name, kind: .optional, valueType: Value.self)] }
@@ -53,19 +55,29 @@ public struct OptionalInput<Value: Sendable>: Input, Hashable {
     }
 }
 
-/// A resource that a manifold receives as a handle. The manifold runs whether or not the provider is ready. See
+/// A resource that a manifold receives as a handle. The manifold keeps running whether or not the provider is ready. See
 /// `Deferred`.
 public struct DeferredInput<Value: Sendable>: Input, Hashable {
-    /// The resource.
-    public let resource: Resource<Value>
+    let resource: Resource<Value>
+    var isAfter = false
 
-    /// One deferred dependency on the provider.
-    public var edges: [InputEdge] { [InputEdge(name: self.resource.name, kind: .deferred, valueType: Value.self)] }
+    /// One dependency on the provider.
+    public var edges: [InputEdge] {
+        [
+            InputEdge(
+                name: self.resource.name,
+                kind: self.isAfter ? .required : .deferred,
+                valueType: Value.self,
+                isAfter: self.isAfter
+            )
+        ]
+    }
 
     /// Returns a handle to the provider's current and future values.
     @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Deferred<Value> {
-        for entry in values.entries where entry.provider == self.resource.name {
+        let provider = values.fullName(of: self.resource.name)
+        for entry in values.entries where entry.provider == provider {
             guard case .deferred(let cell) = entry.content else { continue }
             return Deferred(source: cell, clock: values.engine.clock) { [weak worker = values.worker] in
                 worker?.sendUnlessEnded(.awaitsInput(cell.name))
@@ -75,34 +87,12 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
     }
 }
 
-/// A resource that a manifold uses if it is available. The running worker receives changes of its value without a
-/// restart.
-public struct LiveInput<Value: Sendable>: Input, Hashable {
-    /// The resource.
-    public let resource: Resource<Value>
-
-    /// One optional dependency on the provider.
-    public var edges: [InputEdge] {
-        [InputEdge(name: self.resource.name, kind: .optional, valueType: Value.self, isLive: true)]
-    }
-
-    /// Returns an object whose value the engine updates while the worker runs.
-    @_documentation(visibility: internal)
-    public func received(from values: InputValues) throws(InputError) -> Live<Value> {
-        for entry in values.entries where entry.provider == self.resource.name {
-            if case .live(let cell) = entry.content { return Live(delivered: cell) }
-        }
-        throw .notAvailable(self.resource.name)
-    }
-}
-
 /// The engine that runs the manifold, for a worker that installs, restarts or reports on other manifolds.
 ///
-/// This input is always available and does not depend on another manifold. In a nested engine (see `Manifold.nested`),
-/// a manifold receives the nested engine, not the outer one.
+/// This input is always available and does not depend on another manifold.
 ///
-/// A worker may store the engine. The start function must not wait for `Engine.settled()`, or until its own manifold is
-/// ready, because both happen only after the start function has returned. The worker's method `run` must not wait until
+/// A worker may store the engine. The start function must not wait until its own manifold is
+/// ready, because that happens only after the start function has returned. The worker's method `run` must not wait until
 /// the engine has ended, because the engine waits for this method to return.
 public struct EngineInput: Input, Hashable {
     /// Always empty, because this input depends on no manifold.
@@ -142,8 +132,7 @@ public struct ResourceGroup<Value: Sendable>: Sendable, Hashable {
 /// `EngineConfiguration.settleWindow`, it restarts only once. The engine also delays a start by up to this time if more
 /// members are likely to become ready or to stop soon.
 public struct GroupInput<Value: Sendable>: Input, Hashable {
-    /// The group.
-    public let group: ResourceGroup<Value>
+    let group: ResourceGroup<Value>
 
     /// One dependency on all members of the group.
     public var edges: [InputEdge] {
@@ -153,16 +142,16 @@ public struct GroupInput<Value: Sendable>: Input, Hashable {
     /// Returns the members' values, ordered by the members' names.
     @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> [Value] {
-        values.entries.sorted { $0.provider < $1.provider }.compactMap { entry in
-            if case .member(let output, self.group.name) = entry.content { output.value(as: Value.self) } else { nil }
+        let group = values.fullName(of: self.group.name, isGroup: true)
+        return values.entries.sorted { $0.provider < $1.provider }.compactMap { entry in
+            if case .member(let output, group) = entry.content { output.value(as: Value.self) } else { nil }
         }
     }
 }
 
 /// Several required resources of one type. The start function receives `[Value]`, in the given order.
 public struct AllInputs<Value: Sendable>: Input, Hashable {
-    /// The resources.
-    public let resources: [Resource<Value>]
+    let resources: [Resource<Value>]
 
     /// One required dependency on each provider.
     public var edges: [InputEdge] { self.resources.flatMap(\.edges) }
@@ -197,10 +186,9 @@ extension Input {
 package struct NamedInputs: Input {
     package let edges: [InputEdge]
 
-    /// - Parameter isOnlyOrder: whether the worker keeps running if an input stops. It still waits for its inputs at each start, and stops before
-    ///   them in a shutdown.
-    package init(_ names: [String], isOnlyOrder: Bool = false) {
-        self.edges = names.map { InputEdge(name: $0, kind: .required, valueType: Self.self, isLive: isOnlyOrder) }
+    /// - Parameter isAfter: see `Resource.after`.
+    package init(_ names: [String], isAfter: Bool = false) {
+        self.edges = names.map { InputEdge(name: $0, kind: .required, valueType: Self.self, isAfter: isAfter) }
     }
 
     package func received(from values: InputValues) {}

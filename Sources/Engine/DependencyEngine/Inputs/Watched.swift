@@ -1,12 +1,11 @@
 import HoldfastUtilities
 
-/// A value that can change while it is used, such as a configuration that is reloaded.
+/// A value that can change while it is used, such as a token that is renewed.
 ///
 /// `make` returns a `Watched` and the `Setter` that changes its value. A manifold provides the `Watched`, and other
 /// manifolds read `current` or follow `changes()`.
 ///
-/// If a manifold needs only one part of the value, declare this part as a resource of its own with `Manifold.slice`.
-/// Changes of other parts then do not restart the manifold. A `Watched` can be used from any task.
+/// A `Watched` can be used from any task.
 public struct Watched<Value: Sendable>: Sendable {
     /// Changes the value of a `Watched`. A setter can be used from any task.
     public struct Setter: Sendable {
@@ -54,54 +53,5 @@ public struct Watched<Value: Sendable>: Sendable {
     public func changes() -> Changes<Value> {
         let initial = self.initial
         return Changes(cell: self.cell) { ($0.generation, $0.value?.value(as: Value.self) ?? initial) }
-    }
-}
-
-extension Manifold {
-    /// Declares a manifold that provides one part of a watched value. The manifold restarts when this part changes, but
-    /// not when another part changes.
-    ///
-    /// ```swift
-    /// Manifold.slice(.httpSettings, of: .configuration) { $0.http }
-    /// ```
-    ///
-    /// When the part changes, the manifolds that need it stop first, and restart with the new part. Manifolds that need
-    /// other parts are not affected. The restart has no delay and is not counted as a failure.
-    public static func slice<Whole: Sendable, Part: Sendable & Equatable>(
-        _ resource: Resource<Part>,
-        of whole: Resource<Watched<Whole>>,
-        part: @escaping @Sendable (Whole) -> Part,
-        fileID: StaticString = #fileID,
-        line: UInt = #line
-    ) -> Manifold {
-        Manifold(
-            resource,
-            needs: whole,
-            start: { Slice(whole: whole.name, watched: $0, select: part, part: part($0.current)) },
-            provides: { $0.part },
-            fileID: fileID,
-            line: line
-        )
-    }
-}
-
-/// A worker that provides one part of a watched value. When this part changes, the worker asks the engine for a
-/// restart.
-private struct Slice<Whole: Sendable, Part: Sendable & Equatable>: Worker {
-    let whole: String
-    let watched: Watched<Whole>
-    let select: @Sendable (Whole) -> Part
-    let part: Part
-
-    func run(_ context: WorkerContext) async {
-        // `changes()` begins with the current value. So the loop also finds a change that happened after the start
-        // function had read the part.
-        let watching = Task.detached(name: "\(context.manifold) watching", executorPreference: WorkerThreads.shared) {
-            for await whole in self.watched.changes() where self.select(whole) != self.part {
-                return context.bounce("its part of \(self.whole) changed")
-            }
-        }
-        await context.stop.wait()
-        watching.cancel()
     }
 }

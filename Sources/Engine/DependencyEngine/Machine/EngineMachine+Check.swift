@@ -4,7 +4,9 @@ extension EngineMachine {
     func check(_ manifolds: [SharedManifold], without leaving: Set<ManifoldID>) throws(InstallError) {
         let indices = try self.checkNames(manifolds, without: leaving)
         for manifold in manifolds {
-            guard let problem = manifold.policy.problem ?? manifold.deadlineProblem else { continue }
+            guard let problem = manifold.policy.problem ?? manifold.deadlineProblem ?? manifold.optionProblem else {
+                continue
+            }
             throw .badPolicy(name: manifold.name, site: manifold.site, problem: problem)
         }
         try self.checkTypes(manifolds, indices, without: leaving)

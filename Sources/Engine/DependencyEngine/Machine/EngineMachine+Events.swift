@@ -114,7 +114,7 @@ extension EngineMachine {
         case .stop(let reason):
             engineEvent.reason = self.text(of: reason, includingCauses: includingCauses)
             switch reason {
-            case .bounceRequested, .settingsChanged, .inputStopped, .optionalInputsChanged:
+            case .bounceRequested, .settingsChanged, .inputRedeclared, .inputStopped, .optionalInputsChanged:
                 engineEvent.isBounce = event.kind == .stopped && event.engineState == .running
             default: break
             }
@@ -133,6 +133,7 @@ extension EngineMachine {
         case .inputStopped(let id):
             "its input \(self.nodes[id].name) stops" + (includingCauses ? self.firstCause(ofStop: id) : "")
         case .settingsChanged: "its settings changed"
+        case .inputRedeclared: "something that it needs has changed"
         case .optionalInputsChanged: "its optional inputs changed"
         case .failed: "it failed"
         case .startTooSlow: "its start took too long"

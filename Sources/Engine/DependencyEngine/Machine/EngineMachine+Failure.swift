@@ -32,8 +32,6 @@ extension EngineMachine {
             let delay = self.delayAfterBounce(id)
             if let delay { self.backOff(id, for: delay, isFixed: true) }
             self.report(.bounced, id, reason: message, retryIn: delay)
-        case .uninstall:
-            self.nodes[id].isBeingRemoved = true
         case .fatal: self.endIfFatal(id, failure)
         // With a budget of 1, as in `RestartPolicy.never`, the user wants no restart at all.
         case .failed where failure.isEndOfBatch && readySince != nil && self.nodes[id].policy.budget != 1:
@@ -122,21 +120,17 @@ extension EngineMachine {
         self.shutDown(.graceful, because: "\(self.nodes[id].name) has ended the engine: \(failure.message)")
     }
 
-    /// Treats a running start function or worker as failed, and immediately asks it to end. Also stops the workers that
-    /// use its output.
+    /// Treats a running start function or worker as failed, and stops it after the workers that use its output.
     mutating func failRunning(_ id: ManifoldID, _ failure: MachineFailure, _ reason: StopReason) {
         guard case .running(let phase) = self.nodes[id].state else { return }
         let (wasReady, readySince) = (self.nodes[id].isReady, self.nodes[id].readySince)
         if wasReady { self.actions.append(.retract(id)) }
-        self.endSettling(id)
         // Do not keep the phase `ready`, because the output of a failed worker must not be used, even while the worker
         // still runs.
         let failedPhase = phase == .starting ? phase : .started(waitingFor: nil)
-        self.setState(id, .stopping(failedPhase, MachineNode.Stop(reason: reason)))
-        if wasReady { self.notifyLiveDependents(of: id) }
+        self.beginStop(id, in: failedPhase, reason)
         self.handleExit(id, failure, readySince: readySince)
         self.stopUsers(of: id)
-        self.askToStop(id)
         self.startDelayedDependents(id)
     }
 }

@@ -10,10 +10,21 @@ extension EngineMachine {
     ) throws(InstallError) {
         self.now = max(self.now, now)
         self.releaseUnusedNames()
-        guard self.state == .idle || self.state == .running else { throw .ended }
+        guard self.acceptsManifolds || manifolds.isEmpty else { throw .ended }
         let manifolds = manifolds.map { SharedManifold($0) }
         let leaving = try self.identifyInstalled(removed)
         try self.check(manifolds, without: Set(leaving))
+        self.change(removing: leaving, installing: manifolds, restarting: [])
+    }
+
+    var acceptsManifolds: Bool { self.state == .idle || self.state == .running }
+
+    /// Applies a change that has been checked. `outdated` contains the manifolds whose settings have changed.
+    mutating func change(
+        removing leaving: [ManifoldID],
+        installing manifolds: [SharedManifold],
+        restarting outdated: [ManifoldID]
+    ) {
         for id in leaving {
             self.nodes[id].isBeingRemoved = true
             self.pendingReplacements[id] = nil
@@ -24,7 +35,15 @@ extension EngineMachine {
         // its groups. After that, the manifolds that need these groups could not be found.
         let settling = leaving.flatMap { self.settlingDependents(of: $0) }
         // Stop the old manifolds first, so that no new one starts with their output.
-        for id in leaving { self.stopAndRemove(id) }
+        for id in leaving {
+            self.endSettling(id)
+            self.requestStop(id, self.pendingReplacements[id] == nil ? .uninstalled : .replaced)
+        }
+        for id in outdated { self.requestStop(id, .settingsChanged) }
+        self.repeatJobs(needing: leaving + outdated, or: manifolds)
+        self.orderStops()
+        // The others are removed when their workers have ended.
+        for id in leaving where !self.nodes[id].hasInstance { self.removeOrReplace(id) }
         // For a large install, reserve exactly the memory that is needed. An array that grows by itself doubles its
         // capacity, which would waste memory.
         if new.count > self.nodes.count {
@@ -36,23 +55,13 @@ extension EngineMachine {
         for id in settling where self.nodes[id].settleTimer != nil { self.startIfPossible(id) }
     }
 
-    /// Sets the declaration for the next start, without stopping the worker. Its inputs and groups must be those of the old one.
-    mutating func redeclare(_ id: ManifoldID, as manifold: Manifold) {
-        if self.nodes[id].isBeingRemoved {
-            self.pendingReplacements[id] = SharedManifold(manifold)
-        } else {
-            self.nodes[id].manifold = SharedManifold(manifold)
-        }
-    }
-
     private func identifyInstalled(_ names: [String]) throws(InstallError) -> [ManifoldID] {
         var seen: Set<ManifoldID> = []
         var installed: [ManifoldID] = []
         for name in names {
-            guard let id = self.ids[name], self.futureManifold(id, without: []) != nil else {
-                throw .notInstalled(name)
-            }
-            if seen.insert(id).inserted { installed.append(id) }
+            let ids = self.manifolds(called: name).filter { self.futureManifold($0, without: []) != nil }
+            guard !ids.isEmpty else { throw .notInstalled(name) }
+            installed += ids.filter { seen.insert($0).inserted }
         }
         return installed
     }
@@ -67,26 +76,31 @@ extension EngineMachine {
         return true
     }
 
-    /// Removes or replaces a manifold. If it runs, asks it to stop first. It is then removed or replaced when its
-    /// worker has ended.
-    private mutating func stopAndRemove(_ id: ManifoldID) {
-        self.endSettling(id)
-        if self.nodes[id].hasInstance {
-            self.requestStop(id, self.pendingReplacements[id] == nil ? .uninstalled : .replaced)
-        } else {
-            self.removeOrReplace(id)
-        }
+    /// Restarts the jobs that need a changed or new manifold, directly or indirectly. Inputs of the kind `after` do not count.
+    private mutating func repeatJobs(needing changed: [ManifoldID], or new: [SharedManifold]) {
+        guard self.state == .running, self.instanceCount > 0 else { return }
+        let groups = Set(new.flatMap(\.groups).compactMap { self.groupIDs[$0.group] })
+        let roots = changed + new.compactMap { self.ids[$0.name] } + groups.flatMap { self.groups[$0].dependents }
+        let affected = self.allUsers(of: roots) { !$0.isAfter }.keys.sorted()
+        let jobs = affected.filter { self.nodes[$0].isJob }
+        for id in jobs { self.requestStop(id, .inputRedeclared) }
+        guard !jobs.isEmpty else { return }
+        self.outdatedWorkers.formUnion(affected.filter { self.nodes[$0].isStopping })
+        if !self.outdatedWorkers.isEmpty { self.repeatedJobs.formUnion(jobs) }
     }
 
     /// Removes a manifold that does not run. If there is a new declaration with the same name, installs that one.
     mutating func removeOrReplace(_ id: ManifoldID) {
         let wasParked = self.nodes[id].hold == .parkedOnRequest
+        let parkReason = self.parkReasons[id]
         let replacement = self.pendingReplacements.removeValue(forKey: id)
         self.remove(id)
         guard let replacement else { return }
         self.add(replacement)
         // If the old manifold was parked on request, park the new one too, because the request applies to the name.
-        if wasParked { self.setHold(id, .parkedOnRequest) }
+        guard wasParked else { return }
+        self.parkReasons[id] = parkReason
+        self.setHold(id, .parkedOnRequest)
     }
 
     @discardableResult
@@ -96,8 +110,8 @@ extension EngineMachine {
         inputs.reserveCapacity(manifold.edges.count)
         for edge in manifold.edges where !edge.isGroup {
             let provider = self.identify(edge.name)
-            let dependent = MachineNode.Dependent(manifold: id, input: inputs.count, isLive: edge.isLive)
-            inputs.append(MachineNode.Input(provider: provider, kind: edge.kind, isLive: edge.isLive))
+            let dependent = MachineNode.Dependent(manifold: id, input: inputs.count, isAfter: edge.isAfter)
+            inputs.append(MachineNode.Input(provider: provider, kind: edge.kind, isAfter: edge.isAfter))
             if edge.kind == .deferred {
                 self.nodes[provider].deferredDependents.append(dependent)
             } else {
@@ -119,7 +133,7 @@ extension EngineMachine {
 
     /// Removes the declaration of a manifold that does not run. The node stays if other manifolds have inputs with its
     /// name.
-    mutating func remove(_ id: ManifoldID) {
+    private mutating func remove(_ id: ManifoldID) {
         self.leaveGroups(id)
         self.parkReasons[id] = nil
         self.removedIDs.append(id)

@@ -16,6 +16,18 @@ extension EngineMachine {
         return id
     }
 
+    /// The installed manifolds whose names begin with this prefix and a slash.
+    func manifolds(under prefix: String) -> [ManifoldID] {
+        let start = "\(prefix)/"
+        return self.nodes.indices.filter { self.nodes[$0].name.hasPrefix(start) && self.nodes[$0].manifold != nil }
+    }
+
+    /// The installed manifold with this name, or else all manifolds under this prefix.
+    func manifolds(called name: String) -> [ManifoldID] {
+        guard let id = self.ids[name], self.nodes[id].manifold != nil else { return self.manifolds(under: name) }
+        return [id]
+    }
+
     /// Returns the manifolds and needed names that were added since the last call. The engine needs a `Slot` for each.
     mutating func takeAddedIDs() -> [ManifoldID] {
         defer { self.addedIDs = [] }

@@ -34,7 +34,7 @@ extension EngineMachine {
                     kind: input.kind,
                     available: self.isAvailable(input),
                     state: self.manifoldState(input.provider),
-                    live: input.isLive ? true : nil,
+                    isAfter: input.isAfter ? true : nil,
                     group: self.groupName(input)
                 )
             },
@@ -51,7 +51,8 @@ extension EngineMachine {
             abandoned: self.nodes[id].abandonedCount,
             declaredAt: manifold?.site,
             origin: manifold.map { $0.value.origin ?? "built in" },
-            standby: self.nodes[id].isActiveElsewhere ? true : nil
+            standby: self.nodes[id].isActiveElsewhere ? true : nil,
+            prefix: manifold?.value.prefix
         )
     }
 
@@ -122,10 +123,6 @@ extension EngineMachine {
 
     private func reasonForState(_ id: ManifoldID, now: Duration) -> String? {
         guard self.nodes[id].manifold != nil else { return "not installed" }
-        if self.state != .running, self.nodes[id].isRunning, !self.shutdown.order.users(of: id).isEmpty {
-            let users = self.shutdown.order.users(of: id).map { self.nodes[$0].name }.sorted()
-            return "\(self.text(of: .shutdown)); waits for \(users.abbreviated()) to end"
-        }
         // Most manifolds are ready, so check this first to save time.
         if self.nodes[id].isReady { return nil }
         let awaited = self.nodes[id].inputs.filter(\.isAwaited).map { self.nodes[$0.provider].name }
@@ -136,7 +133,7 @@ extension EngineMachine {
         switch self.nodes[id].state {
         case .running(.ready): return nil
         case .running(.starting): return "its start function runs" + self.earlierFailures(id)
-        case .running(.started(let waitingFor)) where self.nodes[id].manifold?.releasesInputs == true:
+        case .running(.started(let waitingFor)) where self.nodes[id].manifold?.isJob == true:
             if let waitingFor { return "waits for \(waitingFor)" + self.earlierFailures(id) }
             return "its work is not done yet" + self.earlierFailures(id)
         case .running(.started(let waitingFor)) where self.nodes[id].isStandby:
@@ -177,14 +174,16 @@ extension EngineMachine {
             return "waits for " + missing.map { self.nodes[$0.provider].name }.abbreviated()
         }
         if self.nodes[id].userCount > 0 { return self.waitingForUsersText(id) }
+        if !self.hasRequiredInputs(id) { return "waits for the workers of the old declarations to end" }
         return "waits for its optional inputs to settle"
     }
 
     private func waitingForUsersText(_ id: ManifoldID) -> String {
         let users = self.nodes[id].dependents
             .filter { self.nodes[$0.manifold].inputs[$0.input].isInUse }
-            .map { self.nodes[$0.manifold].name }
-        return "waits for " + users.abbreviated() + " to end"
+            .map(\.manifold)
+        let awaited = users.isEmpty ? self.stopOrder?.awaitedUsers(of: id).sorted() ?? [] : users
+        return "waits for " + awaited.map { self.nodes[$0].name }.abbreviated() + " to end"
     }
 }
 
@@ -219,7 +218,7 @@ extension EngineMachine {
             for input in missing.filter({ $0.kind == .required }) + missing.filter({ $0.kind != .required })
             where listed.insert(input.provider).inserted {
                 // A running worker no longer requires the inputs that only determine the order.
-                let kind = input.isLive && self.nodes[id].isRunning ? .optional : input.kind
+                let kind = input.isAfter && self.nodes[id].isRunning ? .optional : input.kind
                 causes.append(
                     self.explain(input.provider, kind: input.isAwaited ? .required : kind, now: now, seen: &seen)
                 )

@@ -4,17 +4,12 @@
 struct ShutdownProgress: Sendable {
     /// The manifolds that must end before the first phase begins; see `Manifold.stopsFirst`.
     var stoppingFirst: Set<ManifoldID> = []
-    /// The order in which `stoppingFirst`, and later all manifolds, stop.
-    var order = StopOrder()
     /// The manifolds that the engine waits for in the first phase. They have a `drainDeadline`, and their workers have
     /// not finished their current work yet.
     var drainingManifolds: Set<ManifoldID> = []
     /// When the engine stops waiting for workers that have not finished their current work. Nil outside the first
     /// phase, and after this time has passed.
     var drainEndsAt: Duration?
-    /// Whether the workers keep running after the first phase, until a shutdown is requested. `EngineMessage.drain`
-    /// sets this.
-    var waitsAfterDrain = false
     /// Whether workers are cancelled as soon as they are asked to stop.
     var isForced = false
     /// When the engine cancels all workers that still run. This is earlier than `abandonsAllAt`, so that these workers
@@ -32,7 +27,7 @@ struct ShutdownProgress: Sendable {
 }
 
 extension EngineMachine {
-    /// Begins a shutdown, or continues the one that `drainOnly()` has begun. During a shutdown, another `graceful`
+    /// Begins a shutdown. During a shutdown, another `graceful`
     /// request has no effect, and a `cancelled` one stops all workers without letting them finish their current work.
     mutating func shutDown(_ kind: ShutdownKind, because reason: String) {
         switch self.state {
@@ -43,10 +38,6 @@ extension EngineMachine {
             self.reportEngineState(reason)
             self.limitShutdown()
             if kind == .graceful { self.beginGracefulShutdown() } else { self.forceShutdown() }
-        case .draining where self.shutdown.waitsAfterDrain:
-            self.shutdown.waitsAfterDrain = false
-            self.limitShutdown()
-            if kind == .cancelled { self.forceShutdown() } else { self.stopAllIfDrained() }
         case .draining, .stopping:
             guard kind == .cancelled, !self.shutdown.isForced else { return }
             self.interruptShutdown("the shutdown was cancelled")
@@ -54,18 +45,8 @@ extension EngineMachine {
         }
     }
 
-    /// Begins only the first phase of a shutdown: asks all workers to finish their current work. They continue to run
-    /// until a shutdown is requested.
-    mutating func drainOnly() {
-        guard self.state == .idle || self.state == .running else { return }
-        self.state = .draining
-        self.shutdown.waitsAfterDrain = true
-        self.reportEngineState()
-        self.drainAll()
-    }
-
     /// Whether the first phase of a shutdown has ended. In this phase, workers finish their current work.
-    var hasDrained: Bool {
+    private var hasDrained: Bool {
         switch self.state {
         case .idle, .running: false
         case .draining where !self.shutdown.stoppingFirst.isEmpty: false
@@ -78,39 +59,18 @@ extension EngineMachine {
         let first = self.nodes.indices.filter {
             self.nodes[$0].hasInstance && self.nodes[$0].manifold?.stopsFirst == true
         }
-        let users = self.allUsers(of: first)
-        self.shutdown.stoppingFirst = Set(users.keys)
-        if first.isEmpty { self.drainAll() } else { self.stop(in: StopOrder(users: users)) }
-    }
-
-    /// Returns the workers that use each of these manifolds through any kind of input, the users of those workers, and so on.
-    private func allUsers(of ids: [ManifoldID]) -> [ManifoldID: [ManifoldID]] {
-        var users: [ManifoldID: [ManifoldID]] = [:]
-        var work = ids
-        while let id = work.popLast() {
-            guard users[id] == nil else { continue }
-            let own = (self.nodes[id].dependents + self.nodes[id].deferredDependents).filter(self.canUseProvider).map(
-                \.manifold
-            )
-            users[id] = own
-            work += own
-        }
-        return users
+        self.shutdown.stoppingFirst = Set(self.allUsers(of: first, isFollowed: self.canUseProvider).keys)
+        for id in self.shutdown.stoppingFirst.sorted() { self.requestStop(id, .shutdown) }
+        if first.isEmpty { self.drainAll() }
     }
 
     private func canUseProvider(_ dependent: MachineNode.Dependent) -> Bool {
         let id = dependent.manifold
         let input = self.nodes[id].inputs[dependent.input]
-        // The users of a finished job, such as a migration, usually need its inputs too, so those stop later.
         // A `stopsFirst` input does not make the job and its users stop early.
-        if self.nodes[id].isFinishedJob { return self.state == .stopping }
-        guard input.kind == .deferred || input.isLive else { return input.isInUse }
+        if self.nodes[id].isFinishedJob { return false }
+        guard input.isHandle else { return input.isInUse }
         return self.nodes[id].hasInstance
-    }
-
-    private mutating func stop(in order: StopOrder) {
-        self.shutdown.order = order
-        for id in order.unused { self.requestStop(id, .shutdown) }
     }
 
     /// Continues the shutdown if it has waited for the end of this manifold's worker.
@@ -146,21 +106,18 @@ extension EngineMachine {
     }
 
     private mutating func stopAll() {
-        guard self.state == .draining, !self.shutdown.waitsAfterDrain else { return }
+        guard self.state == .draining else { return }
         self.state = .stopping
         self.shutdown.drainEndsAt = nil
         self.reportEngineState()
         for id in self.nodes.indices where !self.nodes[id].hasInstance { self.endSettling(id) }
-        self.stop(in: StopOrder(users: self.allUsers(of: self.nodes.indices.filter { self.nodes[$0].hasInstance })))
+        for id in self.nodes.indices { self.requestStop(id, .shutdown) }
     }
 
     /// Asks all workers to stop at the same time, even if others still use their output.
     private mutating func stopAllAtOnce() {
         self.stopAll()
-        for id in self.nodes.indices {
-            self.requestStop(id, .shutdown)
-            self.askToStop(id)
-        }
+        for id in self.nodes.indices { self.askToStop(id) }
     }
 
     private mutating func limitShutdown() {
@@ -172,7 +129,7 @@ extension EngineMachine {
     /// Reports a warning if the time limit for the shutdown is too short for the time that a manifold has declared.
     mutating func checkStopTime(of id: ManifoldID) {
         guard let limit = self.configuration.shutdownDeadline, self.state == .running,
-            let manifold = self.nodes[id].manifold, !manifold.isNested
+            let manifold = self.nodes[id].manifold
         else { return }
         let needed = manifold.deadlines.graceful + (manifold.drainDeadline ?? .zero)
         guard needed > max(limit * 3 / 4, StopDeadlines().graceful) else { return }
@@ -203,8 +160,8 @@ extension EngineMachine {
         self.shutdown.cancelsAllAt = nil
         self.shutdown.abandonsAllAt = min(self.now + limit, self.shutdown.abandonsAllAt ?? .longestDelay)
         self.stopAll()
-        // There is no time to wait for deferred and live users.
-        for id in self.nodes.indices { self.requestStop(id, .shutdown) }
+        // There is no time to wait for the users of handles.
+        for id in self.nodes.indices { self.makeStopUrgent(id) }
         self.cancelStopping()
     }
 

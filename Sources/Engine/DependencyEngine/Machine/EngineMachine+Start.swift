@@ -15,11 +15,11 @@ extension EngineMachine {
         }
     }
 
-    private func hasRequiredInputs(_ id: ManifoldID) -> Bool {
+    func hasRequiredInputs(_ id: ManifoldID) -> Bool {
         for input in self.nodes[id].inputs where input.kind == .required {
             if !self.nodes[input.provider].isReady { return false }
         }
-        return true
+        return self.repeatedJobs.isEmpty || !self.repeatedJobs.contains(id)
     }
 
     /// Whether the manifold should wait for the settle window before it starts. This is the case if an optional input
@@ -40,7 +40,7 @@ extension EngineMachine {
         self.nodes[id].generation += 1
         self.nodes[id].extendedUntil = .zero
         self.setState(id, .running(.starting))
-        for index in self.nodes[id].inputs.indices where self.nodes[id].inputs[index].kind != .deferred {
+        for index in self.nodes[id].inputs.indices where !self.nodes[id].inputs[index].isHandle {
             let provider = self.nodes[id].inputs[index].provider
             self.nodes[id].inputs[index].generation = self.readyGeneration(provider)
             if self.nodes[id].inputs[index].isInUse { self.nodes[provider].userCount += 1 }
@@ -95,7 +95,7 @@ extension EngineMachine {
 
     mutating func becomeReady(_ id: ManifoldID) {
         self.setState(id, .running(.ready(since: self.now)))
-        if self.nodes[id].manifold?.releasesInputs == true { _ = self.releaseInputs(id) }
+        if self.nodes[id].manifold?.isJob == true { _ = self.releaseInputs(id) }
         self.forgetAwaitedInputs(of: id)
         self.actions.append(.publish(id))
         self.report(.ready, id)
@@ -161,30 +161,18 @@ extension EngineMachine {
 
     /// Reacts to the changes of optional inputs that were collected in the settle window.
     ///
-    /// If the manifold is down, starts it if possible. If it runs and an optional input has changed, restarts it. But
-    /// if only live inputs have changed, delivers their new values to the running worker instead.
+    /// If the manifold is down, starts it if possible. If it runs and an optional input has changed, restarts it.
     mutating func settleWindowEnded(_ id: ManifoldID) {
         self.endSettling(id)
         guard self.nodes[id].isRunning else { return self.startIfPossible(id, hasSettled: true) }
         let hasChanged =
             !self.nodes[id].isFinishedJob
             && self.nodes[id].inputs.contains {
-                $0.kind == .optional && !$0.isLive && $0.generation != self.readyGeneration($0.provider)
+                $0.kind == .optional && $0.generation != self.readyGeneration($0.provider)
             }
-        if !hasChanged {
-            self.deliverLiveInputs(id)
-        } else if self.state == .running {
+        if hasChanged, self.state == .running {
             // Restart the worker only while the engine runs. During a shutdown, the worker could not start again.
             self.requestStop(id, .optionalInputsChanged)
-        }
-    }
-
-    private mutating func deliverLiveInputs(_ id: ManifoldID) {
-        for index in self.nodes[id].inputs.indices where self.nodes[id].inputs[index].isLive {
-            let generation = self.readyGeneration(self.nodes[id].inputs[index].provider)
-            guard generation != self.nodes[id].inputs[index].generation else { continue }
-            self.nodes[id].inputs[index].generation = generation
-            self.actions.append(.deliver(id, input: index))
         }
     }
 

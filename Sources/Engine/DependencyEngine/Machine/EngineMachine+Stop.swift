@@ -1,18 +1,70 @@
 extension EngineMachine {
-    /// Stops a manifold. The workers that use its output stop first. Does nothing if the manifold does not run.
+    /// Decides to stop a manifold and the workers that use its output. `orderStops()` then determines when each is asked to end.
+    /// Does nothing if the manifold does not run.
     mutating func requestStop(_ id: ManifoldID, _ reason: StopReason) {
         var work = [(id: id, reason: reason)]
         while let (id, reason) = work.popLast() {
             guard case .running(let phase) = self.nodes[id].state else { continue }
-            self.endSettling(id)
-            self.setState(id, .stopping(phase, MachineNode.Stop(reason: reason)))
-            self.notifyLiveDependents(of: id)
-            if self.nodes[id].userCount == 0 {
-                self.askToStop(id)
-            } else {
-                self.forEachUser(of: id) { work.append(($0, .inputStopped(id))) }
-            }
+            self.beginStop(id, in: phase, reason)
+            self.forEachUser(of: id) { work.append(($0, reason == .shutdown ? reason : .inputStopped(id))) }
         }
+    }
+
+    /// Moves a running manifold to the state `stopping`, in which it waits for its turn.
+    mutating func beginStop(_ id: ManifoldID, in phase: MachineNode.Phase, _ reason: StopReason) {
+        self.endSettling(id)
+        // Nobody can use a worker that has not become ready.
+        self.setState(id, .stopping(phase, MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady)))
+        self.waitingStops.append(id)
+        self.stopOrder = nil
+        self.stopStandbys(after: id)
+    }
+
+    /// Computes the order of stops again if there are new ones, and asks the workers whose turn it is to end.
+    ///
+    /// Call this after all stops of one step have been decided. Otherwise, a provider could stop before its user is known to stop too.
+    mutating func orderStops() {
+        guard self.stopOrder == nil else { return }
+        self.waitingStops = self.waitingStops.filter { self.nodes[$0].isStopping && !self.nodes[$0].isStopRequested }
+        let users = self.allUsers(of: self.waitingStops) {
+            !self.nodes[$0.manifold].isRunning || self.nodes[$0.manifold].isFinishedJob
+        }
+        self.stopOrder = StopOrder(users: users) { self.nodes[$0].isStopping }
+        for id in self.waitingStops { self.askToStopInTurn(id) }
+    }
+
+    /// Returns the manifolds that have one of `ids` as an input, the users of those, and so on.
+    ///
+    /// - Parameter isFollowed: whether an input counts.
+    /// - Returns: The direct users of each manifold that was reached, including `ids`.
+    func allUsers(of ids: [ManifoldID], isFollowed: (MachineNode.Dependent) -> Bool) -> [ManifoldID: [ManifoldID]] {
+        var users: [ManifoldID: [ManifoldID]] = [:]
+        var work = ids
+        while let id = work.popLast() {
+            guard users[id] == nil else { continue }
+            let own = (self.nodes[id].dependents + self.nodes[id].deferredDependents).filter(isFollowed).map(\.manifold)
+            users[id] = own
+            work += own
+        }
+        return users
+    }
+
+    private mutating func askToStopInTurn(_ id: ManifoldID) {
+        guard case .stopping(_, let stop) = self.nodes[id].state, self.nodes[id].userCount == 0 else { return }
+        if stop.isUrgent || self.stopOrder?.isTurn(of: id) == true { self.askToStop(id) }
+    }
+
+    /// Lets a stopping manifold wait only for the workers that have received its output, and not for those with a handle.
+    mutating func makeStopUrgent(_ id: ManifoldID) {
+        guard case .stopping(let phase, var stop) = self.nodes[id].state else { return }
+        stop.isUrgent = true
+        self.nodes[id].state = .stopping(phase, stop)
+        self.askToStopInTurn(id)
+    }
+
+    /// Returns `id`, and the workers that have received its output, directly or indirectly.
+    private func withReceivers(_ id: ManifoldID) -> [ManifoldID] {
+        self.allUsers(of: [id]) { self.nodes[$0.manifold].inputs[$0.input].isInUse }.keys.sorted()
     }
 
     /// Stops the workers that still use the output of `id`. Called after the worker of `id` has ended or failed.
@@ -26,11 +78,7 @@ extension EngineMachine {
     /// Stops and cancels all workers that use the output of `id`, directly or indirectly. None of them waits for another one.
     mutating func cancelUsers(of id: ManifoldID) {
         self.stopUsers(of: id)
-        var work = [id]
-        var seen: Set<ManifoldID> = []
-        while let next = work.popLast() {
-            self.forEachUser(of: next) { if seen.insert($0).inserted { work.append($0) } }
-            guard next != id else { continue }
+        for next in self.withReceivers(id) where next != id {
             self.askToStop(next)
             if case .stopping(_, let stop) = self.nodes[next].state, stop.progress == .requested {
                 self.cancelSlowStop(next)
@@ -51,17 +99,10 @@ extension EngineMachine {
         }
     }
 
-    /// Called when `id` is no longer ready. The running workers with a live input from `id` receive this change at the
-    /// end of the settle window.
-    mutating func notifyLiveDependents(of id: ManifoldID) {
-        for dependent in self.nodes[id].dependents where dependent.isLive {
-            // A standby has not started its program yet, so it must wait again for an input that determines the order.
-            if self.nodes[dependent.manifold].isStandby,
-                self.nodes[dependent.manifold].inputs[dependent.input].kind == .required
-            {
-                self.requestStop(dependent.manifold, .inputStopped(id))
-            }
-            if self.nodes[dependent.manifold].isRunning { self.beginSettling(dependent.manifold) }
+    /// Called when `id` is no longer ready. A standby has not started its program yet, so it must wait again for an input of the kind `after`.
+    private mutating func stopStandbys(after id: ManifoldID) {
+        for dependent in self.nodes[id].dependents where dependent.isAfter && self.nodes[dependent.manifold].isStandby {
+            self.requestStop(dependent.manifold, .inputStopped(id))
         }
     }
 
@@ -145,7 +186,6 @@ extension EngineMachine {
             self.report(.stopped, id, details: .stop(stop.reason))
         }
         self.endIfFatal(id, failure)
-        if failure?.kind == .uninstall { self.nodes[id].isBeingRemoved = true }
         self.stoppedInstanceEnded(id)
     }
 
@@ -174,7 +214,7 @@ extension EngineMachine {
         if self.nodes[id].isPublished { self.actions.append(.retract(id)) }
         self.endSettling(id)
         self.setDown(id, self.nodes[id].hold)
-        if wasReady { self.notifyLiveDependents(of: id) }
+        if wasReady { self.stopStandbys(after: id) }
         self.stopWaitingForEnd(of: id)
         let unusedProviders = self.releaseInputs(id)
         self.removeFormerMembers(id)
@@ -198,15 +238,18 @@ extension EngineMachine {
     private mutating func continueAfterEnd(of id: ManifoldID, _ unusedProviders: [ManifoldID]) {
         for provider in unusedProviders {
             if self.nodes[provider].hasInstance {
-                self.askToStop(provider)
+                self.askToStopInTurn(provider)
             } else {
                 self.startIfPossible(provider)
                 self.removedIDs.append(provider)
             }
         }
-        for provider in self.shutdown.order.remove(id) { self.requestStop(provider, .shutdown) }
+        for provider in self.stopOrder?.remove(id) ?? [] { self.askToStopInTurn(provider) }
         if self.nodes[id].isBeingRemoved { self.removeOrReplace(id) }
         self.startIfPossible(id)
+        if self.outdatedWorkers.remove(id) != nil, self.outdatedWorkers.isEmpty {
+            for job in exchange(&self.repeatedJobs, with: []).sorted() { self.startIfPossible(job) }
+        }
     }
 }
 
@@ -224,16 +267,18 @@ extension EngineMachine {
         self.startIfPossible(id)
     }
 
-    /// Restarts a manifold because its worker has asked for it, for example because its configuration has changed.
-    /// During a shutdown, the worker could not start again. It keeps running in the first phase, and stops out of turn in the second.
+    /// Restarts a manifold whose lease is running out. During a shutdown, it only stops.
     mutating func workerRequestsBounce(_ id: ManifoldID, _ reason: String) {
-        if self.state == .stopping { self.requestStop(id, .shutdown) }
-        guard self.state == .running else { return }
-        let delay = self.delayAfterBounce(id)
-        self.nodes[id].endReason = reason
-        self.report(.bounced, id, reason: reason, retryIn: delay)
-        self.requestStop(id, .bounceRequestedByWorker)
-        if let delay { self.backOff(id, for: delay, isFixed: true) }
+        if self.state == .running, self.nodes[id].isRunning {
+            let delay = self.delayAfterBounce(id)
+            self.nodes[id].endReason = reason
+            self.report(.bounced, id, reason: reason, retryIn: delay)
+            self.requestStop(id, .bounceRequestedByWorker)
+            if let delay { self.backOff(id, for: delay, isFixed: true) }
+        } else {
+            self.requestStop(id, .shutdown)
+        }
+        for user in self.withReceivers(id) { self.makeStopUrgent(user) }
     }
 
     /// Stops a manifold, and keeps it stopped until it is resumed.
@@ -256,21 +301,5 @@ extension EngineMachine {
         self.parkReasons[id] = nil
         if wasParked { self.report(.resumed, id) }
         self.startIfPossible(id)
-    }
-
-    /// Stops a manifold and removes it. The workers that use its output stop first.
-    mutating func uninstall(_ id: ManifoldID) {
-        guard self.nodes[id].manifold != nil else { return }
-        self.nodes[id].isBeingRemoved = true
-        self.pendingReplacements[id] = nil
-        self.endSettling(id)
-        // Call `startDelayedDependents` before `remove`, which also removes the manifold from its groups. After that,
-        // `startDelayedDependents` could not find the manifolds that need these groups.
-        self.startDelayedDependents(id)
-        if self.nodes[id].hasInstance {
-            self.requestStop(id, .uninstalled)
-        } else {
-            self.remove(id)
-        }
     }
 }

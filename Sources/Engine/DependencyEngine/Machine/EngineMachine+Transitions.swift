@@ -24,10 +24,9 @@ extension EngineMachine {
         switch message {
         case .run: self.run()
         case .timer: self.fireTimers()
-        case .drain: self.drainOnly()
         case .shutdown(.graceful): self.shutDown(.graceful, because: "a shutdown was requested")
         case .shutdown(.cancelled): self.shutDown(.cancelled, because: "the task that runs it was cancelled")
-        case .request(let request, let id): self.transition(id, on: .request(request))
+        case .request(let request, let ids): for id in ids { self.transition(id, on: .request(request)) }
         case .fail(let id, let failure): self.transition(id, on: .fail(failure))
         case .worker(let id, let generation, let message) where self.isCurrent(id, generation):
             self.transition(id, on: .worker(message))
@@ -37,6 +36,7 @@ extension EngineMachine {
             self.abandonedInstanceEnded(id)
         case .worker: break
         }
+        self.orderStops()
         self.finishIfDone()
         if self.movingCount == 0 { self.history.noteSettled(now: self.now) }
         return self.takeActions()
@@ -70,7 +70,7 @@ extension EngineMachine {
         case (.running, .fail(let failure)): self.failRunning(id, failure, .failed)
         case (.running, .worker(.isStuck(let problem))):
             self.failRunning(id, MachineFailure(kind: .failed, message: problem), .failed)
-        case (.running, .worker(.requestsBounce(let reason))): self.workerRequestsBounce(id, reason)
+        case (_, .worker(.requestsBounce(let reason))): self.workerRequestsBounce(id, reason)
         case (.stopping(.starting, let stop), .worker(.started)), (.stopping(.starting, let stop), .worker(.standby)):
             self.cancelledStartReturned(id, stop)
         case (.stopping(_, let stop), .timeout) where stop.progress != .cancelled: self.cancelSlowStop(id)
@@ -86,10 +86,8 @@ extension EngineMachine {
 
         // Requests change whether the manifold may start. All except `resume` also move it from `running` to `stopping`.
         case (_, .request(.bounce)): self.bounce(id)
-        case (_, .request(.settingsChanged)): self.requestStop(id, .settingsChanged)
         case (_, .request(.park)): self.park(id)
         case (_, .request(.resume)): self.resume(id)
-        case (_, .request(.uninstall)): self.uninstall(id)
 
         // The state stays the same.
         case (.stopping, .fail(let failure)): self.endIfFatal(id, failure)

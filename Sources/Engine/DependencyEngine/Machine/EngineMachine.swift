@@ -35,6 +35,13 @@ package struct EngineMachine: Sendable {
     /// manifold has ended.
     var pendingReplacements: [ManifoldID: SharedManifold] = [:]
     package var state = EngineState.idle
+    /// The manifolds that wait for their turn to stop. Can also contain some that no longer wait.
+    var waitingStops: [ManifoldID] = []
+    /// Nil from a new stop until the call of `orderStops()` in the same step.
+    var stopOrder: StopOrder? = StopOrder()
+    /// The jobs that must run again after a change. They wait for the end of `outdatedWorkers`, whose values a handle could still give them.
+    var repeatedJobs: Set<ManifoldID> = []
+    var outdatedWorkers: Set<ManifoldID> = []
     var shutdown = ShutdownProgress()
     /// The errors that end the engine, in the order in which they occurred.
     var fatalErrors: [FatalError] = []

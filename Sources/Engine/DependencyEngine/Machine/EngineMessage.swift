@@ -6,10 +6,8 @@ package enum EngineMessage: Sendable {
     /// The engine's timer for this time has fired. `EngineMachine` then handles all deadlines that have passed, not
     /// only this one.
     case timer(Duration)
-    /// Let all workers finish their current work, but stop none until a shutdown is requested.
-    case drain
     case shutdown(ShutdownKind)
-    case request(OperatorRequest, ManifoldID)
+    case request(OperatorRequest, [ManifoldID])
     /// Treat the running worker as if it had thrown this error.
     indirect case fail(ManifoldID, MachineFailure)
     /// A message from a start function or a worker. The generation shows whether the message comes from the current
@@ -33,7 +31,7 @@ package enum WorkerMessage: Sendable {
     // memory.
     /// The start function or the worker threw an error.
     indirect case failed(MachineFailure)
-    /// The worker requests a restart, because something outside the engine has changed. The text is the reason.
+    /// The worker requests a restart, because its lease is running out. The text is the reason.
     indirect case requestsBounce(String)
     /// The worker is not ready yet, and reports what it waits for.
     indirect case waits(for: String, isActiveElsewhere: Bool = false)
@@ -50,10 +48,9 @@ package enum WorkerMessage: Sendable {
     indirect case isStuck(String)
 }
 
-/// A request to change the state of one manifold. The methods of `Engine` with the same names send these requests.
+/// A request to change the state of manifolds. The methods of `Engine` with the same names send these requests.
 package enum OperatorRequest: String, Sendable {
-    case bounce, park, resume, uninstall
-    case settingsChanged = "settings-changed"
+    case bounce, park, resume
 }
 
 package enum ShutdownKind: Sendable, Hashable {
@@ -67,7 +64,7 @@ package enum ShutdownKind: Sendable, Hashable {
 /// An error of a start function or a worker. `kind` determines how the engine reacts to it.
 package struct MachineFailure: Sendable {
     package enum Kind: Sendable, Hashable {
-        case failed, parked, bounce, uninstall, fatal
+        case failed, parked, bounce, fatal
     }
 
     package var kind: Kind
@@ -112,7 +109,6 @@ extension MachineFailure {
         case nil: self.init(kind: .failed, message: "\(error)")
         case .park(let reason): self.init(kind: .parked, message: reason)
         case .bounce(let reason): self.init(kind: .bounce, message: reason)
-        case .uninstall: self.init(kind: .uninstall, message: "asked to be uninstalled")
         case .retry(let delay, let error):
             self.init(kind: .failed, message: "\(error)", retryAfter: delay)
             cause = error
@@ -135,8 +131,6 @@ package enum MachineAction: Sendable {
     case publish(ManifoldID)
     /// Remove the output of this manifold from its `OutputCell`, because other workers must no longer use it.
     case retract(ManifoldID)
-    /// Deliver the current value of a live input to the worker. `input` is the index in `MachineNode.inputs`.
-    case deliver(ManifoldID, input: Int)
     case drain(ManifoldID)
     case stop(ManifoldID)
     /// Cancel the start function, but not the worker that it may still return.

@@ -9,8 +9,8 @@ package struct MachineNode: Sendable {
     package struct Input: Sendable {
         package var provider: ManifoldID
         package var kind: InputKind
-        /// Whether this is a `LiveInput`, whose changes the running worker receives without a restart.
-        package var isLive = false
+        /// See `InputEdge.isAfter`.
+        package var isAfter = false
         /// Whether the latest attempt to become ready has waited for this deferred input, and the provider has not been ready since.
         var isAwaited = false
         /// The resource group that this input comes from, as an index in `EngineMachine.groups`. Nil if the manifold
@@ -19,18 +19,21 @@ package struct MachineNode: Sendable {
         /// Which generation of the provider's output the running worker has received. 0 if it has received none.
         var generation = 0
 
+        /// Whether the worker receives a `Deferred`, and so continues to run without the provider.
+        package var isHandle: Bool { self.kind == .deferred || self.isAfter }
+
         /// Whether the running worker uses the provider's output, and must therefore end before the provider stops.
-        /// Always false for a live input, because the worker can continue without its value.
-        package var isInUse: Bool { !self.isLive && self.generation != 0 }
+        /// Always false for a handle, because the worker can continue without its value.
+        package var isInUse: Bool { self.generation != 0 }
     }
 
     /// A manifold that needs this one. `input` is the index of the dependency in that manifold's `inputs`.
     package struct Dependent: Sendable {
         package var manifold: ManifoldID
         package var input: Int
-        /// The same value as `Input.isLive`. It is also stored here, so that the engine can find the dependents with
-        /// live inputs quickly.
-        var isLive = false
+        /// The same value as `Input.isAfter`. It is also stored here, so that the engine can find the dependents with
+        /// such inputs quickly.
+        var isAfter = false
     }
 
     /// How far a manifold has come with its start.
@@ -66,6 +69,8 @@ package struct MachineNode: Sendable {
         }
 
         let reason: StopReason
+        /// Whether the stop ignores `StopOrder`. It still waits for the workers that have received the output.
+        var isUrgent: Bool
         var progress = Progress.waitingForDependents
         /// Why the manifold must not restart after its worker has ended. Nil if it may restart.
         var hold: Hold?
@@ -156,6 +161,7 @@ enum StopReason: Sendable, Hashable {
     case bounceRequested
     case bounceRequestedByWorker
     case settingsChanged
+    case inputRedeclared
     case inputStopped(ManifoldID)
     case optionalInputsChanged
     case failed
@@ -203,6 +209,9 @@ extension MachineNode {
     package var hasInstance: Bool { if case .down = self.state { false } else { true } }
     var isRunning: Bool { if case .running = self.state { true } else { false } }
 
+    var isStopping: Bool { if case .stopping = self.state { true } else { false } }
+    var isJob: Bool { self.manifold?.isJob == true }
+
     /// Whether the worker was asked to end, or the start function was cancelled.
     package var isStopRequested: Bool {
         if case .stopping(_, let stop) = self.state { stop.progress != .waitingForDependents } else { false }
@@ -224,7 +233,7 @@ extension MachineNode {
     }
 
     /// Whether this is a job whose work is done. It no longer uses its inputs.
-    var isFinishedJob: Bool { self.isReady && self.manifold?.releasesInputs == true }
+    var isFinishedJob: Bool { self.isReady && self.isJob }
 
     var readySince: Duration? { if case .ready(let since)? = self.phase { since } else { nil } }
 

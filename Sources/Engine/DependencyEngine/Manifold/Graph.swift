@@ -11,7 +11,7 @@
 ///
 /// The engine checks names, types and cycles when it installs the graph. The graph does not have to be complete: other
 /// manifolds of the same engine can provide the resources that it needs.
-public struct Graph: Sendable {
+public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// The manifolds in the order in which they are listed. They do not start in this order, but in the order of their
     /// dependencies.
     public let manifolds: [Manifold]
@@ -24,6 +24,33 @@ public struct Graph: Sendable {
     /// Creates a graph of an array of manifolds. The default is an empty graph.
     public init(_ manifolds: [Manifold] = []) {
         self.manifolds = manifolds
+    }
+
+    /// Creates a graph of the manifolds in an array literal.
+    public init(arrayLiteral manifolds: Manifold...) { self.init(manifolds) }
+
+    /// Creates a part of a program that can exist many times, such as the workers of one tenant.
+    ///
+    /// Each manifold gets the name `prefix/name`. An input refers to this graph's own manifold if it has one of that name, and otherwise to
+    /// the one outside. A group belongs to this graph if the graph both needs it and has a member.
+    public init(prefix: String, @GraphBuilder _ manifolds: () throws -> Graph) rethrows {
+        let manifolds = try manifolds().manifolds
+        let names = Set(manifolds.map(\.name))
+        let groups = Set(manifolds.flatMap(\.groups).map(\.group)).intersection(
+            manifolds.flatMap(\.neededGroups).map(\.group)
+        )
+        self.manifolds = manifolds.map { original in
+            var manifold = original
+            manifold.name = "\(prefix)/\(original.name)"
+            manifold.prefix = original.prefix.map { "\(prefix)/\($0)" } ?? prefix
+            for (index, edge) in original.edges.enumerated() where (edge.isGroup ? groups : names).contains(edge.name) {
+                manifold.edges[index].name = "\(prefix)/\(edge.name)"
+            }
+            for (index, edge) in original.groups.enumerated() where groups.contains(edge.group) {
+                manifold.groups[index].group = "\(prefix)/\(edge.group)"
+            }
+            return manifold
+        }
     }
 
     /// The names of the manifolds, in the order in which they are listed.
@@ -42,13 +69,21 @@ public struct Graph: Sendable {
         Graph(self.manifolds + (try more()).manifolds)
     }
 
-    /// Returns a copy in which `manifold` replaces the manifold of the same name.
+    /// Returns a copy in which `manifold` replaces the manifold of the same name, also in its groups.
     ///
     /// Throws an error if the graph has no manifold of this name. So a test that misspells the name fails, instead of
     /// running the real worker.
     public func replacing(_ manifold: Manifold) throws(GraphError) -> Graph {
         var manifolds = self.manifolds
-        manifolds[try self.index(of: manifold.name)] = manifold
+        let index = try self.index(of: manifold.name)
+        let old = exchange(&manifolds[index], with: manifold)
+        manifolds[index].prefix = old.prefix
+        for (position, edge) in manifold.edges.enumerated() {
+            // Under a prefix, an input refers to the same manifold as in the old declaration.
+            let same = old.edges.first { $0.declaredName == edge.name && $0.isGroup == edge.isGroup }
+            manifolds[index].edges[position].name = same?.name ?? edge.name
+        }
+        manifolds[index].groups += old.groups.filter { edge in !manifold.groups.contains { $0.group == edge.group } }
         return Graph(manifolds)
     }
 

@@ -68,16 +68,6 @@ extension Manifold {
     ) { fatalError() }
 }
 
-@available(*, unavailable, message: "use `passing:` instead of `needs:`")
-extension Manifold {
-    /// Reports `needs:` for an inner engine.
-    public static func nested<each I: PassedInput>(
-        _: String,
-        needs _: repeat each I,
-        @GraphBuilder graph: @escaping @Sendable (repeat (each I).Passed) throws -> Graph
-    ) -> Manifold { fatalError() }
-}
-
 // MARK: Wrong results of closures
 
 @available(
@@ -247,30 +237,9 @@ extension Manifold {
         _: B,
         compute: @escaping InputClosure<Value, A, B>
     ) -> Manifold { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func nested<A: PassedInput>(
-        _: String,
-        passing _: A,
-        @GraphBuilder graph: @escaping @Sendable (A.Passed) throws -> Graph
-    ) -> Manifold { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func nested<A: PassedInput, B: PassedInput>(
-        _: String,
-        passing _: A,
-        _: B,
-        @GraphBuilder graph: @escaping @Sendable (A.Passed, B.Passed) throws -> Graph
-    ) -> Manifold { fatalError() }
 }
 
 // MARK: Missing steps between inputs
-
-extension Resource {
-    /// Reports that only an optional input can be live.
-    @available(*, unavailable, message: "write .optional.live")
-    public var live: LiveInput<Value> { fatalError() }
-}
 
 @available(
     *,

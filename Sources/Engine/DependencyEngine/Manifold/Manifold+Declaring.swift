@@ -2,15 +2,14 @@ import HoldfastUtilities
 public import ServiceLifecycle
 
 extension Manifold {
-    /// Declares the manifold that provides `resource`.
+    /// Declares the manifold that provides `resource`. This is the basic form; all others supply a worker for it.
     ///
     /// - Parameters:
     ///   - resource: What the manifold provides. Its name becomes the name of the manifold.
     ///   - input: What the manifold needs. Each input becomes an argument of `start`.
     ///   - start: Creates the worker. The engine cancels this call if it takes too long, or if the manifold must stop.
     ///   - ready: Checks whether the worker is ready, and throws an error if not. The engine calls this closure
-    ///     repeatedly until it succeeds. If `readiness(_:)` selects another way to become ready, this closure is not
-    ///     called.
+    ///     repeatedly until it succeeds. With `.liveness(.probed())`, it keeps calling it.
     ///   - provides: Returns what the worker provides to other manifolds. The engine calls this closure when the worker
     ///     is ready.
     ///   - fileID: The file of the declaration, which error messages show. Do not pass this argument.
@@ -91,7 +90,10 @@ extension Manifold {
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
-        let wrap = Self.wrapper(ready: HostedService.probe(ready), provides: { provides($0.service) })
+        let wrap = Self.wrapper(
+            ready: Self.probe(ready) { (worker: HostedService<S>) in worker.service },
+            provides: { provides($0.service) }
+        )
         let (site, edges) = ("\(fileID):\(line)", Self.edges(repeat each input))
         return Manifold(resource, site: site, edges: edges, isProbed: ready != nil) {
             wrap(HostedService(service: try await start(repeat (each input).received(from: $0))))
@@ -126,7 +128,9 @@ extension Manifold {
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
-        .constant(resource, value, site: "\(fileID):\(line)")
+        var manifold = Manifold.computed(resource, compute: { value }, fileID: fileID, line: line)
+        if value is any Equatable { manifold.settings = [DeclaredSetting(value)] }
+        return manifold
     }
 
     /// Declares a manifold that provides a value, which `compute` creates from the inputs.
@@ -136,23 +140,28 @@ extension Manifold {
     /// ```
     ///
     /// The value is computed again when an input has restarted. If `compute` throws an error, the manifold has failed.
+    /// `ready` is the probe for its readiness and liveness.
     public static func computed<each I: Input, Value: Sendable>(
         _ resource: Resource<Value>,
         needs input: repeat each I,
         compute: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Value,
+        ready: (@Sendable @concurrent (Value) async throws -> Void)? = nil,
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
-        Manifold(
+        var manifold = Manifold(
             resource,
             needs: repeat each input,
             start: { (received: repeat (each I).Received) in
                 ValueWorker(value: try await compute(repeat each received))
             },
+            ready: Self.probe(ready) { (worker: ValueWorker<Value>) in worker.value },
             provides: { $0.value },
             fileID: fileID,
             line: line
         )
+        manifold.form = .value
+        return manifold
     }
 
     /// Declares a job: work that is done once, for example the migration of a database. The manifold is ready when the
@@ -167,7 +176,8 @@ extension Manifold {
     /// inputs are ready. If `work` throws an error, the manifold has failed, and its `RestartPolicy` applies.
     ///
     /// When the work is done, it stays done for as long as the engine runs. The manifold then no longer uses its inputs,
-    /// so it stays ready if they stop or restart. `Engine.bounce(_:)` does the work again.
+    /// so it stays ready if they stop or restart. It does the work again after `Engine.bounce(_:)`, and if the declaration
+    /// or the settings of something that it needs change.
     public static func job<each I: Input, Result: Sendable>(
         _ resource: Resource<Result>,
         needs input: repeat each I,
@@ -183,12 +193,12 @@ extension Manifold {
             start: { values in
                 let received = (repeat try (each input).received(from: values))
                 let worker = JobWorker { try await work(repeat each received) }
-                // This `output` is never used, because `JobWorker` passes the result to `ready(providing:)`.
+                // This `output` is never used, because `JobWorker` passes the result to `finishJob`.
                 return StartedWorker(worker: worker, output: { TypedOutput(()) })
             }
         )
         manifold.readiness = .signalled
-        manifold.releasesInputs = true
+        manifold.form = .job
         return manifold
     }
 
@@ -204,11 +214,13 @@ extension Manifold {
         .job(Resource<Void>(name), needs: repeat each input, work: work, fileID: fileID, line: line)
     }
 
-    static func constant<Value: Sendable>(_ resource: Resource<Value>, _ value: Value, site: String) -> Manifold {
-        let wrap = Self.wrapper(ready: nil, provides: { (worker: ValueWorker<Value>) in worker.value })
-        var edges: [InputEdge] = []
-        if Graph.isBeingDeclared, value is any Equatable { edges = [InputEdge(setting: value)] }
-        return Manifold(resource, site: site, edges: edges, isProbed: false) { _ in wrap(ValueWorker(value: value)) }
+    /// Turns a probe for a part of a worker into a probe for the worker.
+    static func probe<W: Worker, Part: Sendable>(
+        _ ready: (@Sendable @concurrent (Part) async throws -> Void)?,
+        of part: @escaping @Sendable (W) -> Part
+    ) -> (@Sendable @concurrent (W) async throws -> Void)? {
+        guard let ready else { return nil }
+        return { try await ready(part($0)) }
     }
 
     package init<Provided: Sendable>(
@@ -287,7 +299,7 @@ private final class JobWorker<Result: Sendable>: Worker {
         guard !context.stop.isRequested, let work = self.work.withLock({ $0.take() }) else { return }
         try await context.untilStopped {
             let result = try await WorkerContext.$current.withValue(context) { try await work() }
-            context.ready(providing: TypedOutput(result))
+            context.finishJob(result)
         }
     }
 }
@@ -309,12 +321,5 @@ private struct HostedService<Hosted: Service>: Worker {
         guard context.stop.isDraining else {
             throw TextError(description: "the service returned although it was not asked to stop")
         }
-    }
-
-    static func probe(
-        _ ready: (@Sendable @concurrent (Hosted) async throws -> Void)?
-    ) -> (@Sendable @concurrent (HostedService) async throws -> Void)? {
-        guard let ready else { return nil }
-        return { try await ready($0.service) }
     }
 }

@@ -17,10 +17,13 @@ extension Manifold {
     ///
     /// The code before the call is the start function, so the engine cancels it if it takes too long or the manifold must stop. The code
     /// after the call has the usual time to stop. If `body` throws an error or ends too early, the manifold has failed.
+    ///
+    /// `ready` is the probe for the readiness and liveness of the value. To send signals instead, use `WorkerContext.current` in `body`.
     public static func scoped<each I: Input, Value: Sendable>(
         _ resource: Resource<Value>,
         needs input: repeat each I,
         body: @escaping @Sendable @concurrent (repeat (each I).Received, Provide<Value>) async throws -> Void,
+        ready: (@Sendable @concurrent (Value) async throws -> Void)? = nil,
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
@@ -28,10 +31,17 @@ extension Manifold {
         let prepare = { @Sendable (values: InputValues, provide: Provide<Value>) in
             try bind(body, to: repeat (each input).received(from: values), provide)
         }
-        return Manifold(resource, site: "\(fileID):\(line)", edges: Self.edges(repeat each input), isProbed: false) {
-            values in
-            let worker = try await ScopeWorker<Value>(values, prepare)
-            return StartedWorker(worker: worker, output: { TypedOutput(worker.value) })
+        let wrap = Self.wrapper(
+            ready: Self.probe(ready) { (worker: ScopeWorker<Value>) in worker.value },
+            provides: { $0.value }
+        )
+        return Manifold(
+            resource,
+            site: "\(fileID):\(line)",
+            edges: Self.edges(repeat each input),
+            isProbed: ready != nil
+        ) {
+            wrap(try await ScopeWorker<Value>($0, prepare))
         }
     }
 }
@@ -48,10 +58,12 @@ private func bind<each Argument: Sendable>(
 /// The last argument of the closure of `Manifold.scoped`. Call it like a function, from any task.
 public struct Provide<Value: Sendable>: Sendable {
     fileprivate let result = FirstResult<Value>()
+    fileprivate let wasCalled = Locked(false)
     fileprivate let stop: StopSignal
 
     /// Passes the value to other manifolds. Returns when the manifold must stop, or when the current task is cancelled.
     public func callAsFunction(_ value: Value) async {
+        self.wasCalled.withLock { $0 = true }
         self.result.complete(.success(value))
         await self.stop.wait()
     }
@@ -61,7 +73,6 @@ public struct Provide<Value: Sendable>: Sendable {
 private struct ScopeWorker<Value: Sendable>: Worker {
     let value: Value
     private let task: Task<Void, any Error>
-    private let classify: (@Sendable (any Error) -> Verdict?)?
 
     /// Runs the closure that `prepare` returns, and waits until it has provided its value. After an error, the closure has ended.
     @inline(never)
@@ -72,32 +83,32 @@ private struct ScopeWorker<Value: Sendable>: Worker {
         let provide = Provide<Value>(stop: StopSignal(state: handle.tasks))
         let body = try prepare(values, provide)
         let task = Task(executorPreference: handle) {
-            do { try await body() } catch {
+            do { try await WorkerContext.$current.withValue(handle.context()) { try await body() } } catch {
                 provide.result.complete(.failure(error))
                 throw error
             }
             provide.result.complete(.failure(TextError(description: "its closure returned without calling provide")))
         }
         self.task = task
-        self.classify = handle.manifold.classify
         self.value = try await withTaskCancellationHandler {
             try await provide.result.value()
         } onCancel: {
-            task.cancel()
+            Task.detached(executorPreference: WorkerThreads.shared) {
+                // A call that blocks would not notice the cancellation, but the clean-up after it would. So let such a call return first.
+                let deadline = ContinuousClock.now + handle.manifold.deadlines.cancelled / 2
+                while WorkerThreads.shared.isUsed(by: handle), .now < deadline {
+                    try? await EngineClock.real.sleep(for: .milliseconds(5))
+                }
+                if !provide.wasCalled.withLock({ $0 }) { handle.cancelLater(task) }
+            }
         }
     }
 
     func run(_ context: WorkerContext) async throws {
-        // The engine may have cancelled the start just before the call of `provide`.
-        let wasCancelled = self.task.isCancelled
-        do {
-            try await withTaskCancellationHandler {
-                try await self.task.value
-            } onCancel: {
-                self.task.cancel()
-            }
-        } catch let error where wasCancelled && context.stop.isRequested {
-            try ignoreAfterCancellation(error, classify: self.classify, logger: context.logger)
+        try await withTaskCancellationHandler {
+            try await self.task.value
+        } onCancel: {
+            self.task.cancel()
         }
         guard context.stop.isRequested else {
             throw TextError(description: "its closure returned although it was not asked to stop")

@@ -32,14 +32,28 @@ public struct Manifold: Sendable {
         }
     }
 
+    /// What the worker of a declaration can do. This determines which options make sense.
+    package enum Form: Sendable {
+        /// The user's code keeps running, and has a `WorkerContext`.
+        case worker
+        /// None of the user's code runs after the start, except a probe.
+        case value
+        /// The manifold is ready when its work is done. It then no longer uses its inputs, and stays ready if they restart.
+        case job
+        /// The manifold is ready while it holds a lease.
+        case lease
+    }
+
     /// The manifold's name, which is also the name of the resource that it provides.
-    public let name: String
+    public internal(set) var name: String
+    /// The part of `name` before the declared name; see `Graph.init(prefix:_:)`.
+    var prefix: String?
     /// Where the manifold was declared, as `Module/File.swift:line`.
-    public let site: String
+    package let site: String
     /// The file name of the plugin that declares the manifold, or nil if the manifold was compiled into the program.
-    public internal(set) var origin: String?
+    package var origin: String?
     /// The resources and groups that the manifold needs.
-    public let edges: [InputEdge]
+    package var edges: [InputEdge]
 
     package let outputType: any Sendable.Type
     let start: @Sendable @concurrent (InputValues) async throws -> StartedWorker
@@ -51,12 +65,9 @@ public struct Manifold: Sendable {
     /// The groups that the manifold is a member of. See `ResourceGroup`.
     package var groups: [GroupEdge] = []
     var classify: (@Sendable (any Error) -> Verdict?)?
-    /// Whether the manifold no longer uses its inputs when it is ready. It then continues to run if they stop or change.
-    package var releasesInputs = false
+    package var form = Form.worker
     /// Whether the manifold was declared with `ready:`.
-    var hasProbe = false
-    /// Set if the worker is an engine; see `nested`.
-    var nesting: Nesting?
+    package var hasProbe = false
     /// The values of the inputs that are settings. A reload restarts the worker if they differ.
     var settings: [DeclaredSetting] = []
     package var liveness: Liveness?
@@ -77,17 +88,18 @@ public struct Manifold: Sendable {
 
     /// Returns a copy that uses `readiness` to determine when the manifold is ready. The default is `.started`, or
     /// `.probed()` if the manifold was declared with `ready:`.
-    public func readiness(_ readiness: Readiness) -> Manifold {
-        // A job is always ready when its work is done. Only the time limit can change.
-        self.releasesInputs && !readiness.isSignalled ? self : self.with(\.readiness, readiness)
-    }
+    public func readiness(_ readiness: Readiness) -> Manifold { self.with(\.readiness, readiness) }
 
     /// Returns a copy with another restart policy. The default is `.standard`.
     public func restart(_ policy: RestartPolicy) -> Manifold {
         self.with(\.policy, policy)
     }
 
-    /// Returns a copy with other time limits for stopping the worker. See `StopDeadlines`.
+    /// Returns a copy with other time limits for stopping the worker.
+    ///
+    /// - Parameters:
+    ///   - graceful: The time from the request to stop until the worker's task is cancelled.
+    ///   - cancelled: The time from the cancellation until the engine abandons the worker and continues without it.
     public func stopping(graceful: Duration = .seconds(10), cancelled: Duration = .seconds(5)) -> Manifold {
         self.with(\.deadlines, StopDeadlines(graceful: graceful, cancelled: cancelled))
     }
@@ -126,7 +138,7 @@ public struct Manifold: Sendable {
 
     /// Returns a copy with another `origin`, which is the name of the plugin that declares the manifold. Reports and
     /// drawings show this name.
-    public func origin(_ origin: String) -> Manifold {
+    package func origin(_ origin: String) -> Manifold {
         self.with(\.origin, origin)
     }
 
@@ -155,7 +167,7 @@ public struct Manifold: Sendable {
 /// The use of a `ResourceGroup` by a manifold. The manifold either is a member of the group, or needs the values of all
 /// members.
 package struct GroupEdge: Sendable {
-    package let group: String
+    package var group: String
     /// The type that the manifold expects for the values of all members. `Engine.install` throws an error if two
     /// manifolds use the group with different types.
     package let valueType: any Sendable.Type
@@ -163,8 +175,6 @@ package struct GroupEdge: Sendable {
 }
 
 extension Manifold {
-    var isNested: Bool { self.nesting != nil }
-
     /// The groups whose members the manifold needs.
     package var neededGroups: [GroupEdge] {
         self.edges.filter(\.isGroup).map { GroupEdge(group: $0.name, valueType: $0.valueType, site: self.site) }
@@ -184,6 +194,29 @@ extension Manifold {
         if let deadline = self.drainDeadline, deadline < .zero {
             return "its drain deadline of \(deadline) is negative"
         }
-        return self.liveness?.problem(hasProbe: self.hasProbe)
+        return self.liveness?.problem
+    }
+
+    package var isJob: Bool { self.form == .job }
+
+    /// Describes the first option that could not work with this declaration, and the remedy. Nil if there is none.
+    var optionProblem: String? {
+        switch (self.form, self.readiness, self.liveness) {
+        case (.job, .started, _), (.job, .probed, _):
+            "a job is ready when its work is done; to limit that time, use .readiness(.signalled(within:))"
+        case (.job, _, .probed): "a job has no probe; use .liveness(.heartbeat(within:))"
+        case (.lease, .started, _), (.lease, .probed, _), (.lease, _, .some):
+            "it is ready while it holds its lease; set the readiness and liveness of the workers that need it"
+        case (.value, .signalled(within: _), _), (.value, _, .heartbeat):
+            "a value cannot call ready() or heartbeat(); use a ready: closure, or Manifold.scoped"
+        case (.value, _, _) where self.drainDeadline != nil, (.lease, _, _) where self.drainDeadline != nil:
+            "it has no work to finish; use .draining(upTo:) for the workers that need it"
+        case (_, .probed, _), (_, _, .probed):
+            self.hasProbe ? nil : "its readiness or liveness is probed, but it has no probe; add a ready: closure"
+        default:
+            self.hasProbe
+                ? "its ready: closure would never be called; remove it, or use .probed() as its readiness or liveness"
+                : nil
+        }
     }
 }

@@ -97,8 +97,6 @@ public enum Readiness: Sendable, Hashable {
     /// The engine calls this closure repeatedly until it succeeds. `every` is the minimum time from the beginning of
     /// one call to the beginning of the next. If the closure does not succeed within the time `within`, counted from
     /// the return of the start function, the manifold has failed.
-    ///
-    /// A manifold that was declared without a `ready:` closure is ready as soon as its start function has returned.
     case probed(every: Duration = .milliseconds(500), within: Duration = .seconds(30))
 
     /// The manifold is ready when its worker calls `WorkerContext.ready()`, however long that takes.
@@ -124,15 +122,9 @@ public enum Readiness: Sendable, Hashable {
 }
 
 /// How long a worker may take to end after the engine has asked it to stop.
-public struct StopDeadlines: Sendable, Hashable {
+package struct StopDeadlines: Sendable, Hashable {
     /// The time from the request to stop until the worker's task is cancelled.
-    public var graceful: Duration
+    package var graceful = Duration.seconds(10)
     /// The time from the cancellation until the engine abandons the worker and continues without it.
-    public var cancelled: Duration
-
-    /// Creates time limits.
-    public init(graceful: Duration = .seconds(10), cancelled: Duration = .seconds(5)) {
-        self.graceful = graceful
-        self.cancelled = cancelled
-    }
+    package var cancelled = Duration.seconds(5)
 }

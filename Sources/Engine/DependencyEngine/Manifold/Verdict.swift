@@ -17,8 +17,6 @@ public enum Verdict: Error, Sendable, CustomStringConvertible {
     /// To prevent an endless loop of fast restarts, only the first five restarts at short intervals are immediate. The
     /// engine delays further ones as it does after a failure, and logs a warning.
     case bounce(String)
-    /// The manifold is no longer needed. The engine removes it.
-    case uninstall
     /// The worker has failed, and the engine waits for this time before the next attempt. Use this, for example, if a
     /// server has asked its clients to wait.
     ///
@@ -35,7 +33,6 @@ public enum Verdict: Error, Sendable, CustomStringConvertible {
         switch self {
         case .park(let reason): "park: \(reason)"
         case .bounce(let reason): "bounce: \(reason)"
-        case .uninstall: "uninstall"
         case .retry(let delay, let error): "retry after \(delay): \(error)"
         case .fatal(let error): "fatal: \(error)"
         }

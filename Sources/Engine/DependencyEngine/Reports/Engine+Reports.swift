@@ -5,96 +5,24 @@ extension Engine {
     /// Whether the engine runs or shuts down.
     public var state: EngineState { self.machine.state }
 
-    /// Returns the state of all manifolds, including those of nested engines.
+    /// Returns the state of all manifolds.
     public func report() -> EngineReport {
         self.machine.sortNames()
-        var report = self.machine.makeReport(now: self.clock.elapsed)
-        guard !self.nested.isEmpty || !self.endedNested.isEmpty else { return report }
-        report.manifolds = report.manifolds.flatMap { manifold in
-            let inner = self.machine.ids[manifold.name].map(self.nestedReports) ?? []
-            let failing = inner.filter(\.isFailing).map(\.name)
-            var parent = manifold
-            if !failing.isEmpty {
-                parent.failingNested = failing.count
-                parent.reason = parent.reason ?? "nested workers are failing: \(failing.abbreviated(to: 3))"
-            }
-            return [parent] + inner
-        }
-        for old in self.abandonedNested() {
-            if let index = report.manifolds.firstIndex(where: { $0.name == old.name }) {
-                report.manifolds[index].abandoned += old.abandoned
-                report.manifolds[index].reason =
-                    "\(report.manifolds[index].reason ?? "running"); an abandoned worker still runs"
-            } else {
-                report.manifolds.append(old)
-                report.manifolds[report.manifolds.count - 1].inputs = []
-            }
-        }
-        return report
+        return self.machine.makeReport(now: self.clock.elapsed)
     }
 
-    /// The abandoned workers that still run, although their nested engine has ended.
-    func abandonedNested() -> [ManifoldReport] {
-        self.endedNested.flatMap { self.reports(of: $0.engine, under: $0.name) }.filter { $0.abandoned > 0 }
-    }
-
-    /// Forgets the ended engines in which no worker runs any more.
-    func releaseEndedNested() {
-        for ended in exchange(&self.endedNested, with: []) {
-            let isInUse = ended.engine.assumeIsolated { $0.report() }.manifolds.contains { $0.abandoned > 0 }
-            if isInUse { self.endedNested.append(ended) } else { self.ended.values.append(ended.engine) }
-        }
-    }
-
-    /// The reports of the engine that a manifold runs, with paths instead of names.
-    private func nestedReports(of id: ManifoldID) -> [ManifoldReport] {
-        self.nested[id].map { self.reports(of: $0, under: self.machine.nodes[id].name) } ?? []
-    }
-
-    private func reports(of inner: Engine, under parent: String) -> [ManifoldReport] {
-        inner.assumeIsolated { $0.report() }.manifolds.map { report in
-            var report = report
-            report.name = "\(parent)/\(report.name)"
-            report.parent = report.parent.map { "\(parent)/\($0)" } ?? parent
-            for index in report.inputs.indices { report.inputs[index].name = "\(parent)/\(report.inputs[index].name)" }
-            return report
-        }
-    }
+    /// The workers that were asked to stop, and have not ended yet.
+    package var endingWorkers: [String] { self.machine.nodes.filter(\.isStopRequested).map(\.name).sorted() }
 
     /// Explains why a manifold is in its current state. If some of its inputs are not available, the result also
     /// explains each of them, down to the root causes.
     ///
-    /// `name` can also be a path into a nested engine, or a manifold that is not installed, for example one that another manifold needs.
+    /// `name` can also be a manifold that is not installed, for example one that another manifold needs.
     ///
     /// - Throws: `EngineError.unknownManifold` if the name is neither installed nor needed.
     public func why(_ name: String) throws(EngineError) -> Explanation {
-        let (engine, rest, prefix) = self.resolve(name)
-        guard let explanation = engine.assumeIsolated({ $0.explain(rest, prefix: prefix) }) else {
-            throw .unknownManifold(name)
-        }
-        return explanation
-    }
-
-    private func explain(_ name: String, prefix: String) -> Explanation? {
-        // The workers of an inner engine that does not run are down for the same reason as that engine.
-        guard let id = self.split(name)?.parent ?? self.machine.ids[name] else { return nil }
-        var explanation = self.machine.explain(id, now: self.clock.elapsed)
-        if !prefix.isEmpty || !self.nested.isEmpty { self.addNested(to: &explanation, prefix: prefix) }
-        return explanation
-    }
-
-    /// Turns the names into paths, and adds the failing workers of inner engines as causes.
-    private func addNested(to explanation: inout Explanation, prefix: String) {
-        for index in explanation.because.indices { self.addNested(to: &explanation.because[index], prefix: prefix) }
-        let failing = self.machine.ids[explanation.name].map(self.nestedReports)?.filter(\.isFailing) ?? []
-        for worker in failing {
-            let (engine, name, inner) = self.resolve(worker.name)
-            guard var cause = engine.assumeIsolated({ $0.explain(name, prefix: prefix + inner) }) else { continue }
-            cause.kind = .required
-            explanation.because.append(cause)
-        }
-        if !failing.isEmpty { explanation.reason += "; failing nested workers: \(failing.count)" }
-        explanation.name = prefix + explanation.name
+        guard let id = self.machine.ids[name] else { throw .unknownManifold(name) }
+        return self.machine.explain(id, now: self.clock.elapsed)
     }
 
     /// Explains why the manifold that provides `resource` is in its current state, like the method that takes a name.
@@ -183,14 +111,7 @@ extension Engine {
     }
 
     private func reportAndHandles() -> (EngineReport, [(String, WorkerHandle)]) {
-        (self.report(), self.handles(prefix: ""))
-    }
-
-    private func handles(prefix: String) -> [(path: String, WorkerHandle)] {
-        self.slots.compactMap(\.handle).map { (prefix + $0.log.manifold, $0) }
-            + self.nestedEngines.flatMap { name, inner in
-                inner.assumeIsolated { $0.handles(prefix: "\(prefix)\(name)/") }
-            }
+        (self.report(), self.slots.compactMap(\.handle).map { ($0.log.manifold, $0) })
     }
 
     private static func limited(_ details: [String: String]) -> [String: String] {
@@ -217,7 +138,7 @@ extension WorkerHandle {
 
     fileprivate func beginReport() -> ReportRequest {
         self.tasks.state.withLock { state in
-            guard let report = state.report else { return .unsupported }
+            guard let report = state.started?.report else { return .unsupported }
             if state.isReporting { return .busy }
             state.isReporting = true
             return .ask(report)

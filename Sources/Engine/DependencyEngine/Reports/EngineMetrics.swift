@@ -2,7 +2,7 @@ import CoreMetrics
 
 /// Sends the events of an engine to a metrics backend.
 ///
-/// Each metric has the dimension `manifold`, which is a path for nested workers. `engine_state` also has the dimension `state`.
+/// Each metric has the dimension `manifold`. `engine_state` also has the dimension `state`.
 ///
 /// | name | kind | meaning |
 /// |---|---|---|
@@ -105,8 +105,6 @@ struct EngineMetrics {
             stopSeconds: timer("engine_stop_seconds")
         )
     }
-
-    func destroyAll() { for handles in self.manifolds.values { Self.destroy(handles) } }
 
     private static func destroy(_ handles: Handles) {
         for counter in [handles.starts, handles.failures, handles.bounces, handles.abandoned] { counter.destroy() }

@@ -4,7 +4,7 @@ public struct EngineReport: Sendable, Hashable, Codable {
     /// The state of the engine.
     public var state: EngineState
     /// The states of all installed manifolds, ordered by name. Manifolds that are not installed are included if others
-    /// need them. The manifolds of a nested engine follow its own manifold, and have paths such as `models/shop/db` as names.
+    /// need them.
     public var manifolds: [ManifoldReport]
 
     /// The report of the manifold called `name`. Nil if no manifold has this name.
@@ -25,15 +25,15 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
         public var available: Bool
         /// The state of the provider.
         public var state: ManifoldState
-        /// True for a `LiveInput`, whose changes the running worker receives without a restart. Nil otherwise.
-        public var live: Bool?
+        /// True for an input of the kind `after`, which is required only at the start. Nil otherwise.
+        public var isAfter: Bool?
         /// The name of the `ResourceGroup` through which the manifold needs the provider. Nil if it needs the provider
         /// directly.
         public var group: String?
 
-        /// Connects a nested manifold to its parent in a picture.
-        package static func parent(_ path: String) -> Self {
-            Self(name: path, kind: .required, available: true, state: .ready)
+        enum CodingKeys: String, CodingKey {
+            case name, kind, available, state, group
+            case isAfter = "live"
         }
     }
 
@@ -41,7 +41,7 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     public var name: String
     /// The state of the manifold.
     public var state: ManifoldState
-    /// Why the manifold is in this state, as text. Nil if it is ready, unless it has abandoned or failing nested workers.
+    /// Why the manifold is in this state, as text. Nil if it is ready, unless it has abandoned workers.
     public var reason: String?
     /// The inputs in the order of the declaration. After them follow the members of all groups that the manifold needs.
     public var inputs: [InputReport]
@@ -79,10 +79,8 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     public var details: [String: String]?
     /// Why `details` is missing, for example because the worker did not answer in time.
     public var detailsMissing: String?
-    /// The path of the manifold in whose nested engine this one runs. Nil in the outermost engine.
-    public var parent: String?
-    /// How many workers are failing in this manifold's nested engine, at any depth. Nil if there are none.
-    public var failingNested: Int?
+    /// The prefix of the manifold's graph, such as `models/shop`. Nil if there is none.
+    public var prefix: String?
 
     /// Whether the manifold is down after an error, or because a required input is not installed.
     public var isFailing: Bool {
@@ -91,8 +89,8 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     }
 
     enum CodingKeys: String, CodingKey {
-        case name, state, reason, inputs, groups, generation, attempt, abandoned, origin, standby, details, parent
-        case failingNested = "failing-nested"
+        case name, state, reason, inputs, groups, generation, attempt, abandoned, origin, standby, details
+        case prefix = "parent"
         case memberOf = "member-of"
         case startCount = "start-count"
         case failureCount = "failure-count"

@@ -46,7 +46,9 @@ struct ThreadShare<Job> {
     /// - Parameter isComputing: whether the worker's latest jobs use all cores.
     mutating func adjust(isComputing: Bool) -> Job? {
         self.checksWithoutEnd += 1
-        if self.checksWithoutEnd > (isComputing ? Self.patience : 1) {
+        // Jobs that only wait for the same lock also look blocked, so the growth is limited while jobs still end.
+        let hasShortCalls = !isComputing && self.limit < 16 * self.cores
+        if hasShortCalls || self.checksWithoutEnd > (isComputing ? Self.patience : 1) {
             self.limit = self.admittedCount + 1
             self.checksWithoutEnd = 1
         } else if isComputing, self.checksWithoutEnd == 1 {

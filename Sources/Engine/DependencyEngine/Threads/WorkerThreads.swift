@@ -4,8 +4,8 @@ import HoldfastUtilities
 
 /// The threads that run the start functions and workers of all engines, and that write the engines' log lines.
 ///
-/// There is one thread for each processor core. If jobs wait while all threads are blocked or busy for 10 ms, another
-/// thread is added. So a worker that blocks does not prevent others from running. Swift's own threads are not used,
+/// There is one thread for each processor core. While jobs wait because threads block or never pause, another
+/// thread is added every 10 ms. So a worker that blocks does not prevent others from running. Swift's own threads are not used,
 /// because their number is fixed: a few workers that block could stop the whole program.
 ///
 /// A `ThreadShare` keeps a worker whose tasks compute from getting more threads than there are cores.
@@ -14,6 +14,8 @@ final class WorkerThreads: TaskExecutor {
 
     /// The highest number of threads.
     private static let limit = 2_048
+    /// The limit while jobs still begin. Threads that only wait for the same lock also look blocked.
+    private static let limitWithProgress = 128 + coreCount
     /// How long jobs may wait for a thread before another one is added.
     private static let longestWait = Duration.milliseconds(10)
     /// If a worker uses a thread for this number of seconds without a pause, the engine logs a warning.
@@ -24,6 +26,8 @@ final class WorkerThreads: TaskExecutor {
         let part: UnownedJob
         /// The worker that the task belongs to. Nil for other tasks, for example the one that writes log lines.
         let worker: WorkerHandle?
+        /// Set if the task checks its worker. Such a job does not count for the worker's share.
+        var probe: ProbeExecutor?
     }
 
     /// The `ThreadShare` of one worker. The lock of `state` protects it.
@@ -36,6 +40,7 @@ final class WorkerThreads: TaskExecutor {
     /// What one thread is doing. The lock of `state` protects these values.
     private final class Activity: @unchecked Sendable {
         var worker: WorkerHandle?
+        var isProbing = false
         /// The value of `State.seconds` when the current job began.
         var begunAt = 0
         /// The value of `State.begunCount` when the current job began.
@@ -57,6 +62,8 @@ final class WorkerThreads: TaskExecutor {
         /// Counts the calls of `warnAboutLongJobs`. While jobs run, it is called once a second.
         var seconds = 0
         var isCountingSeconds = false
+        /// Until this value of `seconds`, idle threads stay, because more calls that block are likely.
+        var keepsThreadsUntil = 0
 
         /// Whether the caller must wake a thread because of the waiting jobs.
         mutating func mustWake() -> Bool {
@@ -91,6 +98,18 @@ final class WorkerThreads: TaskExecutor {
         if mustWatch { self.watchShare(of: worker) }
     }
 
+    func enqueue(_ job: consuming ExecutorJob, of probe: ProbeExecutor) {
+        self.add(Job(part: UnownedJob(job), worker: probe.worker, probe: probe))
+    }
+
+    /// Whether a task of this worker runs or waits for a thread.
+    func isUsed(by worker: WorkerHandle) -> Bool { self.state.withLock { _ in worker.share.jobs.admittedCount > 0 } }
+
+    /// The threads that have begun a job most recently, one for each core. If all of them compute, more threads would not help.
+    private static func latest(_ threads: [Activity]) -> [ThreadStatus] {
+        threads.sorted { $0.jobNumber < $1.jobNumber }.suffix(coreCount).compactMap(\.status)
+    }
+
     private func watchShare(of worker: WorkerHandle) {
         _ = EngineThread.shared.call(after: Self.longestWait) { [weak worker] in worker.map(self.adjustShare) }
     }
@@ -98,9 +117,9 @@ final class WorkerThreads: TaskExecutor {
     /// Lets a worker with a backlog use another thread if its jobs are blocked.
     private func adjustShare(of worker: WorkerHandle) {
         let latest = self.state.withLock { state -> [ThreadStatus]? in
-            let threads = state.threads.filter { $0.worker === worker }
+            let threads = state.threads.filter { $0.worker === worker && !$0.isProbing }
             guard worker.share.jobs.hasBacklog, threads.count == worker.share.jobs.admittedCount else { return nil }
-            return threads.sorted { $0.jobNumber < $1.jobNumber }.suffix(coreCount).compactMap(\.status)
+            return Self.latest(threads)
         }
         // The backlog of a draining or stopping worker can contain the job that cancels its computations.
         let isComputing = latest.map { worker.tasks.phase == .running && $0.allSatisfy(\.isComputing) }
@@ -142,9 +161,10 @@ final class WorkerThreads: TaskExecutor {
             self.state.withLock { _ in activity.status = status }
             withSignalStack {
                 while let job = self.nextJob(activity) {
-                    attributingCrashes(to: job.worker?.log.path ?? "") {
+                    attributingCrashes(to: job.worker?.log.manifold ?? "") {
                         job.part.runSynchronously(
-                            on: job.worker?.asUnownedTaskExecutor() ?? self.asUnownedTaskExecutor()
+                            on: job.probe?.asUnownedTaskExecutor() ?? job.worker?.asUnownedTaskExecutor()
+                                ?? self.asUnownedTaskExecutor()
                         )
                     }
                 }
@@ -167,10 +187,11 @@ final class WorkerThreads: TaskExecutor {
             var (mustCountSeconds, mustWake) = (false, false)
             let (job, isNeeded) = self.state.withLock { state -> (Job?, Bool) in
                 previous = activity.worker.take()
-                if let next = previous?.share.jobs.end() { state.jobs.append(next) }
+                if !activity.isProbing, let next = previous?.share.jobs.end() { state.jobs.append(next) }
                 defer { mustWake = state.mustWake() }
                 if let job = state.jobs.popFirst() {
                     activity.worker = job.worker
+                    activity.isProbing = job.probe != nil
                     activity.begunAt = state.seconds
                     state.begunCount &+= 1
                     activity.jobNumber = state.begunCount
@@ -180,7 +201,9 @@ final class WorkerThreads: TaskExecutor {
                 }
                 // If others are blocked, keep one thread more than there are cores. Otherwise, each job would wait until
                 // `addThreadIfBlocked` adds a thread.
-                let isNeeded = state.threads.count <= coreCount || state.sleepingCount == 0
+                let isNeeded =
+                    state.threads.count <= coreCount || state.sleepingCount == 0
+                    || state.seconds < state.keepsThreadsUntil
                 if isNeeded { state.sleepingCount += 1 } else { state.threads.removeAll { $0 === activity } }
                 return (nil, isNeeded)
             }
@@ -198,12 +221,18 @@ final class WorkerThreads: TaskExecutor {
         _ = EngineThread.shared.call(after: Self.longestWait) { self.addThreadIfBlocked(begunCount) }
     }
 
-    /// Adds a thread if jobs wait and no job has begun since `previousCount` was read.
+    /// Adds a thread if jobs wait, and either threads block or no job has begun since `previousCount` was read.
     private func addThreadIfBlocked(_ previousCount: Int) {
+        let latest = self.state.withLock {
+            $0.jobs.isEmpty || $0.sleepingCount > 0 || $0.threads.count >= Self.limitWithProgress
+                ? [] : Self.latest($0.threads)
+        }
+        let hasIdleCore = !latest.allSatisfy(\.isComputing)
         let (added, begunCount) = self.state.withLock { state -> (Activity?, Int?) in
             state.isWaitLimited = !state.jobs.isEmpty
             guard state.isWaitLimited else { return (nil, nil) }
-            let isBlocked = state.begunCount == previousCount && state.threads.count < Self.limit
+            let isBlocked = (hasIdleCore || state.begunCount == previousCount) && state.threads.count < Self.limit
+            if hasIdleCore { state.keepsThreadsUntil = state.seconds + 2 }
             return (isBlocked ? state.addThread() : nil, state.begunCount)
         }
         if let added { self.run(added) }

@@ -20,9 +20,8 @@ public enum Liveness: Sendable, Hashable {
     }
 
     /// Describes why a manifold cannot use this check. Nil if it can.
-    func problem(hasProbe: Bool) -> String? {
+    var problem: String? {
         switch self {
-        case .probed where !hasProbe: "its liveness is probed, but it has no probe; add a ready: closure"
         case .probed(_, let failures) where failures < 1: "its liveness check must allow at least 1 failure"
         case .probed(let time, _), .heartbeat(let time):
             time < .milliseconds(1) ? "its liveness interval must be at least 1 ms" : nil
@@ -88,7 +87,7 @@ extension WorkerHandle {
             let isChecked = await self.engine.livenessStart(of: self) != nil
             // Never wait for the probe, because it may be stuck together with its worker.
             let error = Locked<(any Error)?>(ProbeTimeout(limit: interval))
-            let call = Task(executorPreference: self) {
+            let call = Task(executorPreference: ProbeExecutor(self)) {
                 do {
                     if isChecked { try await started.probe?() }
                     error.withLock { $0 = nil }
@@ -107,7 +106,7 @@ extension Engine {
     fileprivate func livenessStart(of worker: WorkerHandle) -> Duration? {
         guard self.machine.state == .running, self.slots[worker.id].handle === worker else { return nil }
         let readySince = self.machine.nodes[worker.id].readySince
-        guard worker.manifold.releasesInputs else { return readySince }
+        guard worker.manifold.isJob else { return readySince }
         return readySince == nil ? .zero : nil
     }
 }

@@ -66,13 +66,14 @@ struct WorkerTasks: Sendable {
         var heartbeatLimit: Duration?
         /// The error with which the start function or the worker has ended.
         var error: (any Error)?
-        /// Asks the worker for details about itself. Nil if no worker is running, or if it is not a `ReportingWorker`.
-        var report: (@Sendable @concurrent () async -> [String: String])?
+        /// Nil unless the worker runs.
+        var started: Manifold.StartedWorker?
+        var hasCalledReady = false
         /// See `WorkerContext.acceptSignals`.
         var sendSignal: (@Sendable (Int32) -> Bool)?
         /// See `StopSignal.hasEngineFailed`.
         var hasEngineFailed = false
-        /// Whether `report` was called and has not returned yet.
+        /// Whether `StartedWorker.report` was called and has not returned yet.
         var isReporting = false
         /// Whether the worker has used a thread for some seconds without a pause.
         var hasBlockedThread = false

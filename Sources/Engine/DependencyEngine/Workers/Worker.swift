@@ -72,8 +72,8 @@ public struct WorkerContext: Sendable {
 
     /// The context of the worker that runs the current task. Nil outside a worker.
     ///
-    /// Only workers that were declared with `Manifold.service` or `Manifold.job` have this value, because they receive no context
-    /// as an argument. It is available in the service's task and its child tasks.
+    /// Only workers that were declared with `Manifold.service`, `Manifold.scoped` or `Manifold.job` have this value, because they receive no context
+    /// as an argument. It is available in the worker's task and its child tasks.
     @TaskLocal public static var current: WorkerContext?
 
     let log: WorkerLog
@@ -186,8 +186,7 @@ public struct WorkerContext: Sendable {
 }
 
 extension WorkerContext {
-    /// Asks the engine to restart the worker. Use this only when something outside the engine has changed, and not
-    /// after an error.
+    /// Asks the engine to restart the worker, because its lease is running out. The stop does not wait for the users of handles.
     package func bounce(_ reason: String) {
         self.send(.requestsBounce(reason))
     }
@@ -217,9 +216,6 @@ extension WorkerContext {
     /// Makes the engine stop the worker, and count a failure.
     package func fail(_ problem: String) { self.send(.isStuck(problem)) }
 
-    /// Reports that the worker is ready, and provides `output` to other manifolds. The manifold's own `provides:`
-    /// closure is not used.
-    func ready(providing output: any Output) {
-        self.send(.ready(output: output))
-    }
+    /// Reports that the work of a job is done, and provides its result to other manifolds.
+    package func finishJob(_ result: some Sendable) { self.send(.ready(output: TypedOutput(result))) }
 }

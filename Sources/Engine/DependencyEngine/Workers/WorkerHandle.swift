@@ -41,7 +41,7 @@ final class WorkerHandle: TaskExecutor {
         let task = Task(executorPreference: self) {
             do {
                 guard let started = try await self.start(or: started) else { return }
-                try await started.worker.run(self.context(started))
+                try await started.worker.run(self.context())
                 self.end(nil)
             } catch {
                 self.end(error)
@@ -79,8 +79,8 @@ final class WorkerHandle: TaskExecutor {
     /// must not run on the engine's thread. The cancellation does not wait behind the worker's other tasks.
     func cancelLater<Result, Failure>(_ task: Task<Result, Failure>?) {
         guard let task else { return }
-        Task.detached(executorPreference: WorkerThreads.shared) { [path = self.log.path] in
-            attributingCrashes(to: path) { task.cancel() }
+        Task.detached(executorPreference: WorkerThreads.shared) { [name = self.log.manifold] in
+            attributingCrashes(to: name) { task.cancel() }
         }
     }
 
@@ -115,12 +115,25 @@ final class WorkerHandle: TaskExecutor {
             state.hasSecondTask = state.isCancelled || Task.isCancelled
             if state.hasSecondTask { state.task = nil }
             state.isCancelled = false
-            state.report = started.report
+            state.started = started
             return state.hasSecondTask
         }
         if started.isStandby { self.send(.standby) } else { self.reportStart(started) }
+        if self.readiness.isSignalled, self.tasks.state.withLock({ $0.hasCalledReady }) { self.reportReady() }
         if needsSecondTask { self.createTask(for: started) }
         return needsSecondTask ? nil : started
+    }
+
+    private var started: Manifold.StartedWorker? { self.tasks.state.withLock { $0.started } }
+
+    /// Implements `WorkerContext.ready()`. A scope can call that before it has provided its value, so `begin` repeats the call.
+    private func reportReady() {
+        guard self.readiness.isSignalled else { return }
+        guard !self.manifold.isJob else {
+            return self.sendUnlessEnded(.warns("called ready(), but a job is ready only when its work is done"))
+        }
+        self.tasks.state.withLock { $0.hasCalledReady = true }
+        if let started = self.started { self.sendUnlessEnded(.ready(output: started.output())) }
     }
 
     private func reportStart(_ started: Manifold.StartedWorker) {
@@ -129,19 +142,18 @@ final class WorkerHandle: TaskExecutor {
     }
 
     @inline(never)
-    private func context(_ started: Manifold.StartedWorker) -> WorkerContext {
+    func context() -> WorkerContext {
         WorkerContext(log: self.log, logger: .current, stop: StopSignal(state: self.tasks), manifold: self.manifold) {
             message in
             switch message {
-            case .ready(let output):
-                if self.readiness.isSignalled { self.sendUnlessEnded(.ready(output: output ?? started.output())) }
-            case .started: self.reportStart(started)
+            case .ready(output: nil): self.reportReady()
+            case .started: self.started.map(self.reportStart)
             case .waits(let what, let isActiveElsewhere):
                 self.sendUnlessEnded(.waits(for: KnownSecrets.hide(in: what), isActiveElsewhere: isActiveElsewhere))
             case .heartbeatLimit(let limit):
                 self.tasks.state.withLock { $0.heartbeatLimit = limit }
                 self.cancelProbe()
-                self.startChecks(started)
+                self.started.map(self.startChecks)
             case .needsTime(let time):
                 self.postponeHeartbeat(by: time)
                 self.sendUnlessEnded(message)
@@ -152,10 +164,13 @@ final class WorkerHandle: TaskExecutor {
 
     @inline(never)
     private func end(_ error: (any Error)?) {
+        // The worker's deinitializer must not run while the lock is held.
+        let started = self.started
+        defer { withExtendedLifetime(started) {} }
         let error = self.tasks.state.withLock { state in
             state.stage = .ended
             state.task = nil
-            state.report = nil
+            state.started = nil
             state.error = state.phase == .stopping && error is CancellationError ? nil : error
             return state.error
         }
@@ -188,6 +203,15 @@ final class WorkerHandle: TaskExecutor {
 
 // MARK: Probes
 
+/// Runs the checks of a worker. They do not wait behind the worker's other tasks, so a busy worker does not count as stuck.
+final class ProbeExecutor: TaskExecutor {
+    let worker: WorkerHandle
+
+    init(_ worker: WorkerHandle) { self.worker = worker }
+
+    func enqueue(_ job: consuming ExecutorJob) { WorkerThreads.shared.enqueue(job, of: self) }
+}
+
 /// The probe (the closure that checks whether a worker is ready) did not return in time.
 struct ProbeTimeout: Error, CustomStringConvertible {
     let limit: Duration
@@ -200,13 +224,12 @@ extension WorkerHandle {
     private static let shortestPause = Duration.milliseconds(1)
 
     /// Starts a task that calls the probe (the `ready:` closure of the manifold) until it succeeds, and then checks the liveness. The task ends
-    /// when the worker ends or is asked to stop. Without a probe, the worker is ready immediately.
+    /// when the worker ends or is asked to stop.
     private func startChecks(_ started: Manifold.StartedWorker) {
         let pause: Duration? = if case .probed(let pause, _) = self.readiness { pause } else { nil }
         guard pause != nil || self.liveness != nil else { return }
-        if pause != nil, started.probe == nil { self.send(.ready(output: started.output())) }
         // This task is not detached, so that it inherits the worker's logger as `Logger.current`.
-        let task = Task(executorPreference: self) {
+        let task = Task(executorPreference: ProbeExecutor(self)) {
             if let pause, let probe = started.probe {
                 await self.callUntilReady(probe, every: max(pause, Self.shortestPause), output: started.output)
             }
@@ -255,7 +278,7 @@ extension WorkerHandle {
     ) async throws {
         let clock = self.engine.clock
         let deadline = clock.elapsed + limit
-        let attempt = Task(executorPreference: self) { try await probe() }
+        let attempt = Task(executorPreference: ProbeExecutor(self)) { try await probe() }
         let timeout = clock.call(at: deadline) { self.cancelLater(attempt) }
         defer { timeout.cancel() }
         do {

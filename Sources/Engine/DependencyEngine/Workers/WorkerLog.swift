@@ -9,14 +9,11 @@ final class EngineLog: Sendable {
     /// The lowest level of the lines that are recorded.
     let recorderLevel: Logger.Level
     let clock: EngineClock
-    /// For a nested engine, its path and a slash. Otherwise empty.
-    let pathPrefix: String
     /// Protects the flight recorders (recent log lines) of all workers. One lock is enough, because it is held only for a moment.
     /// Its value is unused. With `Void`, ThreadSanitizer reports a false race; see `findings/thread-sanitizer-empty-property.sh`.
     let recorderLock = Locked(false)
 
-    init(_ logger: Logger, _ configuration: EngineConfiguration, clock: EngineClock, pathPrefix: String = "") {
-        self.pathPrefix = pathPrefix
+    init(_ logger: Logger, _ configuration: EngineConfiguration, clock: EngineClock) {
         self.logger = logger
         // `SwiftLogNoOpLogHandler` writes nothing, so do not record lines for it either.
         let isUsed = !(logger.handler is SwiftLogNoOpLogHandler) && configuration.flightRecorderLevel < logger.logLevel
@@ -32,8 +29,6 @@ final class WorkerLog: @unchecked Sendable {
     // This class is `@unchecked Sendable`, because `engine.recorderLock` protects `recorder`. Everything else is
     // constant.
     let manifold: String
-    /// The name in the outermost engine.
-    let path: String
     let generation: Int
     let attempt: Int
     let engine: EngineLog
@@ -41,7 +36,6 @@ final class WorkerLog: @unchecked Sendable {
 
     init(manifold: String, generation: Int, attempt: Int, engine: EngineLog) {
         self.manifold = manifold
-        self.path = engine.pathPrefix + manifold
         self.generation = generation
         self.attempt = attempt
         self.engine = engine
@@ -50,7 +44,7 @@ final class WorkerLog: @unchecked Sendable {
     /// The metadata for each log line of the worker. It is not stored, because most workers log nothing.
     var metadata: Logger.Metadata {
         [
-            "manifold": "\(self.path)", "generation": "\(self.generation)",
+            "manifold": "\(self.manifold)", "generation": "\(self.generation)",
             "attempt": "\(self.attempt)",
         ]
     }

@@ -1,5 +1,4 @@
-import DependencyEngine
-import EnginePlugins
+package import DependencyEngine
 import FoundationEssentials
 import HoldfastCommandLineSupport
 import HoldfastJSON
@@ -10,7 +9,10 @@ import Logging
 package struct LoadedSettings<Settings: AgentSettings>: Sendable {
     package private(set) var value: Settings
     private(set) var logLevel: Logger.Level
-    private(set) var plugins: PluginSettings
+    /// What the file contains for each plugin.
+    private var givenPlugins = JSONObject()
+    /// The plugins whose settings have been decoded.
+    private var pluginTypes: [String: any EnginePlugin.Type] = [:]
     private var byKey: [SettingKey: DecodedSetting]
     private let sources: SettingsSources
 
@@ -32,15 +34,62 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         decoder.results.settings[[]]?.parts.insert("plugins")
         self.value = try decoder.decode(Settings.self)
         self.byKey = decoder.results.settings.merging(kept) { $1 }
-        self.plugins = PluginSettings(file: sources.path ?? "")
         // The agent's own type can have a key with this name.
         if self.byKey[["plugins"]] == nil {
             guard let plugins = (sources.file["plugins"] ?? [:]).object, plugins.allSatisfy({ $0.value.object != nil })
             else {
                 throw ConfigurationError("\"plugins\" must be an object that contains an object for each plugin")
             }
-            for plugin in plugins { self.plugins.plugins[plugin.key] = plugin.value.serialized }
+            self.givenPlugins = plugins
         }
+        try self.checkListedKeys()
+    }
+
+    /// Decodes the settings of a plugin, which then follow the same rules as the agent's own.
+    mutating func addPlugin<Plugin: EnginePlugin>(
+        _ name: String,
+        _ type: Plugin.Type,
+        keeping kept: [SettingKey: DecodedSetting] = [:]
+    )
+        throws(ConfigurationError)
+    {
+        guard self.pluginTypes[name] == nil else {
+            throw ConfigurationError("two plugins are called \(name): remove one of them")
+        }
+        var (decoder, new) = (SettingsDecoder(self.sources), self)
+        decoder.kept = kept
+        do {
+            _ = try decoder.part("plugins", given: [:]).part(name, given: self.givenPlugins[name] ?? [:]).decode(
+                Plugin.Settings.self
+            )
+            new.byKey.merge(decoder.results.settings.filter { $0.key.count > 1 }) { kept, _ in kept }
+            try new.checkListedKeys()
+        } catch { throw ConfigurationError(KnownSecrets.hide(in: "\(self.path ?? "the settings"): \(error)")) }
+        new.pluginTypes[name] = type
+        self = new
+    }
+
+    /// Declares the workers of a plugin that has been added. `latest` contains the settings that running workers see.
+    func graph<Plugin: EnginePlugin>(of type: Plugin.Type, named name: String, origin: String, latest: Locked<Self>)
+        throws -> Graph
+    {
+        let read = { @Sendable (all: Self) in all.byKey[["plugins", name]]?.value as? Plugin.Settings }
+        let graph = try attributingCrashes(to: origin) {
+            Result {
+                try Setting.declare(
+                    read(self) ?? .init(),
+                    latest: { read(latest.withLock { $0 }) },
+                    graph: Plugin.graph
+                )
+            }
+        }.get()
+        return Graph(graph.manifolds.map { $0.origin(origin).quarantinable() })
+    }
+
+    /// The names under `plugins` that belong to no plugin.
+    var unknownPlugins: [String] { self.givenPlugins.map(\.key).filter { self.pluginTypes[$0] == nil }.sorted() }
+
+    private func checkListedKeys() throws {
         if let key = self.restartKeys.first(where: self.isInList) {
             throw ConfigurationError(
                 "restartKeys cannot contain \"\(key.dotted)\", because elements can move: name the whole list"
@@ -99,14 +148,20 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
 
     /// Returns these settings with the old values of some keys. Throws if that combination is not valid.
     func keeping(_ keys: [SettingKey], of old: Self) throws -> Self {
-        keys.isEmpty ? self : try Self(self.sources, keeping: old.byKey.filter { keys.contains(where: $0.key.starts) })
+        guard !keys.isEmpty else { return self }
+        let kept = old.byKey.filter { keys.contains(where: $0.key.starts) }
+        var new = try Self(self.sources, keeping: kept)
+        for (name, type) in self.pluginTypes { try new.addPlugin(name, type, keeping: kept) }
+        return new
     }
 
     /// The variables through which a child process could find a secret.
     var secretVariables: [String] {
-        self.byKey.filter { $1.value is Secret }.keys.flatMap { key in
-            (1...key.count).flatMap { self.sources.variables(revealing: Array(key.prefix($0))) }
-        }
+        // The secrets of a rejected plugin are not known, so all variables for plugins count.
+        self.sources.variables.keys.filter { $0.hasPrefix("PLUGINS_") }.map { self.sources.prefix + $0 }
+            + self.byKey.filter { $1.value is Secret }.keys.flatMap { key in
+                (1...key.count).flatMap { self.sources.variables(revealing: Array(key.prefix($0))) }
+            }
     }
 
     /// A warning for each variable that has the agent's prefix but no effect.

@@ -1,13 +1,7 @@
+import DependencyEngine
 import FoundationEssentials
 import HoldfastCommandLineSupport
 import HoldfastJSON
-
-/// What is wrong with a value, as the rest of a sentence that begins with its key.
-struct SettingProblem: Error {
-    let text: String
-
-    init(_ text: String) { self.text = text }
-}
 
 /// An error that already names its key.
 struct SettingsError: Error, CustomStringConvertible {

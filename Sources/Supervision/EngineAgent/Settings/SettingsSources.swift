@@ -1,3 +1,4 @@
+import DependencyEngine
 import FoundationEssentials
 import Glibc
 import HoldfastJSON

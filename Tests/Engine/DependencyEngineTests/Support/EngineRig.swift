@@ -1,4 +1,19 @@
 import DependencyEngine
+import DependencyEngineTesting
+import Logging
+
+/// Runs an engine whose clock only the test moves, and whose workers may all fail.
+func withManualEngine<Result>(
+    _ manifolds: [Manifold] = [],
+    clock: ManualClock = ManualClock(),
+    configuration: EngineConfiguration = EngineConfiguration(seed: 1),
+    logger: Logger = Logger(label: "test", factory: SwiftLogNoOpLogHandler.init),
+    _ body: (Engine, ManualClock) async throws -> Result
+) async throws -> Result {
+    try await withEngine(Graph(manifolds), clock: clock, failing: ["*"], configuration: configuration, logger: logger) {
+        try await body($0, clock)
+    }
+}
 
 /// A worker that writes a line to a journal when it starts and when it ends.
 struct Recording: Worker {

@@ -97,12 +97,6 @@ struct MachineRig {
             case .publish(let id): self.line("publish", id)
             case .retract(let id): self.line("retract", id)
             case .drain(let id): self.line("drain", id)
-            case .deliver(let id, let input):
-                let node = self.machine.nodes[id]
-                let provider = self.machine.nodes[node.inputs[input].provider].name
-                let generation = node.inputs[input].generation
-                let what = generation == 0 ? "no \(provider)" : "\(provider) \(generation)"
-                self.line("deliver \(what) to", id)
             case .stop(let id): self.line("stop", id)
             case .cancelStart(let id): self.line("cancel start of", id)
             case .cancel(let id): self.line("cancel", id)
@@ -124,11 +118,12 @@ struct MachineRig {
 
 extension MachineNode {
     /// For each input, which output the worker received at its start: the provider's generation at that time, or 0 if
-    /// it received none. Always 0 for live inputs.
+    /// it received none. Always 0 for handles.
     var received: [Int] { self.inputs.map { $0.isInUse ? $0.generation : 0 } }
-    /// For each live input, which output the worker received last: the provider's generation at that time, or 0 if the
-    /// provider was not ready. Always 0 for other inputs.
-    var delivered: [Int] { self.inputs.map { $0.isLive ? $0.generation : 0 } }
+}
+
+extension EngineMessage {
+    static func request(_ request: OperatorRequest, _ id: ManifoldID) -> Self { .request(request, [id]) }
 }
 
 struct Broken: Error, CustomStringConvertible {
@@ -140,7 +135,7 @@ func declare(
     needs: [String] = [],
     optional: [String] = [],
     deferred: [String] = [],
-    live: [String] = [],
+    after: [String] = [],
     collects: [String] = [],
     joins: [String] = [],
     groupType: any Sendable.Type = Void.self,
@@ -150,12 +145,12 @@ func declare(
     deadlines: StopDeadlines = StopDeadlines(),
     startDeadline: Duration? = nil,
     draining: Duration? = nil,
-    releasesInputs: Bool = false,
+    isJob: Bool = false,
     site: String? = nil,
     origin: String? = nil
 ) -> Manifold {
-    func edges(_ names: [String], _ kind: InputKind, isLive: Bool = false) -> [InputEdge] {
-        names.map { InputEdge(name: $0, kind: kind, valueType: Void.self, isLive: isLive) }
+    func edges(_ names: [String], _ kind: InputKind, isAfter: Bool = false) -> [InputEdge] {
+        names.map { InputEdge(name: $0, kind: kind, valueType: Void.self, isAfter: isAfter) }
     }
     let site = site ?? "Graph/\(name).swift:1"
     return Manifold(
@@ -163,7 +158,7 @@ func declare(
         site: site,
         origin: origin,
         edges: edges(needs, .required) + edges(optional, .optional) + edges(deferred, .deferred)
-            + edges(live, .optional, isLive: true)
+            + edges(after, .required, isAfter: true)
             + collects.map { InputEdge(name: $0, kind: .optional, valueType: groupType, isGroup: true) },
         outputType: outputType,
         start: { _ in throw Broken() },
@@ -173,7 +168,8 @@ func declare(
         drainDeadline: draining,
         policy: policy,
         groups: joins.map { GroupEdge(group: $0, valueType: groupType, site: site) },
-        releasesInputs: releasesInputs
+        form: isJob ? .job : .worker,
+        hasProbe: readiness != .started && !readiness.isSignalled
     )
 }
 

@@ -10,15 +10,15 @@ extension RandomWorld {
         var needs: [String] = []
         var optional: [String] = []
         var deferred: [String] = []
-        var live: [String] = []
+        var after: [String] = []
         for _ in 0..<Int.random(in: 0...3, using: &self.random) {
             let kind = Int.random(in: 0..<10, using: &self.random)
             if kind < 2 {
-                deferred.append("m\(Int.random(in: 0..<self.size, using: &self.random))")
+                deferred.append(Self.name(Int.random(in: 0..<self.size, using: &self.random)))
             } else if index > 0 {
-                let earlier = "m\(Int.random(in: 0..<index, using: &self.random))"
+                let earlier = Self.name(Int.random(in: 0..<index, using: &self.random))
                 switch kind {
-                case 2: live.append(earlier)
+                case 2: after.append(earlier)
                 case 3, 4: optional.append(earlier)
                 default: needs.append(earlier)
                 }
@@ -28,23 +28,42 @@ extension RandomWorld {
         // it. This also prevents cycles.
         let isMember = index < self.size / 2 && self.chance(0.3)
         let isCollector = index >= self.size / 2 && self.chance(0.2)
-        let isSignalled = self.chance(0.2)
+        let isSignalled = self.chance(0.35)
         var manifold = declare(
             "m\(index)",
             needs: needs,
             optional: optional,
             deferred: deferred,
-            live: live,
+            after: after,
             collects: isCollector ? ["g"] : [],
             joins: isMember ? ["g"] : [],
             readiness: isSignalled ? .signalled : .started,
             policy: self.randomPolicy(),
             draining: self.chance(0.1) ? .seconds(2) : nil,
             // Some manifolds are jobs, as `Manifold.job` declares them.
-            releasesInputs: isSignalled && self.chance(0.5)
+            isJob: isSignalled && self.chance(0.5)
         )
         manifold.stopsFirst = self.chance(0.05)
-        return manifold
+        manifold.settings = [DeclaredSetting(self.random.next())]
+        return Self.name(index) == manifold.name ? manifold : Graph(prefix: "tenant") { manifold }.manifolds[0]
+    }
+
+    /// Every third manifold is under a prefix.
+    private static func name(_ index: Int) -> String { index % 3 == 2 ? "tenant/m\(index)" : "m\(index)" }
+
+    /// Changes some declarations and settings, and reloads the graph. Unless it must be complete, some manifolds after the first are left out.
+    mutating func reload(isComplete: Bool) throws {
+        guard self.machine.state == .running else { return }
+        var graph: [Manifold] = []
+        for index in self.declared.indices {
+            if self.chance(0.1) { self.declared[index] = self.randomDeclaration(index) }
+            if self.chance(0.15) { self.declared[index].settings = [DeclaredSetting(self.random.next())] }
+            if isComplete || index == 0 || self.chance(0.9) { graph.append(self.declared[index]) }
+        }
+        try self.step { [now] machine in
+            _ = try machine.reload(graph, replacing: Array(machine.nodes.indices), now: now)
+            return machine.takeActions()
+        }
     }
 
     private mutating func randomPolicy() -> RestartPolicy {
@@ -64,7 +83,6 @@ extension RandomWorld {
         switch Int.random(in: 0..<20, using: &self.random) {
         case 0, 1: return Verdict.park("something")
         case 2, 3, 4: return Verdict.bounce("again")
-        case 5: return Verdict.uninstall
         case 6, 7: return Verdict.retry(after: .seconds(self.random.nextUnit() * 100 - 10), because: Broken())
         default: return Broken()
         }
@@ -83,11 +101,17 @@ extension RandomWorld {
         let id = Int.random(in: self.machine.nodes.indices, using: &self.random)
         switch Int.random(in: 0..<10, using: &self.random) {
         case 0: self.send(.request(.bounce, id))
-        case 1: self.send(.request(.settingsChanged, id))
+        case 1: try self.reload(isComplete: false)
         case 2: self.send(.request(.park, id))
         case 3, 4: self.send(.request(.resume, id))
         case 5: self.injectFailure(id)
-        case 6: self.send(.request(.uninstall, id))
+        case 6:
+            let name = self.chance(0.3) ? "tenant" : self.machine.nodes[id].name
+            if self.chance(0.5) {
+                self.send(.request(.bounce, self.machine.manifolds(called: name)))
+            } else {
+                try? self.update(removing: [name], installing: [])
+            }
         case 7: try self.reinstall()
         default: try self.change()
         }

@@ -21,7 +21,9 @@ extension RandomWorld {
         var received: [(ManifoldID, Int)] = []
         for (index, input) in self.machine.nodes[id].inputs.enumerated() {
             let generation = self.machine.nodes[id].received[index]
-            if input.kind == .required && generation == 0 { self.violation("\(name) starts without a required input") }
+            if input.kind == .required && !input.isAfter && generation == 0 {
+                self.violation("\(name) starts without a required input")
+            }
             if generation != 0 { received.append((input.provider, generation)) }
             let provider = self.instances[Key(id: input.provider, generation: generation)]
             if generation != 0 && (provider == nil || provider?.stopRequests != 0) {
@@ -55,7 +57,7 @@ extension RandomWorld {
         guard isWanted, let failure else { return (.none, before) }
         switch failure.kind {
         case .failed: return (.one, before)
-        case .fatal, .parked, .bounce, .uninstall: return (.none, before)
+        case .fatal, .parked, .bounce: return (.none, before)
         }
     }
 
@@ -138,7 +140,7 @@ extension RandomWorld {
         if !node.hasInstance && node.inputs.contains(where: \.isInUse) {
             self.violation("\(node.name) does not run, but uses inputs")
         }
-        let hasInputs = node.inputs.allSatisfy { $0.kind != .required || self.machine.nodes[$0.provider].isReady }
+        let hasInputs = self.machine.hasRequiredInputs(id)
         if self.machine.state == .running && node.mayStart && hasInputs && node.settleTimer == nil {
             self.violation("\(node.name) could start, but does not")
         }

@@ -22,6 +22,13 @@ struct RandomWorld {
         var isDeaf: Bool
         var stopRequests = 0
         var isAbandoned = false
+        var wasReady = false
+        /// Whether it depends on a lease that is running out.
+        var hasLostLease = false
+        /// The settings of its own declaration, and those on which its required inputs were based.
+        var versions: Set<UInt64> = []
+        /// From the decision to stop it, the manifolds that have used it all the time without being in a cycle with it.
+        var users: Set<ManifoldID>?
     }
 
     struct Key: Hashable {
@@ -66,8 +73,13 @@ struct RandomWorld {
 
     mutating func chance(_ probability: Double) -> Bool { self.random.nextUnit() < probability }
 
-    mutating func send(_ message: EngineMessage) {
-        let actions = self.machine.handle(message, now: self.now)
+    mutating func send(_ message: EngineMessage) { self.step { [now] in $0.handle(message, now: now) } }
+
+    /// Lets the machine take one step, and checks the result.
+    mutating func step(_ body: (inout EngineMachine) throws -> [MachineAction]) rethrows {
+        let before = self.machine.nodes
+        let actions = try body(&self.machine)
+        self.noteRequiredOrder(since: before)
         self.perform(actions)
         self.check()
     }
@@ -77,10 +89,10 @@ struct RandomWorld {
     }
 
     mutating func update(removing names: [String], installing declarations: [Manifold]) throws {
-        try self.machine.update(removing: names, installing: declarations, now: self.now)
-        let actions = self.machine.takeActions()
-        self.perform(actions)
-        self.check()
+        try self.step { [now] machine in
+            try machine.update(removing: names, installing: declarations, now: now)
+            return machine.takeActions()
+        }
     }
 
     /// Processes all events and deadlines until `end`.
@@ -131,8 +143,10 @@ struct RandomWorld {
             let isCurrent = self.machine.isCurrent(key.id, key.generation)
             let node = self.machine.nodes[key.id]
             // A job that is done no longer uses its inputs.
-            if isCurrent, node.isReady, node.manifold?.releasesInputs == true { self.instances[key]?.received = [] }
-        case .asksForBounce: self.send(.requestsBounce("changed"), from: key)
+            if isCurrent, node.isReady, node.manifold?.isJob == true { self.instances[key]?.received = [] }
+        case .asksForBounce:
+            self.loseLease(key)
+            self.send(.requestsBounce("changed"), from: key)
         case .waits: self.send(.waits(for: "something"), from: key)
         case .drains: self.send(.finishedDraining, from: key)
         case .ends(let error):
@@ -175,7 +189,8 @@ struct RandomWorld {
             case .finished(let outcome):
                 if self.outcome != nil { self.violation("the engine ends twice") }
                 self.outcome = outcome
-            case .publish, .retract, .deliver, .ended, .event: break
+            case .publish(let id): self.instances[self.key(id)]?.wasReady = true
+            case .retract, .ended, .event: break
             }
         }
     }
@@ -193,7 +208,7 @@ struct RandomWorld {
         // If another manifold has used this index before, one of its instances may have had the same key.
         self.queue.removeAll { $0.key == key }
         let isDeaf = !self.isHealed && self.chance(0.03)
-        self.instances[key] = Instance(received: received, isDeaf: isDeaf)
+        self.instances[key] = Instance(received: received, isDeaf: isDeaf, versions: self.versions(of: id))
         if !self.isHealed && self.chance(0.15) {
             self.schedule(key, .startThrows(self.randomError()))
         } else if !isDeaf || self.chance(0.5) {
@@ -203,6 +218,7 @@ struct RandomWorld {
 
     private mutating func stop(_ key: Key) {
         guard var instance = self.instances[key] else { return }
+        self.checkOrder(ofStop: key, instance)
         instance.stopRequests += 1
         if instance.stopRequests != 1 { self.violation("a worker was asked to stop twice") }
         self.instances[key] = instance

@@ -26,7 +26,7 @@ struct Thermometer: Worker {
 @Suite(.timeLimit(.minutes(1))) struct BlockingRecipe {
     @Test("a worker that blocks its thread for short times ends when the engine stops it")
     func stops() async throws {
-        try await withEngine([Manifold("thermometer") { Thermometer(sensor: Sensor()) }]) { engine, _ in
+        try await withEngine([Manifold("thermometer") { Thermometer(sensor: Sensor()) }]) { engine in
             try await engine.ready(["thermometer"])
         }
     }

@@ -27,7 +27,7 @@ struct Catalogue: Worker {
 @Suite(.timeLimit(.minutes(1))) struct ComputedRecipe {
     @Test("a value is computed again when its input has restarted")
     func restart() async throws {
-        try await withEngine([.database, .prices, .catalogue]) { engine, _ in
+        try await withEngine([.database, .prices, .catalogue]) { engine in
             try await engine.ready(["catalogue"])
             try await engine.bounce(.database)
             try await until(engine) { $0["catalogue"]?.generation == 2 && $0["catalogue"]?.state == .ready }

@@ -35,11 +35,10 @@ extension Manifold {
     func exclusive() async throws {
         let motor = Motor()
         try await motor.reserve()
-        try await withEngine([.motor(motor)]) { engine, _ in
-            let expectations = EngineExpectations(engine)
-            try await expectations.until("motor", is: .starting)
+        try await withEngine([.motor(motor)]) { engine in
+            try await until(engine) { $0["motor"]?.state == .starting }
             motor.release()
-            try await expectations.until("motor", is: .ready)
+            try await until(engine) { $0["motor"]?.state == .ready }
         }
         try await motor.reserve()
     }

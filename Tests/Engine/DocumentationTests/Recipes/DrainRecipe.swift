@@ -39,7 +39,7 @@ extension Manifold {
     @Test("a sender finishes its current message before it stops")
     func drained() async throws {
         let queue = MessageQueue()
-        try await withEngine([.sender(queue)]) { engine, _ in try await engine.ready(["sender"]) }
+        try await withEngine([.sender(queue)]) { engine in try await engine.ready(["sender"]) }
         let sent = await queue.sent
         await Task.yield()
         #expect(await queue.sent == sent)

@@ -59,7 +59,7 @@ func runApplication() async throws {
         let busy = Manifold("busy") { () -> Idle in throw Busy(retryAfter: .seconds(120)) }.asRemoteService
             .restart(RestartPolicy(jitter: 0))
         let wrong = Manifold("wrong") { () -> Idle in throw WrongPassword() }.asRemoteService
-        try await withEngine([busy, wrong]) { engine, _ in
+        try await withEngine([busy, wrong], clock: ManualClock(), failing: ["*"]) { engine in
             try await until(engine) { $0["busy"]?.state == .backingOff && $0["wrong"]?.state == .parked }
             #expect(await engine.report()["busy"]?.retryInMilliseconds == 120_000)
             #expect(try await engine.why("wrong").reason.contains("the password is wrong"))
@@ -69,7 +69,12 @@ func runApplication() async throws {
     @Test("the third error of one kind ends the engine")
     func damaged() async throws {
         await #expect(throws: EngineError.self) {
-            try await withEngine([Manifold("a") { () -> Idle in throw Damaged() }.endingIfDamaged]) { engine, clock in
+            let clock = ManualClock()
+            try await withEngine(
+                [Manifold("a") { () -> Idle in throw Damaged() }.endingIfDamaged],
+                clock: clock,
+                failing: ["*"]
+            ) { engine in
                 for failures in 1...2 {
                     try await until(engine) { $0["a"]?.failureCount == failures }
                     clock.advance(by: .seconds(60))

@@ -41,12 +41,14 @@ struct Publisher: Worker {
 
 /// Uses the cache if it is available.
 struct Reader: Worker {
-    let cache: Live<[String: String]>
+    let cache: Deferred<[String: String]>
     let database: Database
 
     func run(_ context: WorkerContext) async throws {
-        for await cache in self.cache.changes() {
-            context.logger.info("the cache is \(cache == nil ? "unavailable" : "available")")
+        try await context.untilStopped {
+            for await cache in self.cache.changes() {
+                context.logger.info("the cache is \(cache == nil ? "unavailable" : "available")")
+            }
         }
     }
 
@@ -61,7 +63,7 @@ extension Input where Self == Resource<[String: String]> {
 
 extension Manifold {
     static var reader: Manifold {
-        Manifold("reader", needs: .cache.optional.live, .database) { cache, database in
+        Manifold("reader", needs: .cache.deferred, .database) { cache, database in
             Reader(cache: cache, database: database)
         }
     }
@@ -70,7 +72,7 @@ extension Manifold {
 @Suite(.timeLimit(.minutes(1))) struct GroupRecipe {
     @Test("a router receives all routes, and a reader runs without a cache")
     func runs() async throws {
-        try await withEngine([.status, .router, .reader, .database]) { engine, _ in
+        try await withEngine([.status, .router, .reader, .database]) { engine in
             try await engine.ready(["router", "reader"])
         }
     }

@@ -48,15 +48,14 @@ extension Manifold {
     @Test("a worker that needs leadership runs only while this process is the leader")
     func leads() async throws {
         let election = Election()
-        try await withEngine([.leadership(election), .database, .cleaner]) { engine, _ in
-            let expectations = EngineExpectations(engine)
-            try await expectations.require("cleaner", isDownBecauseOf: "leadership")
+        try await withEngine([.leadership(election), .database, .cleaner]) { engine in
+            #expect(try await engine.why("cleaner").rootCauses.first?.name == "leadership")
             election.state.set(true)
-            try await expectations.until("cleaner", is: .ready)
+            try await until(engine) { $0["cleaner"]?.state == .ready }
             election.state.set(false)
-            try await expectations.until("cleaner", is: .waiting)
+            try await until(engine) { $0["cleaner"]?.state == .waiting }
             election.state.set(true)
-            try await expectations.until("cleaner", is: .ready)
+            try await until(engine) { $0["cleaner"]?.state == .ready }
         }
     }
 }

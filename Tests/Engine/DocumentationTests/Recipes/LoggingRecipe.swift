@@ -52,7 +52,7 @@ private struct ListLog: LogHandler {
         let lines = ListLog.Lines()
         let logger = Logger(label: "test", factory: { _ in ListLog(lines: lines) })
         let importer = Manifold("importer") { Importer() }.restart(RestartPolicy(jitter: 0))
-        try await withEngine([importer], logger: logger) { engine, _ in
+        try await withEngine([importer], clock: ManualClock(), failing: ["importer"], logger: logger) { engine in
             try await until(engine) { $0["importer"]?.failureCount == 1 }
         }
         let expected = """

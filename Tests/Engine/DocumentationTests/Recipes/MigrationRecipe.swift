@@ -30,7 +30,7 @@ struct Shop: Worker {
     func migrate() async throws {
         let database = Database()
         let constant = Manifold.constant(.database, database)
-        try await withEngine([constant, .migration, .shop]) { engine, _ in
+        try await withEngine([constant, .migration, .shop]) { engine in
             try await engine.ready(["shop"])
             #expect(await database.isMigrated)
             try await engine.bounce(.database)

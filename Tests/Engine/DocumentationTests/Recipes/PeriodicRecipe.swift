@@ -42,7 +42,7 @@ extension Manifold {
         let worker = Task { try await Cleaner(database: database).run(context) }
         for count in 1...3 {
             // Wait until the worker sleeps. Otherwise, the clock could move too early.
-            await clock.sleepers(atLeast: 1)
+            try await clock.sleepers(atLeast: 1)
             #expect(await database.deletionCount == count)
             clock.advance(by: .seconds(60))
         }

@@ -41,7 +41,8 @@ extension Manifold {
     func probe() async throws {
         let index = SearchIndex()
         let page = Manifold("page", needs: Resource<Void>("search")) { _ in Idle() }
-        try await withEngine([.search(index), page]) { engine, clock in
+        let clock = ManualClock()
+        try await withEngine([.search(index), page], clock: clock, failing: ["*"]) { engine in
             try await until(engine) { $0["search"]?.state == .started }
             // The engine sends no event when a probe fails, so the test checks the reason repeatedly.
             while try await engine.why("search").reason == "its probe has not answered yet" {

@@ -27,7 +27,7 @@ extension Manifold {
 @Suite(.timeLimit(.minutes(1))) struct ServerRecipe {
     @Test("a server with a database is ready when it has called ready()")
     func runs() async throws {
-        try await withEngine([.settings, .database, .web]) { engine, _ in
+        try await withEngine([.settings, .database, .web]) { engine in
             try await engine.ready(["web"])
         }
     }

@@ -13,7 +13,7 @@ let application = Graph {
     func ownDatabase() async throws {
         let database = Database()
         let graph = try application.replacing(.database, with: database)
-        try await withEngine(graph.manifolds) { engine, _ in
+        try await withEngine(graph) { engine in
             try await engine.ready(["web"])
         }
         #expect(await database.isOpen)
@@ -25,7 +25,8 @@ let application = Graph {
     func backOff() async throws {
         let database = Manifold("database") { () -> ClosureWorker in throw Unreachable() }
             .restart(RestartPolicy(jitter: 0))
-        try await withEngine([database]) { engine, clock in
+        let clock = ManualClock()
+        try await withEngine([database], clock: clock, failing: ["database"]) { engine in
             try await until(engine) { $0["database"]?.failureCount == 1 }
             #expect(await engine.report()["database"]?.retryInMilliseconds == 1000)
             clock.advance(by: .seconds(1))

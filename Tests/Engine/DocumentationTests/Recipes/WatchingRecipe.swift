@@ -41,7 +41,7 @@ func measuredEngine() -> Engine {
     func details() async throws {
         let outbox = Outbox()
         await outbox.add()
-        try await withEngine([Manifold("outbox") { outbox }, .database]) { engine, _ in
+        try await withEngine([Manifold("outbox") { outbox }, .database]) { engine in
             try await engine.ready(["outbox", "database"])
             #expect(await status(of: engine) == ["database ready", "outbox ready waiting=1"])
         }
@@ -49,7 +49,7 @@ func measuredEngine() -> Engine {
 
     @Test("the timeline shows the last restart and the first start")
     func timeline() async throws {
-        try await withEngine(application.manifolds) { engine, _ in
+        try await withEngine(application) { engine in
             try await engine.ready(["web"])
             try await engine.bounce("database")
             try await until(engine) { $0["web"]?.generation == 2 && $0["web"]?.state == .ready }

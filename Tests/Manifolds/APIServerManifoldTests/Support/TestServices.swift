@@ -41,7 +41,7 @@ struct TestServices {
             controllers: (1...3).map { ClusterController(id: $0, address: "127.0.0.1:\(17_069 + $0)") }
         )
         self.identities = try self.bootstrap.identities()
-        let lateIdentity = Live<ControllerIdentity>.standalone(self.identities[0])
+        let lateIdentity = Deferred<ControllerIdentity>.standalone(self.identities[0])
         let lateLeases = Deferred<any LeaseService>.standalone(leases)
         let lateRaft = Deferred<any RaftService>.standalone(raft)
         let lateMetrics = Deferred<any MetricsPage>.standalone()
@@ -50,7 +50,7 @@ struct TestServices {
         self.setLeases = lateLeases.set
         self.setRaft = lateRaft.set
         self.services = APIServices(
-            currentIdentity: CurrentIdentity(self.identities[0], from: lateIdentity.live),
+            currentIdentity: CurrentIdentity(self.identities[0], from: lateIdentity.handle),
             leases: lateLeases.handle,
             raft: lateRaft.handle,
             operations: Deferred<any OperationHub>.standalone(operations).handle,

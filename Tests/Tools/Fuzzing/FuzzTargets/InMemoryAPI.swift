@@ -27,7 +27,7 @@ import HoldfastUtilities
         static func run(_ input: [UInt8]) {
             let (api, loop) = (InMemoryAPI(), MultiThreadedEventLoopGroup.singleton.any())
             let services = APIServices(
-                currentIdentity: CurrentIdentity(Self.identity, from: Live.standalone().live),
+                currentIdentity: CurrentIdentity(Self.identity, from: Deferred.standalone().handle),
                 leases: Deferred<any LeaseService>.standalone(api).handle,
                 raft: Deferred<any RaftService>.standalone(InMemoryRaft(api: api)).handle,
                 operations: Deferred.standalone().handle,

@@ -1,4 +1,4 @@
-/// The settings of an `Agent`, or a section of them. Give each property a default value.
+/// The settings of an agent or a plugin, or a section of them. Give each property a default value.
 ///
 /// A section in a list, a dictionary or an optional property must conform too, so that the agent can create its defaults.
 public protocol AgentSettings: Codable, Equatable, Sendable {
@@ -25,4 +25,22 @@ extension AgentSettings {
 public struct NoSettings: AgentSettings {
     /// Creates the empty settings.
     public init() {}
+}
+
+/// A problem that an operator must solve, for example invalid settings. A restart does not help.
+public struct ConfigurationError: ExitStatusError, Hashable, CustomStringConvertible {
+    /// The problem and its remedy.
+    public var description: String
+    /// 78 (`EX_CONFIG`), after which the unit does not restart the agent.
+    public var exitStatus: Int32 { 78 }
+
+    /// Creates an error with a message for the operator.
+    public init(_ description: String) { self.description = description }
+}
+
+/// What is wrong with a value, as the rest of a sentence that begins with its key.
+package struct SettingProblem: Error {
+    package let text: String
+
+    package init(_ text: String) { self.text = text }
 }

@@ -1,0 +1,78 @@
+/// What a reload has done. Each list is sorted.
+public struct GraphChanges: Sendable {
+    /// The workers that are new.
+    public var added: [String] = []
+    /// The workers that are no longer declared.
+    public var removed: [String] = []
+    /// The workers whose declaration has changed, and those that had to stop with them.
+    public var restarted: [String] = []
+    /// The settings in the new declarations, and whether the previous declaration lacked them.
+    package var settings: [(value: any Sendable, isNew: Bool)] = []
+}
+
+extension EngineMachine {
+    /// Replaces the manifolds `previous` in one step, and restarts only the workers whose declarations differ. Changes nothing if it throws.
+    mutating func reload(_ manifolds: [Manifold], replacing previous: [ManifoldID], now: Duration) throws(InstallError)
+        -> GraphChanges
+    {
+        self.now = max(self.now, now)
+        guard self.acceptsManifolds else { throw .ended }
+        let manifolds = manifolds.map { SharedManifold($0) }
+        var leaving = Set(previous.filter { self.futureManifold($0, without: []) != nil })
+        self.releaseUnusedNames()
+        try self.check(manifolds, without: leaving)
+
+        var changes = GraphChanges()
+        var (installed, replaced, outdated): ([SharedManifold], [ManifoldID], [ManifoldID]) = ([], [], [])
+        for manifold in manifolds {
+            let id = self.ids[manifold.name].flatMap { leaving.remove($0) }
+            let old = id.flatMap { self.futureManifold($0, without: []) }
+            changes.settings += manifold.settings.enumerated().map {
+                ($1.value, old?.settings.dropFirst($0).first != $1)
+            }
+            if let id, let old, manifold.value.isCompatible(with: old.value) {
+                if manifold.settings != old.settings { outdated.append(id) }
+                self.redeclare(id, as: manifold)
+            } else {
+                installed.append(manifold)
+                if let id { replaced.append(id) } else { changes.added.append(manifold.name) }
+            }
+        }
+        let wasRunning = self.nodes.indices.filter { self.nodes[$0].isRunning }
+        self.change(removing: leaving.sorted() + replaced, installing: installed, restarting: outdated)
+        let changed = (outdated + replaced).filter { self.nodes[$0].hold != .parkedOnRequest }
+        let restarted = Set(changed + wasRunning.filter { !self.nodes[$0].isRunning }).subtracting(leaving)
+        // The new declaration may have removed the cause of a failure.
+        for id in changed { self.resume(id) }
+
+        changes.added.sort()
+        changes.removed = leaving.map { self.nodes[$0].name }.sorted()
+        changes.restarted = restarted.map { self.nodes[$0].name }.sorted()
+        return changes
+    }
+
+    /// Sets the declaration for the next start, without stopping the worker. Its inputs and groups must be those of the old one.
+    private mutating func redeclare(_ id: ManifoldID, as manifold: SharedManifold) {
+        if self.nodes[id].isBeingRemoved {
+            self.pendingReplacements[id] = manifold
+        } else {
+            self.nodes[id].manifold = manifold
+        }
+    }
+}
+
+extension Manifold {
+    /// The order of inputs does not count, because it can be that of a dictionary.
+    private var sortedEdges: [InputEdge] { self.edges.sorted { $0.name < $1.name } }
+
+    /// Whether a worker of `other` can continue under this declaration, if the settings are the same.
+    fileprivate func isCompatible(with other: Manifold) -> Bool {
+        let hasSameInputs = self.sortedEdges.elementsEqual(other.sortedEdges) {
+            ($0.name, $0.kind, $0.isAfter, $0.isGroup) == ($1.name, $1.kind, $1.isAfter, $1.isGroup)
+        }
+        guard hasSameInputs, self.site == other.site, self.outputType == other.outputType, self.form == other.form,
+            self.groups.map(\.group) == other.groups.map(\.group)
+        else { return false }
+        return (self.readiness, self.liveness, self.deadlines) == (other.readiness, other.liveness, other.deadlines)
+    }
+}

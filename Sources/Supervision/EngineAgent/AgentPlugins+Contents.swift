@@ -1,0 +1,98 @@
+import DependencyEngine
+import EnginePlugins
+import HoldfastAPIMessages
+
+extension AgentPlugins {
+    /// One version of a file.
+    struct Version: Sendable {
+        let checksum: UInt64
+        let path: String
+        var sharedObject: LinkedPlugin?
+        var programs: [String: ProgramPlugin] = [:]
+        /// Empty until the call of `Contents.declare`.
+        var graph = Graph()
+        var needsRestart = false
+    }
+
+    /// The plugins that run after a start or a reload, by the names of their files.
+    struct Contents: Sendable {
+        /// The versions that ran before.
+        var previous: [String: Version] = [:]
+        var versions: [String: Version] = [:]
+        var refused: [PluginReport.Refused] = []
+        var warnings: [String] = []
+        /// All programs in the files, including rejected ones.
+        var programNames: [String] = []
+        /// Those of them with the key `essential`.
+        var declaredEssential: [String] = []
+
+        var graph: Graph { Self.graph(of: self.versions) }
+
+        var essentialWorkers: [String] {
+            let programs = self.versions.values.flatMap(\.programs)
+            // A version that stays installed also keeps its value of `essential`.
+            return Set(self.declaredEssential).subtracting(programs.map(\.key)).sorted()
+                + programs.filter(\.value.essential).map(\.key).sorted()
+        }
+
+        private static func graph(of versions: [String: Version]) -> Graph {
+            Graph(versions.sorted { $0.key < $1.key }.flatMap(\.value.graph.manifolds))
+        }
+
+        mutating func reject(_ name: String, _ error: any Error) {
+            self.versions[name] = self.previous[name]
+            self.refused.append(.init(name: name, reason: "\(error)"))
+            self.refused.sort { $0.name < $1.name }
+        }
+
+        /// Declares the workers, and rejects the plugins that do not fit to the agent's `own` workers or to each other.
+        mutating func declare(
+            beside own: Graph,
+            in engine: Engine,
+            graph: (LinkedPlugin, _ origin: String) throws -> Graph
+        ) async throws {
+            for (name, version) in self.versions {
+                guard let plugin = version.sharedObject else { continue }
+                do { self.versions[name]?.graph = try graph(plugin, name) } catch {
+                    // A running plugin must not get new settings without its new workers.
+                    guard self.previous[name] == nil else { throw error }
+                    self.reject(name, PluginRejection(plugin: name, reason: .entryFailed("\(error)")))
+                }
+            }
+            // Programs come last, because they can need the workers of shared objects.
+            let workers = Set(own.names + self.graph.names + self.programNames)
+            for (name, version) in self.versions where version.sharedObject == nil {
+                do {
+                    self.versions[name]?.graph = Graph(
+                        try version.programs.sorted { $0.key < $1.key }.map { worker, program in
+                            try program.checkInputs(among: workers)
+                            return program.manifold(worker).origin(name).quarantinable()
+                        }
+                    )
+                } catch { self.reject(name, ConfigurationError("\(version.path): \(error)")) }
+            }
+            await self.rejectConflicts { versions in
+                await engine.problem(reloading: own.adding { Self.graph(of: versions) })
+            }
+        }
+
+        /// Accepts as many new versions as possible.
+        private mutating func rejectConflicts(_ problem: ([String: Version]) async -> InstallError?) async {
+            guard await problem(self.versions) != nil else { return }
+            var accepted = self.previous.filter { self.versions[$0.key] != nil }
+            var remaining = self.versions
+            var errors: [String: InstallError] = [:]
+            // One change can make another one valid, so repeat the search until it finds nothing.
+            var previousCount = 0
+            while exchange(&previousCount, with: remaining.count) != remaining.count {
+                for (name, version) in remaining.sorted(by: { $0.key < $1.key }) {
+                    errors[name] = await problem(accepted.merging([name: version]) { $1 })
+                    if errors[name] == nil { accepted[name] = remaining.removeValue(forKey: name) }
+                }
+            }
+            for (name, error) in errors {
+                self.reject(name, PluginRejection(plugin: name, reason: .notInstalled(error)))
+            }
+        }
+    }
+}

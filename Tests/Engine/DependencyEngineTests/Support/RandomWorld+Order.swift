@@ -1,0 +1,68 @@
+@testable import DependencyEngine
+
+/// Checks the order of stops and the results of reloads. It uses plain searches, and not the engine's own algorithms.
+extension RandomWorld {
+    /// The manifolds that use `id` through a chain in which no worker keeps running, and that `id` does not use itself.
+    private func users(of id: ManifoldID, in nodes: [MachineNode]) -> Set<ManifoldID> {
+        func reachable(_ next: (MachineNode) -> [ManifoldID]) -> Set<ManifoldID> {
+            var (found, work) = (Set([id]), [id])
+            while let last = work.popLast() { work += next(nodes[last]).filter { found.insert($0).inserted } }
+            return found
+        }
+        return reachable {
+            ($0.dependents + $0.deferredDependents).map(\.manifold).filter {
+                !self.machine.nodes[$0].isRunning || self.machine.nodes[$0].isFinishedJob
+            }
+        }.subtracting(
+            reachable { $0.inputs.map(\.provider) }
+        )
+    }
+
+    mutating func noteRequiredOrder(since before: [MachineNode]) {
+        for (key, instance) in self.instances where instance.stopRequests == 0 && !self.machine.nodes[key.id].isRunning
+        {
+            let earlier = instance.users ?? self.users(of: key.id, in: before)
+            let users = earlier.intersection(self.users(of: key.id, in: self.machine.nodes))
+            self.instances[key]?.users = users
+        }
+    }
+
+    mutating func loseLease(_ key: Key) {
+        self.instances[key]?.hasLostLease = true
+        for (other, instance) in self.instances
+        where instance.received.contains(where: { $0 == (key.id, key.generation) }) {
+            self.loseLease(other)
+        }
+    }
+
+    func checkOrder(ofStop key: Key, _ instance: Instance) {
+        guard !self.machine.shutdown.isForced, self.machine.state != .stopped else { return }
+        for (user, other) in self.instances where !other.isAbandoned && self.machine.isCurrent(user.id, user.generation)
+        {
+            let hasOutput = other.received.contains { $0 == (key.id, key.generation) }
+            let stopsToo = instance.users?.contains(user.id) == true && self.machine.nodes[user.id].isStopping
+            if hasOutput || stopsToo && instance.wasReady && !instance.hasLostLease {
+                self.violation(
+                    "\(self.machine.nodes[key.id].name) stops before its user \(self.machine.nodes[user.id].name)"
+                )
+            }
+        }
+    }
+
+    /// The value of `Instance.versions` for a worker that starts now.
+    func versions(of id: ManifoldID) -> Set<UInt64> {
+        let node = self.machine.nodes[id]
+        let inputs = node.inputs.filter { $0.kind == .required && !$0.isAfter }
+            .flatMap { self.instances[Key(id: $0.provider, generation: $0.generation)]?.versions ?? [] }
+        return Set(inputs + (node.manifold?.settings ?? []).compactMap { $0.value as? UInt64 })
+    }
+
+    /// The value of `Instance.versions` after a fresh start.
+    func freshVersions(of name: String) -> Set<UInt64> {
+        guard let manifold = self.declared.first(where: { $0.name == name }) else { return [] }
+        let inputs = manifold.edges.filter { $0.kind == .required && !$0.isAfter }.flatMap {
+            self.freshVersions(of: $0.name)
+        }
+        return Set(inputs + manifold.settings.compactMap { $0.value as? UInt64 })
+    }
+}
