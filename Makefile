@@ -147,6 +147,9 @@ test-cluster: build-tests
 
 test-processes: build-tests
 	for program in generate-manual holdfast-shop HoldfastSystemdProcess; do $(SWIFT_BUILD) --product $$program || exit 1; done
+	@# The scripts stop at each error, and their names contain no spaces.
+	shellcheck --shell bash --severity warning --exclude SC2046,SC2164 Tests/Programs/*/*.sh Packaging/holdfast-address
+	/usr/bin/python3 Tests/Programs/Stacks/schema.py .build/debug/holdfast-agent
 	@Scripts/test-setup
 	@Packaging/monitoring/test-alerts
 	@Tests/Programs/JujuClient/install

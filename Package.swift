@@ -143,7 +143,7 @@ let package = Package(
         .library(name: "DependencyEngineTesting", targets: ["DependencyEngineTesting"]),
         .library(
             name: "EngineAgent",
-            targets: ["EngineAgent", "HoldfastAgentCommands", "DependencyEngine", "ProcessWorkers"]
+            targets: ["EngineAgent", "DependencyEngine", "ProcessWorkers"]
         ),
         .library(name: "ProcessWorkers", targets: ["ProcessWorkers"]),
         .library(name: "ControllerServices", targets: ["ControllerServices"]),
@@ -200,6 +200,7 @@ let package = Package(
         ),
         // Without `pkgConfig`, packages that do not use this library get no warning if it is missing.
         .systemLibrary(name: "HoldfastCSystemd", path: "Sources/Support/C/CSystemd"),
+        .systemLibrary(name: "HoldfastCYAML", path: "Sources/Support/C/CYAML"),
         .target(name: "HoldfastCCrash", path: "Sources/Support/C/CCrash"),
         .target(name: "HoldfastCFileIdentity", path: "Sources/Support/C/CFileIdentity"),
         .target(name: "HoldfastCProcess", path: "Sources/Support/C/CProcess"),
@@ -259,7 +260,8 @@ let package = Package(
             [
                 "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess",
                 "DependencyEngine", "DependencyEngineTools", "HoldfastJSON",
-                "HoldfastCAgent", "HoldfastCCrash", "EnginePlugins", "HoldfastListening", "HoldfastProcesses",
+                "HoldfastCAgent", "HoldfastCCrash", "HoldfastCYAML", "EnginePlugins", "HoldfastListening",
+                "HoldfastProcesses",
                 "ProcessWorkers", "HoldfastPrometheus",
                 "HoldfastSystemd",
                 argumentParser,

@@ -46,12 +46,22 @@ public struct Election: Sendable {
     }
 
     /// Waits until this program holds the lease.
-    package func hold(after penalty: FailurePenalty, onWait: @escaping @Sendable (WaitReason) -> Void) async throws
+    package func hold(after penalty: FailurePenalty, slots: Int = 1, onWait: @escaping @Sendable (WaitReason) -> Void)
+        async throws
         -> HeldLease
     {
         try await penalty.hold(as: self.contender) { contender, waiting in
             guard let session = self.session else {
-                return try await self.client.hold(self.lease, as: contender, waiting: waiting, onWait: onWait)
+                return try await self.client.hold(
+                    self.lease,
+                    slots: slots,
+                    as: contender,
+                    waiting: waiting,
+                    onWait: onWait
+                )
+            }
+            guard slots == 1 else {
+                throw LeaseClientError(.notValid, "an election in a session has no slots: use a client")
             }
             return try await session.hold(
                 self.lease,

@@ -37,3 +37,16 @@ extension HeldLease {
 
     package var releaseWarning: String { "could not revoke the lease \(self.lease); it becomes free when it expires" }
 }
+
+extension Contender {
+    package init(_ terms: ServiceLease, value: String? = nil) {
+        self.init(
+            holder: terms.holder ?? Self.defaultHolder,
+            for: terms.duration,
+            priority: terms.priority,
+            requestsHandover: terms.requestsHandover,
+            grace: terms.grace,
+            value: value
+        )
+    }
+}

@@ -19,12 +19,16 @@ extension Program {
     /// released when the last process has ended. If it is lost earlier, the manifold waits again, and `run` throws a `ProgramError`.
     ///
     /// After a failure, the manifold waits without its priority for 15 s. That time doubles with each failure in a row.
-    public func holding(_ election: Election) -> Program {
-        self.holding(election.lease) { try await election.hold(after: FailurePenalty(failures: $0), onWait: $1) }
+    /// With `slots`, this many copies can run at once, and `HOLDFAST_SLOT` numbers them from 1.
+    public func holding(_ election: Election, slots: Int = 1) -> Program {
+        self.holding(election.lease, slots: slots) {
+            try await election.hold(after: FailurePenalty(failures: $0), slots: slots, onWait: $1)
+        }
     }
 
     package func holding(
         _ lease: Lease,
+        slots: Int = 1,
         hold:
             @escaping @Sendable (_ failures: Int, _ onWait: @escaping @Sendable (WaitReason) -> Void) async throws ->
             HeldLease
@@ -32,9 +36,10 @@ extension Program {
         var program = self
         program.acquirePermit = { failures, onWait in
             onWait("the lease \(lease)", false)
+            let all = try lease.slots(slots)
             let held = try await hold(failures) { onWait("the lease \(lease): \($0)", $0.hasHolder) }
             Logger.current.info("holding the lease \(lease) with token \(held.token)")
-            return LeasePermit(held: held)
+            return LeasePermit(held: held, slot: 1 + (all.firstIndex(of: held.lease) ?? 0))
         }
         return program
     }
@@ -62,15 +67,16 @@ extension Graph {
 private struct ClientLeases: ProgramLeases {
     let client: LeaseClient
 
-    func program(_ program: Program, holding lease: String, for duration: Duration) -> Program {
-        program.holding(Election(Lease(lease), client: self.client, as: Contender(for: duration)))
+    func program(_ program: Program, holding lease: String, on terms: ServiceLease) -> Program {
+        program.holding(Election(Lease(lease), client: self.client, as: Contender(terms)), slots: terms.slots)
     }
 }
 
 private struct LeasePermit: Permit {
     let held: HeldLease
+    let slot: Int
 
-    var environment: [String: String] { self.held.programEnvironment }
+    var environment: [String: String] { self.held.programEnvironment.merging(["HOLDFAST_SLOT": "\(self.slot)"]) { $1 } }
     var deadlines: ProgramDeadlines { self.held.programDeadlines }
     var endReason: String { self.held.lossDescription }
 

@@ -34,6 +34,7 @@ package func runController(configurationPath path: String) async -> Never {
 private struct ControllerProcess: Supervised {
     let agent: ControllerAgent
     let process: AgentProcess
+    let needsPolling = true
 
     var control: EngineControl { self.agent.control }
 
@@ -44,15 +45,15 @@ private struct ControllerProcess: Supervised {
     }
 
     /// A controller is ready without a leader, because an election may need other controllers that are started later.
-    func status(_ report: EngineReport) async -> (isReady: Bool, text: String) {
+    func status(_ report: EngineReport) async -> AgentHealth {
         let address = await self.control.engine.currentValue(of: .apiServer)?.address
         guard let address, let raft = await self.control.engine.currentValue(of: .raft)?.status else {
             let problem = ["data-directory", "identity", "apiserver", "raft"].compactMap { report[$0] }.first(
                 where: \.isFailing
             )?.lastError
             let worker = address == nil ? "apiserver" : "raft"
-            return (
-                false, problem.map { "waiting: \($0)" } ?? "\(worker) is not running: see 'holdfast logs \(worker)'"
+            return AgentHealth(
+                notReady: problem.map { "waiting: \($0)" } ?? "\(worker) is not running: see 'holdfast logs \(worker)'"
             )
         }
         let role =
@@ -68,7 +69,7 @@ private struct ControllerProcess: Supervised {
             case .failing: "cannot serve on \(address)"
             }
         health.summary = [activity, controller.problem, role].compactMap(\.self).joined(separator: "; ")
-        return (health.isReady, health.text)
+        return health
     }
 
     func reload() async throws -> String { try await self.agent.reload(in: self.process) }
@@ -80,8 +81,12 @@ private struct ControllerProcess: Supervised {
     }
 
     /// A fatal error of a controller needs an operator, unless it has a status of its own.
-    func exitStatus(after error: EngineError) -> Int32 {
-        if case .fatal(_, let cause) = error, !(cause is any ExitStatusError) { EX_CONFIG } else { error.exitStatus }
+    func exitStatus(after error: EngineError?) -> Int32 {
+        if case .fatal(_, let cause)? = error, !(cause is any ExitStatusError) {
+            EX_CONFIG
+        } else {
+            error?.exitStatus ?? 0
+        }
     }
 
     /// Configures the C library so that it reuses most freed memory instead of returning it to the kernel.

@@ -29,9 +29,19 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
 
     // MARK: For plugins
 
-    func program(_ program: Program, holding name: String, for duration: Duration) -> Program {
+    func program(_ program: Program, holding name: String, on terms: ServiceLease) throws -> Program {
+        guard terms.priority == 0, terms.slots == 1 else {
+            throw LeaseClientError(
+                .notValid,
+                "the plugins of a controller have no priorities or slots: run this program with holdfast-agent"
+            )
+        }
         let lease = HoldfastClient.Lease(name, namespace: Self.namespace)
-        let contender = Contender(holder: "controller-\(self.identity.id)", for: duration)
+        let contender = Contender(
+            holder: terms.holder ?? "controller-\(self.identity.id)",
+            for: terms.duration,
+            grace: terms.grace
+        )
         return program.holding(lease) { _, onWait in
             try await self.hold(lease, as: contender, waiting: nil, onWait: onWait)
         }

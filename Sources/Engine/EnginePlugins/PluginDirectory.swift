@@ -1,4 +1,4 @@
-package import Glibc
+import Glibc
 
 /// A directory that contains plugins. Each file `*.so` is a plugin, except hidden files and files in subdirectories.
 package struct PluginDirectory: Sendable, Hashable {
@@ -13,16 +13,16 @@ package struct PluginDirectory: Sendable, Hashable {
     /// The maximum number of plugins in a directory.
     static let largestCount = 256
 
-    /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a
-    /// directory, or if another user can change its content or replace it. `owner` does not count as another user.
-    package func resolved(trusting owner: uid_t? = nil) throws(PluginDirectoryError) -> PluginDirectory {
-        guard let real = realpath(self.path, nil) else {
+    /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a directory.
+    ///
+    /// - Parameter isProtected: whether to throw also if another user can change its content or replace it.
+    package func resolved(isProtected: Bool = true) throws(PluginDirectoryError) -> PluginDirectory {
+        guard let path = realPath(of: self.path) else {
             throw errno == ENOENT ? .missing(path: self.path) : .unreadable(path: self.path, errno: errno)
         }
-        defer { free(real) }
-        let resolved = PluginDirectory(path: String(cString: real))
+        let resolved = PluginDirectory(path: path)
         guard try resolved.status().st_mode & S_IFMT == S_IFDIR else { throw .notADirectory(path: self.path) }
-        try resolved.checkPermissions(trusting: owner)
+        if isProtected { try resolved.checkPermissions() }
         return resolved
     }
 
@@ -41,8 +41,8 @@ package struct PluginDirectory: Sendable, Hashable {
         return names.sorted()
     }
 
-    private func checkPermissions(trusting owner: uid_t?) throws(PluginDirectoryError) {
-        if let problem = try self.status().writableByOthers(trusting: owner) {
+    fileprivate func checkPermissions() throws(PluginDirectoryError) {
+        if let problem = try self.status().writableByOthers(at: self.path) {
             throw .writableByOthers(path: self.path, problem)
         }
         var parent = self
@@ -53,7 +53,7 @@ package struct PluginDirectory: Sendable, Hashable {
             // If a parent directory has the sticky bit, as /tmp does, other users can create files in it, but cannot
             // replace the plugin directory. So ignore that they may write to the parent directory.
             if status.st_mode & S_ISVTX != 0 { status.st_mode &= ~(S_IWGRP | S_IWOTH) }
-            if let problem = status.writableByOthers(trusting: owner) {
+            if let problem = status.writableByOthers(at: parent.path) {
                 throw .writableByOthers(path: parent.path, problem)
             }
         }
@@ -66,11 +66,24 @@ package struct PluginDirectory: Sendable, Hashable {
     }
 }
 
+/// Returns the absolute path without symbolic links, or nil and `errno`.
+package func realPath(of path: String) -> String? {
+    guard let real = realpath(path, nil) else { return nil }
+    defer { free(real) }
+    return String(cString: real)
+}
+
 extension stat {
     /// Describes why other users can change the file, for example because of its permissions. Nil if only the current
     /// user and root can change it.
-    package func writableByOthers(trusting owner: uid_t? = nil) -> String? {
-        if self.st_uid != 0 && self.st_uid != owner, self.st_uid != geteuid() {
+    fileprivate func writableByOthers(at path: String) -> String? {
+        // Container platforms mount configuration read-only, with any owner and mode.
+        // In the sandbox of a unit, a mount is read-only only for this process, so that does not count.
+        var mount = statvfs()
+        if getenv("INVOCATION_ID") == nil, statvfs(path, &mount) == 0, mount.f_flag & UInt(ST_RDONLY) != 0 {
+            return nil
+        }
+        if self.st_uid != 0, self.st_uid != geteuid() {
             return "belongs to user \(self.st_uid)"
         }
         if self.st_mode & S_IWOTH != 0 { return "is writable by all users" }
@@ -119,29 +132,47 @@ package struct PluginFile: Sendable {
     /// Identifies the content (FNV-1a).
     package let checksum: UInt64
 
-    /// Reads the file. Throws an error if this fails, if the file is not a regular one or is too large, or if other users can change it.
-    package init(_ name: String, in directory: PluginDirectory, largest: Int = PluginLoader.largestFile)
+    /// Reads the file. Throws an error if this fails, if the file is not a regular one or is too large, or if it must be protected and other users can change it.
+    package init(
+        _ name: String,
+        in directory: PluginDirectory,
+        largest: Int = PluginLoader.largestFile,
+        isProtected: Bool = true
+    )
         throws(PluginRejection)
     {
         func rejection(_ reason: PluginRejection.Reason) -> PluginRejection {
             PluginRejection(plugin: name, reason: reason)
         }
         (self.name, self.path) = (name, "\(directory.path)/\(name)")
-        let descriptor = open(self.path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK)
+        guard let real = realPath(of: self.path) else { throw rejection(.unreadable(String(cString: strerror(errno)))) }
+        let descriptor = open(real, O_RDONLY | O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK)
         defer { close(descriptor) }
         var status = stat()
         guard descriptor >= 0, fstat(descriptor, &status) == 0 else {
             throw rejection(errno == ELOOP ? .notAFile : .unreadable(String(cString: strerror(errno))))
         }
         guard status.st_mode & S_IFMT == S_IFREG else { throw rejection(.notAFile) }
-        if let problem = status.writableByOthers() { throw rejection(.writableByOthers(problem)) }
+        if isProtected {
+            if let problem = status.writableByOthers(at: real) { throw rejection(.writableByOthers(problem)) }
+            // A link can lead into another directory.
+            for parent in [
+                directory, PluginDirectory(path: "/" + real.split(separator: "/").dropLast().joined(separator: "/")),
+            ] {
+                do { try parent.checkPermissions() } catch { throw rejection(.unsafeDirectory(error)) }
+            }
+        }
         guard status.st_size <= largest else { throw rejection(.tooLarge(bytes: Int(status.st_size), limit: largest)) }
         var bytes = [UInt8](repeating: 0, count: Int(status.st_size))
         guard read(descriptor, &bytes, bytes.count) == bytes.count else {
             throw rejection(.unreadable("it ends too early"))
         }
         self.bytes = bytes
-        self.checksum = bytes.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
+        self.checksum = Self.checksum(of: bytes)
+    }
+
+    package static func checksum(of bytes: [UInt8]) -> UInt64 {
+        bytes.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
     }
 }
 

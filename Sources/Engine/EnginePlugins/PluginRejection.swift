@@ -6,10 +6,12 @@ package struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertib
     package enum Reason: Sendable, Hashable {
         /// The file cannot be opened or read. The text says why.
         case unreadable(String)
-        /// The file is not a regular file, but for example a link or a directory.
+        /// The file is not a regular file, but for example a directory.
         case notAFile
         /// Another user could change the plugin's code. The text describes the unsafe owner or permission.
         case writableByOthers(String)
+        /// Another user could replace the file.
+        case unsafeDirectory(PluginDirectoryError)
         /// The file is larger than `PluginLoader.largestFile`.
         case tooLarge(bytes: Int, limit: Int)
         /// The file is damaged, or not a shared object for this machine. The text says which part is wrong.
@@ -60,6 +62,7 @@ package struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertib
             case .writableByOthers(let problem):
                 "\(problem), so other users could run code in this program: "
                     + "change its owner to root and run chmod go-w on it"
+            case .unsafeDirectory(let error): "cannot be used: \(error)"
             case .tooLarge(let bytes, let limit): "has \(bytes) bytes, but the limit is \(limit): make it smaller"
             case .notAPlugin(let why): "cannot be used on this machine: \(why); \(rebuild)"
             case .needsRestart: "has changed since it was loaded: restart this program to use the new version"

@@ -3,8 +3,8 @@ import EngineAgent
 import HoldfastLeadership
 import HoldfastUtilities
 
-/// Runs the plugins in a directory. `docs/agents/holdfast-agent.md` is the guide.
-@main struct HoldfastAgent: Agent {
+/// Runs the programs of a stack. `docs/agents/holdfast-agent.md` is the guide.
+@main struct HoldfastAgent: StackAgent {
     static let name = "holdfast-agent"
     static let version = programVersion
     static let pluginDirectory: String? = "/etc/holdfast-agent"

@@ -1,4 +1,4 @@
-public import ArgumentParser
+package import ArgumentParser
 import FoundationEssentials
 import Glibc
 import HoldfastAPIMessages
@@ -6,9 +6,9 @@ import HoldfastCommandLineSupport
 import HoldfastJSON
 
 /// The command `engine`, which shows and controls the workers of a running agent.
-public struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {
+package struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {
     /// The name and the subcommands.
-    public static var configuration: CommandConfiguration {
+    package static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "engine",
             abstract: "Show and control the workers.",
@@ -23,22 +23,27 @@ public struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {
     }
 
     /// Creates the command.
-    public init() {}
+    package init() {}
 }
 
 // MARK: Options
 
 /// The options that select the agent for an `EngineCommand`.
-public protocol EngineAddress: ParsableArguments, Sendable {
+package protocol EngineAddress: ParsableArguments, Sendable {
     /// The options that select the same agent in the journal.
     associatedtype Unit: JournalUnit
+
+    /// Whether the commands that change a worker wait for the outcome. Those for a controller cannot, because they may stop its API server.
+    static var waitsForOutcomes: Bool { get }
 
     /// Calls a method of the engine. Returns the JSON text of the result, and the agent's address if the output should begin with it.
     func call(_ method: String, _ parameters: [String: String]) async throws -> (result: [UInt8], address: String?)
 }
 
 extension EngineAddress {
-    fileprivate func response(_ method: EngineMethod, _ request: EngineRequest) async throws -> (
+    package static var waitsForOutcomes: Bool { false }
+
+    func response(_ method: EngineMethod, _ request: EngineRequest) async throws -> (
         JSONValue, heading: String
     ) {
         let (result, address) = try await self.call(method.rawValue, JSONValue(encoding: request).decoded())
@@ -96,20 +101,22 @@ struct ReportCommand<Address: EngineAddress>: AsyncParsableCommand {
     @OptionGroup var options: EngineOptions<Address>
 
     @concurrent func run() async throws {
-        try await self.options.printResponse(.report) { (report: WorkerList) in
-            let rows = report.manifolds.map { worker -> [String] in
-                let origin = worker.origin ?? "built in"
-                let name = worker.name + (origin == "built in" ? "" : " [\(origin)]")
-                let retry = worker.retryInMilliseconds.map { seconds(.milliseconds($0)) } ?? ""
-                let hasWarning = worker.abandoned != 0
-                let problem = (hasWarning ? nil : worker.lastError) ?? worker.reason
-                let process = worker.details?["pid"].map { "pid \($0); " } ?? ""
-                let details = problem.map { process + $0 } ?? Self.details(worker)
-                return [name, worker.state, "\(worker.startCount)", "\(worker.failureCount)", retry, details]
-            }
-            let header = ["WORKER", "STATE", "STARTS", "FAILURES", "NEXT TRY", "LAST ERROR, REASON OR DETAILS"]
-            return Terminal.table(header, rows)
+        try await self.options.printResponse(.report) { Self.table($0, showsOrigins: true) }
+    }
+
+    static func table(_ report: WorkerList, showsOrigins: Bool) -> String {
+        let rows = report.manifolds.map { worker -> [String] in
+            let origin = worker.origin ?? "built in"
+            let name = worker.name + (origin == "built in" || !showsOrigins ? "" : " [\(origin)]")
+            let retry = worker.retryInMilliseconds.map { seconds(.milliseconds($0)) } ?? ""
+            let hasWarning = worker.abandoned != 0
+            let problem = (hasWarning ? nil : worker.lastError) ?? worker.reason
+            let process = worker.details?["pid"].map { "pid \($0); " } ?? ""
+            let details = problem.map { process + $0 } ?? Self.details(worker)
+            return [name, worker.state, "\(worker.startCount)", "\(worker.failureCount)", retry, details]
         }
+        let header = ["WORKER", "STATE", "STARTS", "FAILURES", "NEXT TRY", "LAST ERROR, REASON OR DETAILS"]
+        return Terminal.table(header, rows)
     }
 
     private static func details(_ worker: WorkerList.Worker) -> String {
@@ -263,7 +270,7 @@ struct WorkerOptions<Address: EngineAddress>: ParsableArguments {
 extension WorkerCommand {
     static var result: String? { nil }
 
-    @concurrent func run() async throws {
+    @concurrent package func run() async throws {
         let request = EngineRequest(name: self.options.worker)
         if let result = Self.result {
             try await self.options.engine.printResponse(Self.method, request) { (_: NoFields) in
@@ -276,8 +283,10 @@ extension WorkerCommand {
     }
 }
 
-struct EngineWhy<Address: EngineAddress>: WorkerCommand {
-    static var configuration: CommandConfiguration {
+package struct EngineWhy<Address: EngineAddress>: WorkerCommand {
+    package init() {}
+
+    package static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "why",
             abstract: "Explain why a worker is not running."
@@ -295,39 +304,6 @@ struct EngineImpact<Address: EngineAddress>: WorkerCommand {
         )
     }
     static var method: EngineMethod { .impact }
-    @OptionGroup var options: WorkerOptions<Address>
-}
-
-struct EngineBounce<Address: EngineAddress>: WorkerCommand {
-    static var configuration: CommandConfiguration {
-        CommandConfiguration(
-            commandName: "bounce",
-            abstract: "Restart a worker and the workers that depend on it."
-        )
-    }
-    static var method: EngineMethod { .bounce }
-    static var result: String? { "is being bounced" }
-    @OptionGroup var options: WorkerOptions<Address>
-}
-
-struct EnginePark<Address: EngineAddress>: WorkerCommand {
-    static var configuration: CommandConfiguration {
-        CommandConfiguration(
-            commandName: "park",
-            abstract: "Stop a worker and the workers that depend on it, until it is resumed."
-        )
-    }
-    static var method: EngineMethod { .park }
-    static var result: String? { "is parked" }
-    @OptionGroup var options: WorkerOptions<Address>
-}
-
-struct EngineResume<Address: EngineAddress>: WorkerCommand {
-    static var configuration: CommandConfiguration {
-        CommandConfiguration(commandName: "resume", abstract: "Start a parked worker again.")
-    }
-    static var method: EngineMethod { .resume }
-    static var result: String? { "is resumed" }
     @OptionGroup var options: WorkerOptions<Address>
 }
 

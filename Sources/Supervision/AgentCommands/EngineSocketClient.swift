@@ -7,7 +7,7 @@ import NIOPosix
 /// Calls a method of an agent's engine through the Unix socket at `path`, and returns the JSON text of the result.
 ///
 /// Throws an error with a message for the user if the call fails or takes more than ten seconds.
-public func callEngine(at path: String, _ method: String, _ parameters: [String: String]) async throws -> [UInt8] {
+package func callEngine(at path: String, _ method: String, _ parameters: [String: String]) async throws -> [UInt8] {
     let channel: NIOAsyncChannel<ByteBuffer, ByteBuffer>
     do {
         channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)

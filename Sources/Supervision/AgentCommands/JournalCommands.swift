@@ -1,26 +1,35 @@
-public import ArgumentParser
+package import ArgumentParser
 import FoundationEssentials
 import Glibc
+package import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
 import HoldfastSystemd
 
 /// The options that select an agent's entries in the journal.
-public protocol JournalUnit: ParsableArguments, Sendable {
+package protocol JournalUnit: ParsableArguments, Sendable {
     /// The name under which the agent logs.
     static var program: String { get }
     /// The unit to show, such as `shop.service`. Nil selects all units in which the agent has run.
     var unit: String? { get }
+
+    /// Calls `AgentMethod.logs`. Returns nil if the command must read the journal without asking an agent.
+    func recentLines(_ parameters: [String: String]) async throws -> RecentLines?
 }
 
-/// The command `logs`, which shows an agent's entries in the journal.
-public struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
+extension JournalUnit {
+    package func recentLines(_ parameters: [String: String]) async throws -> RecentLines? { nil }
+}
+
+/// The command `logs`, which shows an agent's entries in the journal, or else the lines that it remembers.
+package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
     /// The name and the help.
-    public static var configuration: CommandConfiguration {
+    package static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "logs",
             abstract: "Show the log of \(Unit.program) on this host.",
             discussion: JournalOptions<Unit>.discussion
+                + " An agent without a journal shows its recent lines from memory."
         )
     }
 
@@ -30,13 +39,41 @@ public struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
     @OptionGroup var journal: JournalOptions<Unit>
 
     /// Creates the command.
-    public init() {}
+    package init() {}
 
     /// Prints the entries.
-    @concurrent public func run() async throws {
-        try await self.journal.printEntries(of: self.worker, includingOutput: true) { entry in
-            let program = entry["SYSLOG_IDENTIFIER"] == entry["WORKER"] ? entry["WORKER"] : nil
+    @concurrent package func run() async throws {
+        let recent = try await self.recentLines(after: 0)
+        if let recent, recent.lines != nil { return try await self.print(recent) }
+        try await self.journal.printEntries(of: self.worker, in: recent?.unit, includingOutput: true) { entry in
+            let program =
+                entry["SYSLOG_IDENTIFIER"] == Unit.program || entry.isFromSystemd ? nil : entry["SYSLOG_IDENTIFIER"]
             return [entry.level, program, entry.message].compactMap(\.self).joined(separator: ": ")
+        }
+    }
+
+    private func recentLines(after cursor: Int) async throws -> RecentLines? {
+        try await self.journal.selection.recentLines(
+            ["name": self.worker, "after": "\(cursor)"].compactMapValues(\.self)
+        )
+    }
+
+    private func print(_ first: RecentLines) async throws {
+        var (next, limit) = (Optional(first), self.journal.lines.map { Int($0) })
+        while let recent = next {
+            for line in (recent.lines ?? []).suffix(limit.take() ?? .max) {
+                let time = Date(timeIntervalSince1970: line.time)
+                guard time >= self.journal.since ?? time else { continue }
+                try self.journal.output.print(
+                    json: JSONValue.members([
+                        "time": .string(time.logText), "worker": .text(line.worker), "message": .string(line.message),
+                    ]).description,
+                    text: "\(time.localText("%F %T")) \(line.worker ?? Unit.program): \(line.message)"
+                )
+            }
+            guard self.journal.follow else { return }
+            try await ContinuousClock().sleep(for: .milliseconds(200))
+            next = try await self.recentLines(after: recent.cursor)
         }
     }
 }
@@ -86,10 +123,17 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
     @OptionGroup var output: OutputOptions
 
     /// Prints the entries for which `text` returns a text.
-    func printEntries(of worker: String?, includingOutput: Bool, text: @escaping @Sendable (JournalEntry) -> String?)
+    func printEntries(
+        of worker: String?,
+        in runningUnit: String? = nil,
+        includingOutput: Bool,
+        text: @escaping @Sendable (JournalEntry) -> String?
+    )
         async throws
     {
-        let unit = self.selection.unit.map { $0.hasSuffix(".service") || $0.hasSuffix(".scope") ? $0 : "\($0).service" }
+        let unit =
+            runningUnit
+            ?? self.selection.unit.map { $0.hasSuffix(".service") || $0.hasSuffix(".scope") ? $0 : "\($0).service" }
         var matches: [[String: String]] = []
         for agentField in includingOutput ? ["SYSLOG_IDENTIFIER", "AGENT"] : ["SYSLOG_IDENTIFIER"] {
             for unitField in ["_SYSTEMD_UNIT", "_SYSTEMD_USER_UNIT"] {
@@ -108,7 +152,11 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         let managers: [[String: String?]] = [
             ["_PID": "1", "UNIT": unit], ["_SYSTEMD_USER_UNIT": "init.scope", "USER_UNIT": unit],
         ]
-        if worker == nil { matches += managers.map { $0.compactMapValues(\.self) } }
+        if worker == nil {
+            matches += managers.map { $0.compactMapValues(\.self) }
+            // Programs that use syslog(3) do not write through the agent.
+            matches += ["_SYSTEMD_UNIT", "_SYSTEMD_USER_UNIT"].map { [$0: unit ?? "\(Unit.program).service"] }
+        }
         try await self.printEntries(matching: matches) { entry in
             entry.isFromSystemd && !entry.unit.hasPrefix(unit ?? Unit.program) ? nil : text(entry)
         }
@@ -135,7 +183,10 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         if text.utf8.contains(0x1B) { text.replace(/\e\[[0-9;]*m/, with: "") }
         let source =
             "\(entry.unit.replacing(".service", with: ""))\(entry.unitOwner.map { "(user \($0))" } ?? "")[\(entry.isFromSystemd ? "systemd" : entry[entry.processField] ?? "")]"
-        let lines = "\(entry.localTime) \(source) \(text)".split(separator: "\n", omittingEmptySubsequences: false)
+        let lines = "\(entry.time.localText("%F %T")) \(source) \(text)".split(
+            separator: "\n",
+            omittingEmptySubsequences: false
+        )
         // Indent further lines, so that they cannot pass for entries.
         try self.output.print(
             json: entry.json.description,
@@ -176,18 +227,10 @@ extension JournalEntry {
         ["3": "error", "4": "warning", "5": "notice", "6": "info", "7": "debug"][self["PRIORITY"] ?? "6"] ?? "critical"
     }
 
-    fileprivate var localTime: String {
-        var (seconds, parts) = (time_t(self.time.timeIntervalSince1970), tm())
-        localtime_r(&seconds, &parts)
-        return String(unsafeUninitializedCapacity: 32) { text in
-            text.baseAddress.map { strftime($0, 32, "%F %T", &parts) } ?? 0
-        }
-    }
-
     fileprivate var json: JSONValue {
         func number(_ field: String) -> JSONValue? { .number(self[field].flatMap { UInt64($0) }) }
         return .members([
-            "time": .string(self.time.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))),
+            "time": .string(self.time.logText),
             "unit": .string(self.unit), "unit-owner": .text(self.unitOwner), "pid": number(self.processField),
             "level": .string(self.level),
             "message": .string(self.message),

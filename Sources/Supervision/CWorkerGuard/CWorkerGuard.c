@@ -7,9 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/auxv.h>
+#include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <termios.h>
 #include <unistd.h>
 
 void holdfast_run_guard_starter(int socket);
@@ -22,6 +24,27 @@ mode_t holdfast_initial_umask(void) { return initial_umask; }
 rlim_t holdfast_initial_file_limit(void) { return initial_file_limit.rlim_cur; }
 
 int holdfast_pipe(int ends[2]) { return pipe2(ends, O_CLOEXEC); }
+
+int holdfast_pseudo_terminal(int ends[2], int margin) {
+    int flags = O_RDWR | O_NOCTTY | O_CLOEXEC, reader = posix_openpt(flags);
+    if (reader < 0) return -1;
+    int writer = unlockpt(reader) == 0 ? ioctl(reader, TIOCGPTPEER, flags) : -1;
+    if (writer < 0) {
+        close(reader);
+        return -1;
+    }
+    struct termios modes;
+    tcgetattr(writer, &modes);
+    modes.c_oflag &= ~OPOST;
+    tcsetattr(writer, TCSANOW, &modes);
+    struct winsize size;
+    if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) != 0 || size.ws_col < 2 * margin) size = (struct winsize){24, 80 + margin};
+    size.ws_col -= margin;
+    ioctl(writer, TIOCSWINSZ, &size);
+    ends[0] = reader;
+    ends[1] = writer;
+    return 0;
+}
 
 void holdfast_become_guard(const char *name) {
     strncpy(program_invocation_name, name, strlen(program_invocation_name));

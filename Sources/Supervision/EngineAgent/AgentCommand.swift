@@ -1,6 +1,7 @@
 import ArgumentParser
 import CoreMetrics
 import DependencyEngine
+import EnginePlugins
 import FoundationEssentials
 import Glibc
 import HoldfastAgentCommands
@@ -10,14 +11,18 @@ import Logging
 
 /// The command line of an `Agent`.
 struct AgentCommand<Program: Agent>: AsyncParsableCommand {
+    typealias Address = SocketAddressOption<Program>
+
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: Program.name,
             version: Program.version,
             subcommands: [
-                Run.self, Check.self, UnitCommand<Program>.self, Catalog.self, PluginStampCommand.self,
-                LogsCommand<UnitOption<Program>>.self,
-                EngineCommand<SocketAddressOption<Program>>.self,
+                Run.self, AgentStatusCommand<Address>.self, StartCommand<Address>.self, StopCommand<Address>.self,
+                RestartCommand<Address>.self,
+                ReloadCommand<Address>.self, EngineWhy<Address>.self, LogsCommand<LogsOption<Program>>.self,
+                Check.self, UnitCommand<Program>.self, Catalog.self, PluginStampCommand.self,
+                EngineCommand<Address>.self,
             ],
             defaultSubcommand: Run.self
         )
@@ -37,6 +42,20 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
             )
         )
         var state: String?
+        @Argument(
+            help: ArgumentHelp(
+                "Run only these programs, and what they need.",
+                valueName: "name",
+                visibility: Program.runsStack ? .default : .private
+            )
+        )
+        var selection: [String] = []
+
+        func validate() throws {
+            if !Program.runsStack, let first = self.selection.first {
+                throw ValidationError("Unexpected argument '\(first)'")
+            }
+        }
 
         @concurrent func run() async {
             let process = AgentProcess(name: Program.name, metadataProvider: Program.metadataProvider) {
@@ -46,6 +65,7 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
                 try await GraphAgent(
                     self.options,
                     address: self.address,
+                    selection: self.selection,
                     state: self.state ?? Program.serviceDirectory("STATE_DIRECTORY"),
                     in: process
                 )
@@ -104,11 +124,43 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         )
     )
     var plugins: String?
+    @Option(
+        name: .shortAndLong,
+        help: ArgumentHelp(
+            "The stack. (default: holdfast.yaml in the current folder, or else the plugins)",
+            valueName: "file",
+            visibility: Program.runsStack ? .default : .private
+        )
+    )
+    var file: String?
+
+    func validate() throws {
+        guard self.file != nil else { return }
+        guard Program.runsStack else { throw ValidationError("--file works only with holdfast-agent: use --plugins") }
+        guard self.plugins == nil else { throw ValidationError("use either --file or --plugins") }
+    }
+
+    /// The file that contains the whole stack. Nil if the agent reads a directory instead.
+    var stackFile: URL? {
+        let isInFolder =
+            Program.runsStack && self.plugins == nil && access(ProgramFiles.stackName, F_OK) == 0
+            && !Program.isServiceFolder(".")
+        return (self.file ?? (isInFolder ? ProgramFiles.stackName : nil)).map { URL(filePath: $0).absoluteURL }
+    }
+
+    private var directory: String? { self.stackFile?.deletingLastPathComponent().path ?? self.plugins }
+
+    /// The folder that identifies the stack. Nil for the service's own.
+    var stackFolder: String? {
+        guard Program.runsStack, let directory = self.directory, !Program.isServiceFolder(directory) else { return nil }
+        return realPath(of: directory)
+    }
 
     var path: String? { self.config ?? ["/etc/\(Program.name).json"].first { access($0, F_OK) == 0 } }
 
     func makeEngine(
         _ settings: LoadedSettings<Program.Settings>,
+        selection: [String] = [],
         state: String? = nil,
         logger: Logger,
         metrics: (any MetricsFactory)? = nil
@@ -116,13 +168,25 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         if let problem = Program.engineConfiguration.problem {
             throw ConfigurationError("engineConfiguration: \(problem)")
         }
+        if Program.runsStack, self.directory == nil, Program.serviceDirectory("RUNTIME_DIRECTORY") == nil {
+            if let folder = Program.nearestStack, access("\(folder)/\(ProgramFiles.stackName)", F_OK) == 0 {
+                throw ConfigurationError("the nearest stack is in \(folder): run this command there")
+            }
+            if access(Program.pluginDirectory ?? "", F_OK) != 0 {
+                throw ConfigurationError(
+                    "this folder has no \(ProgramFiles.stackName): create it with a line such as 'web: ./server', or use --file"
+                )
+            }
+        }
         let engine = Engine(configuration: Program.engineConfiguration, logger: logger, metrics: metrics)
         return try await ConfiguredEngine(
             engine,
             settings: settings,
             stateDirectory: state,
             linkedPlugins: Program.plugins,
-            pluginDirectory: self.plugins ?? Program.pluginDirectory,
+            pluginDirectory: self.directory ?? Program.pluginDirectory,
+            stack: Program.runsStack ? Stack(file: self.stackFile?.lastPathComponent, selection: selection) : nil,
+            protectsDeclarations: false,
             logger: logger
         ) {
             try Program.graph($0)
@@ -148,68 +212,4 @@ struct UnitOption<Program: Agent>: JournalUnit {
 
     @Option(help: "Show only this unit, such as \(Program.name).service.")
     var unit: String?
-}
-
-struct SocketAddressOption<Program: Agent>: EngineAddress {
-    typealias Unit = UnitOption<Program>
-
-    @Option(
-        help: ArgumentHelp(
-            "The control socket. (default: that of the service, or one in a private directory)",
-            valueName: "path"
-        )
-    )
-    var socket: String?
-
-    /// The directory of an agent that this user runs outside a service.
-    private static var privateDirectory: String {
-        "\(ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"] ?? "/tmp")/\(Program.name)-\(geteuid())"
-    }
-
-    /// Whether that directory exists, and no other user can access it.
-    private static var hasPrivateDirectory: Bool {
-        var status = stat()
-        return lstat(Self.privateDirectory, &status) == 0 && status.st_uid == geteuid() && status.st_mode & 0o077 == 0
-    }
-
-    /// Reserves the socket for this process, and returns its path.
-    func lock() async throws -> String {
-        let (path, service) = (try self.socket ?? Self.makeDefaultPath(), "/run/\(Program.name)/engine.socket")
-        // Do not run next to the service by mistake. Its directory exists only while it runs.
-        if self.socket == nil, access("\(service).lock", W_OK) == 0 {
-            try await ProcessLock.acquire("\(service).lock", for: service)
-        }
-        try? FileManager.default.createDirectory(
-            at: URL(filePath: path).deletingLastPathComponent(),
-            withIntermediateDirectories: true
-        )
-        try await ProcessLock.acquire("\(path).lock", for: path)
-        return path
-    }
-
-    private static func makeDefaultPath() throws -> String {
-        if let directory = Program.serviceDirectory("RUNTIME_DIRECTORY") { return "\(directory)/engine.socket" }
-        mkdir(Self.privateDirectory, 0o700)
-        guard Self.hasPrivateDirectory else {
-            throw ConfigurationError("cannot create the private directory \(Self.privateDirectory): use --socket")
-        }
-        return "\(Self.privateDirectory)/engine.socket"
-    }
-
-    func call(_ method: String, _ parameters: [String: String]) async throws -> (result: [UInt8], address: String?) {
-        let user = ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"].map { "\($0)/\(Program.name)" }
-        let service = "/run/\(Program.name)"
-        let directories = [service, user, Self.hasPrivateDirectory ? Self.privateDirectory : nil].compactMap(\.self)
-        let directory = directories.first { access("\($0)/engine.socket", W_OK) == 0 } ?? service
-        return (try await callEngine(at: self.socket ?? "\(directory)/engine.socket", method, parameters), nil)
-    }
-}
-
-extension Agent {
-    /// A directory that systemd names in an environment variable. Nil if this process has inherited the variable from another service.
-    fileprivate static func serviceDirectory(_ variable: String) -> String? {
-        ProcessInfo.processInfo.environment[variable]?.split(separator: ":").map(String.init).first {
-            $0.contains("/\(Self.name)")
-        }
-    }
 }

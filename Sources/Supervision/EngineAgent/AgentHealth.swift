@@ -3,8 +3,10 @@ import HoldfastUtilities
 
 /// What `systemctl status` and `/health` say about the workers of an agent.
 package struct AgentHealth: Sendable {
-    /// Whether the essential workers are ready or on standby.
+    /// Whether the start is complete: the essential workers are ready, on standby, or down because of a park.
     package let isReady: Bool
+    /// Whether the essential workers are ready or on standby. In a stack without essential programs, all that should run count.
+    let isHealthy: Bool
     /// The beginning of the status. A program can replace it with its own.
     package var summary: String
     /// The first worker that is down for a reason of its own, with that reason.
@@ -13,26 +15,41 @@ package struct AgentHealth: Sendable {
     package var text: String { [self.summary, self.cause].compactMap(\.self).joined(separator: "; ") }
 }
 
+extension AgentHealth {
+    package init(notReady summary: String) { self.init(isReady: false, isHealthy: false, summary: summary) }
+}
+
 extension Engine {
     /// - Parameter essential: the agent's own essential workers; see `Agent.essentialWorkers`.
     package func health(_ report: EngineReport, essential: [String]?, plugins: AgentPlugins? = nil) -> AgentHealth {
         guard report.state == .running else {
-            return AgentHealth(isReady: false, summary: "the engine is \(report.state.rawValue)")
+            return AgentHealth(notReady: "the engine is \(report.state.rawValue)")
         }
-        let installed = report.manifolds.filter { $0.state != .unknown }
+        let unrequested = self.unrequestedWorkers
+        let installed = report.manifolds.filter { $0.state != .unknown && !unrequested.contains($0.name) }
         let ready = Set(installed.filter { $0.state == .ready }.map(\.name))
-        let standby = report.standbyNames
-        let own =
-            essential
-            ?? installed.filter { $0.prefix == nil && (try? self.isQuarantinable($0.name)) != true }.map(\.name)
-        let programs = plugins?.essentialWorkers ?? []
-        let missing = (own + programs).first { !ready.contains($0) && !standby.contains($0) }
+        let standby = report.addingWaiters(to: Set(installed.filter { $0.standby == true }.map(\.name)))
+        let own = essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)
+        let programs = plugins?.essentialWorkers.filter { !unrequested.contains($0) } ?? []
+        let counted = programs.isEmpty && plugins?.stack != nil ? installed.map(\.name) : programs
         // A program without a probe is ready for a moment even if it fails at each start.
-        let recent = programs.compactMap { report[$0] }.first {
-            ($0.generation == 1 || $0.attempt > 1) && $0.readyForMilliseconds ?? .max < 1_000
-        }?.name
+        let justStarted = Set(
+            installed.filter { ($0.generation == 1 || $0.attempt > 1) && $0.readyForMilliseconds ?? .max < 1_000 }.map(
+                \.name
+            )
+        )
+        // A program that works in batches pauses between them, without a failure.
+        let pausing = installed.filter {
+            $0.state == .backingOff && !$0.isFailing && programs.isEmpty && !own.contains($0.name)
+        }.map(\.name)
+        let working = ready.union(standby).union(pausing)
+        let (missing, recent) = (
+            (own + counted).first { !working.contains($0) }, counted.first(where: justStarted.contains)
+        )
+        let excused = report.addingWaiters(to: standby.union(self.parkedWorkers))
         var health = AgentHealth(
-            isReady: missing == nil && recent == nil,
+            isReady: ready.union(excused).isSuperset(of: own + programs) && justStarted.isDisjoint(with: programs),
+            isHealthy: missing == nil && recent == nil,
             summary: "\(ready.count) of \(installed.count) workers are ready"
         )
         if !standby.isEmpty { health.summary += ", \(standby.count) on standby" }
@@ -50,12 +67,19 @@ extension Engine {
         }
         return health
     }
+
+    /// One failing tenant should not make the agent unhealthy, so workers under a prefix count only if there are no others.
+    private func essentialByDefault(_ installed: [ManifoldReport]) -> [String] {
+        let workers = installed.filter { (try? self.isQuarantinable($0.name)) != true }
+        let outer = workers.filter { $0.prefix == nil }
+        return (outer.isEmpty ? workers : outer).map(\.name)
+    }
 }
 
 extension EngineReport {
-    /// The standbys, and the workers that wait only for them.
-    fileprivate var standbyNames: Set<String> {
-        var names = Set(self.manifolds.filter { $0.standby == true }.map(\.name))
+    /// Returns these workers, and those that wait only for them.
+    fileprivate func addingWaiters(to workers: Set<String>) -> Set<String> {
+        var names = workers
         var previousCount = 0
         while exchange(&previousCount, with: names.count) < names.count {
             for worker in self.manifolds where worker.state == .waiting {

@@ -6,9 +6,8 @@ extension AgentPlugins {
     /// One version of a file.
     struct Version: Sendable {
         let checksum: UInt64
-        let path: String
         var sharedObject: LinkedPlugin?
-        var programs: [String: ProgramPlugin] = [:]
+        var programs: [ProgramEntry] = []
         /// Empty until the call of `Contents.declare`.
         var graph = Graph()
         var needsRestart = false
@@ -16,11 +15,14 @@ extension AgentPlugins {
 
     /// The plugins that run after a start or a reload, by the names of their files.
     struct Contents: Sendable {
+        var stack: Stack?
         /// The versions that ran before.
         var previous: [String: Version] = [:]
         var versions: [String: Version] = [:]
         var refused: [PluginReport.Refused] = []
         var warnings: [String] = []
+        /// What the programs lack on this machine. Only the command `check` shows it.
+        var missingParts: [String] = []
         /// All programs in the files, including rejected ones.
         var programNames: [String] = []
         /// Those of them with the key `essential`.
@@ -31,8 +33,8 @@ extension AgentPlugins {
         var essentialWorkers: [String] {
             let programs = self.versions.values.flatMap(\.programs)
             // A version that stays installed also keeps its value of `essential`.
-            return Set(self.declaredEssential).subtracting(programs.map(\.key)).sorted()
-                + programs.filter(\.value.essential).map(\.key).sorted()
+            return Set(self.declaredEssential).subtracting(programs.map(\.name)).sorted()
+                + programs.filter(\.declaration.essential).map(\.name).sorted()
         }
 
         private static func graph(of versions: [String: Version]) -> Graph {
@@ -51,6 +53,7 @@ extension AgentPlugins {
             in engine: Engine,
             graph: (LinkedPlugin, _ origin: String) throws -> Graph
         ) async throws {
+            try self.requireWholeStack()
             for (name, version) in self.versions {
                 guard let plugin = version.sharedObject else { continue }
                 do { self.versions[name]?.graph = try graph(plugin, name) } catch {
@@ -60,20 +63,33 @@ extension AgentPlugins {
                 }
             }
             // Programs come last, because they can need the workers of shared objects.
-            let workers = Set(own.names + self.graph.names + self.programNames)
+            let entries = self.versions.values.flatMap(\.programs)
+            let set = try ProgramSet(
+                entries,
+                workers: Set(own.names + self.graph.names + self.programNames),
+                stack: self.stack
+            )
             for (name, version) in self.versions where version.sharedObject == nil {
                 do {
                     self.versions[name]?.graph = Graph(
-                        try version.programs.sorted { $0.key < $1.key }.map { worker, program in
-                            try program.checkInputs(among: workers)
-                            return program.manifold(worker).origin(name).quarantinable()
-                        }
+                        try version.programs.map { try set.manifold(for: $0, in: engine).origin(name).quarantinable() }
                     )
-                } catch { self.reject(name, ConfigurationError("\(version.path): \(error)")) }
+                } catch { self.reject(name, error) }
             }
+            self.missingParts = entries.compactMap { entry in
+                entry.declaration.missingPart(hasCluster: set.hasCluster).map {
+                    "\(entry.site()): \(entry.name): \($0)"
+                }
+            }.sorted()
             await self.rejectConflicts { versions in
                 await engine.problem(reloading: own.adding { Self.graph(of: versions) })
             }
+            try self.requireWholeStack()
+        }
+
+        private func requireWholeStack() throws(ConfigurationError) {
+            guard self.stack != nil, !self.refused.isEmpty else { return }
+            throw ConfigurationError(self.refused.map(\.reason).joined(separator: "; "))
         }
 
         /// Accepts as many new versions as possible.

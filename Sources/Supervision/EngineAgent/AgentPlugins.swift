@@ -2,16 +2,21 @@ package import ArgumentParser
 package import DependencyEngine
 import EnginePlugins
 import FoundationEssentials
+import Glibc
 import HoldfastAPIMessages
 import HoldfastCCrash
+import HoldfastJSON
 import HoldfastUtilities
 import Logging
 
-/// Reads the plugins of a directory: shared objects (`NAME.so`) and external programs (`NAME.program.json`).
+/// Reads the plugins of a directory: shared objects (`NAME.so`) and external programs (see `ProgramFiles`).
 ///
 /// A reload calls `read`, `Contents.declare` and `commit`, in this order and from one task. The properties are thread-safe.
 package struct AgentPlugins: Sendable {
     private let directory: PluginDirectory
+    let stack: Stack?
+    /// Whether other users must not be able to change the declarations of programs, even if the agent is not root.
+    private let protectsDeclarations: Bool
     private let faults: FaultHistory?
     private let logger: Logger
     /// An agent that was not linked for shared objects can still run external programs.
@@ -19,11 +24,12 @@ package struct AgentPlugins: Sendable {
     /// Nil until the first call of `commit`.
     private let installed = Locked<Contents?>(nil)
 
-    init(directory: String, faults: FaultHistory?, logger: Logger) {
+    init(directory: String, stack: Stack?, protectsDeclarations: Bool, faults: FaultHistory?, logger: Logger) {
         holdfast_attribute_crashes(nil)
         self.directory = PluginDirectory(
             path: directory.hasPrefix("/") ? directory : "\(FileManager.default.currentDirectoryPath)/\(directory)"
         )
+        (self.stack, self.protectsDeclarations) = (stack, protectsDeclarations)
         (self.faults, self.logger) = (faults, logger)
         self.loader = Result(catching: PluginHost.current).map { PluginLoader(host: $0, logger: logger) }
     }
@@ -33,7 +39,16 @@ package struct AgentPlugins: Sendable {
     /// The problem and the remedy for each plugin that was rejected at the start or the latest reload.
     package var rejections: [String] { self.current.refused.map(\.reason) }
 
-    var warnings: [String] { self.current.warnings }
+    var warnings: [String] { self.current.warnings + self.current.missingParts }
+
+    /// The status for the agent's exit, if a program with `ends-stack` determines it.
+    var exitStatus: Int32? {
+        // Tests that were interrupted have not passed.
+        let wasInterrupted = self.current.versions.values.flatMap(\.programs).contains {
+            $0.declaration.manual && $0.declaration.endsStack && self.stack?.selection.contains($0.name) == true
+        }
+        return self.stack?.exitStatus.withLock { $0 } ?? (wasInterrupted ? EXIT_FAILURE : nil)
+    }
 
     /// Throws an error with all `rejections`, if there are any.
     package func requireAll() throws(ConfigurationError) {
@@ -63,7 +78,7 @@ package struct AgentPlugins: Sendable {
     ///
     /// Throws if the directory cannot be used at the start, or if the settings of a running plugin have become invalid.
     func read<Settings>(addingTo settings: inout LoadedSettings<Settings>) throws -> Contents {
-        var contents = Contents(previous: self.current.versions)
+        var contents = Contents(stack: self.stack, previous: self.current.versions)
         do { try self.readFiles(into: &contents) } catch {
             guard self.installed.withLock({ $0 != nil }) else { throw error }
             contents.versions = contents.previous
@@ -83,35 +98,49 @@ package struct AgentPlugins: Sendable {
     }
 
     private func readFiles(into contents: inout Contents) throws {
-        let directory = try self.directory.resolved()
-        let names = try directory.list(suffixes: [".so", ProgramPlugin.suffix])
+        // Shared objects are always protected.
+        let isProtected = self.stack?.file == nil && (self.protectsDeclarations || geteuid() == 0)
+        let directory = try self.directory.resolved(isProtected: isProtected)
+        func read(_ name: String) throws -> PluginFile {
+            try PluginFile(name, in: directory, largest: ProgramFiles.largestSize(of: name), isProtected: isProtected)
+        }
+        let names = try self.stack?.file.map { [$0] } ?? directory.list(suffixes: [".so"] + ProgramFiles.suffixes)
         for name in names {
             do {
-                if let worker = ProgramPlugin.worker(ofFile: name) {
-                    contents.programNames.append(worker)
-                    let file = try PluginFile(name, in: directory, largest: ProgramPlugin.largestFile)
-                    if ProgramPlugin.isEssential(file) { contents.declaredEssential.append(worker) }
-                    contents.versions[name] = Version(
-                        checksum: file.checksum,
-                        path: file.path,
-                        programs: [worker: try ProgramPlugin.read(file, in: self.directory)]
-                    )
-                } else {
+                if name.hasSuffix(".so"), self.stack?.file == nil {
                     contents.versions[name] = try self.sharedObject(
                         PluginFile(name, in: directory),
                         replacing: contents.previous[name]
                     )
+                    continue
                 }
+                let file = try read(name)
+                if let worker = ProgramFiles.worker(ofFile: name) {
+                    contents.programNames.append(worker)
+                    if ProgramFiles.value(of: .essential, in: file)?.bool == true {
+                        contents.declaredEssential.append(worker)
+                    }
+                }
+                let programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.directory.path)
+                contents.programNames += programs.map(\.name)
+                contents.versions[name] = Version(checksum: file.checksum, programs: programs)
             } catch { contents.reject(name, error) }
         }
-        for name in (try? directory.list(suffixes: [".json"])) ?? [] where !names.contains(name) {
-            guard let file = try? PluginFile(name, in: directory, largest: ProgramPlugin.largestFile),
-                ProgramPlugin.hasCommand(file)
+        for name in (try? directory.list(suffixes: [".json", ".yaml", ".yml"])) ?? []
+        where !names.contains(name) && self.stack?.file == nil {
+            let isJSON = name.hasSuffix(".json")
+            guard isJSON ? (try? ProgramFiles.value(of: .command, in: read(name))) != nil : name.contains("holdfast")
             else { continue }
             contents.warnings.append(
-                "ignoring \(name): to run its command, let its name end with \(ProgramPlugin.suffix)"
+                "ignoring \(name): to run its command, let its name end with \(isJSON ? ProgramFiles.jsonSuffix : ProgramFiles.stackName)"
             )
         }
+        guard self.stack != nil, contents.refused.isEmpty,
+            contents.versions.values.allSatisfy({ $0.programs.isEmpty && $0.sharedObject == nil })
+        else { return }
+        let problem =
+            "the stack has no programs: add a line such as 'web: ./server' to \(directory.path)/\(self.stack?.file ?? ProgramFiles.stackName)"
+        throw ConfigurationError(([problem] + contents.warnings).joined(separator: "; "))
     }
 
     /// Records and logs that the engine now runs these plugins.
@@ -124,7 +153,7 @@ package struct AgentPlugins: Sendable {
         for name in Set(contents.versions.keys).union(contents.previous.keys).sorted()
         where contents.versions[name]?.checksum != contents.previous[name]?.checksum {
             let change = contents.versions[name].map { "loaded, with \($0.graph.names.abbreviated())" } ?? "removed"
-            self.logger.notice("plugin \(name) was \(change)")
+            self.logger.notice("\(self.stack?.file == nil ? "plugin " : "")\(name) was \(change)")
         }
     }
 
@@ -136,7 +165,7 @@ package struct AgentPlugins: Sendable {
         }
         do {
             let plugin = LinkedPlugin(String(file.name.dropLast(".so".count)), try self.load(file))
-            return Version(checksum: file.checksum, path: file.path, sharedObject: plugin)
+            return Version(checksum: file.checksum, sharedObject: plugin)
         } catch let error as PluginRejection where error.reason == .needsRestart {
             guard var old else { throw error }
             self.logger.warning("\(error)")

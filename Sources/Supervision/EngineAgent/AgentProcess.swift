@@ -59,6 +59,9 @@ package struct AgentProcess: Sendable {
         sink.separateStandardOutput()
         self.sink = sink
         self.logger = Logger(label: name)
+        if sink.destination == .standardError, self.logger.handler is ServiceLogHandler {
+            programConsole.withLock { $0 = sink }
+        }
     }
 
     /// Sets how the process reacts to signals until the engine runs. `init` calls this, but a program can do so earlier.
@@ -81,7 +84,7 @@ package struct AgentProcess: Sendable {
         let settings = try LoadedSettings<Settings>(agent: self.name, path: path)
         self.sink.level = settings.logLevel
         self.logger.notice(
-            "starting version \(version) with \(path ?? "no file of settings")",
+            "starting version \(version)\(path.map { " with \($0)" } ?? "")",
             metadata: ["event": "agent-started"]
         )
         return settings
@@ -100,24 +103,27 @@ package struct AgentProcess: Sendable {
         }
         let reporter = SystemdReporter(agent: agent, logger: self.logger)
         reporter.start()
+        let requests = AgentRequests(reporter: reporter, sink: self.sink)
         Task(executorPreference: Engine.threads) {
             for await _ in reloads {
                 self.terminal.recordSignal()
-                await reporter.reload()
+                _ = try? await requests.reload()
             }
         }
-        Task(executorPreference: Engine.threads) {
-            guard (try? await self.terminal.waitForHangUp()) == true else { return }
+        self.terminal.onHangUp {
             self.logger.notice("the terminal was closed")
             agent.control.engine.shutdown()
         }
         let socket = Task(executorPreference: Engine.threads) {
             await keepServing("the engine commands", logger: self.logger) {
                 guard let path = try await agent.socketPath() else { return }
-                try await EngineSocket(path: path, control: agent.control, logger: self.logger).serve()
+                try await EngineSocket(path: path, requests: requests, logger: self.logger).serve()
             }
         }
-        await agent.control.engine.runAndExit { error in
+        await agent.control.engine.runAndExit {
+            guard await !self.sink.finishOutput(clock: EngineClock.real) else { return }
+            self.logger.warning("the last output of programs is lost, because nobody reads it")
+        } finish: { error in
             if let error {
                 self.report(error)
             } else {
@@ -125,7 +131,7 @@ package struct AgentProcess: Sendable {
             }
             socket.cancel()
             await socket.value
-            return error.map(agent.exitStatus) ?? EXIT_SUCCESS
+            return agent.exitStatus(after: error)
         }
     }
 

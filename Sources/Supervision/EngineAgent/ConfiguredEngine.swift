@@ -21,6 +21,8 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         stateDirectory: String?,
         linkedPlugins: [LinkedPlugin] = [],
         pluginDirectory: String?,
+        stack: Stack? = nil,
+        protectsDeclarations: Bool = true,
         logger: Logger,
         graph: @escaping @Sendable (Setting<Settings>) throws -> Graph
     ) async throws(ConfigurationError) {
@@ -28,7 +30,15 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         if let stateDirectory {
             control.faults = await FaultHistory(directory: stateDirectory, engine: engine, logger: logger)
         }
-        control.plugins = pluginDirectory.map { AgentPlugins(directory: $0, faults: control.faults, logger: logger) }
+        control.plugins = pluginDirectory.map {
+            AgentPlugins(
+                directory: $0,
+                stack: stack,
+                protectsDeclarations: protectsDeclarations,
+                faults: control.faults,
+                logger: logger
+            )
+        }
         (self.control, self.graph, self.linkedPlugins, self.loaded) = (control, graph, linkedPlugins, Locked(settings))
         do {
             var settings = settings
@@ -63,6 +73,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         try await contents?.declare(beside: own, in: engine) {
             try settings.graph(of: $0.type, named: $0.name, origin: $1, latest: loaded)
         }
+        programConsole.withLock { $0 }?.align(contents?.graph.names ?? [])
         for name in settings.secretVariables { unsetenv(name) }
         let changes = try await engine.reload(own.adding { contents?.graph ?? Graph() }) {
             loaded.withLock { $0 = settings }

@@ -114,7 +114,13 @@ package struct EngineControl: Sendable {
                 )
             }
             try await self.engine.fail(name, InjectedFault())
-        case .bounce: try await self.engine.bounce(name)
+        case .bounce:
+            if let why = try? await self.engine.why(name), why.state == .parked {
+                throw Failure.notValid(
+                    "\(why.name) is parked (\(why.reason)): use the command 'engine resume', or an agent's 'start'"
+                )
+            }
+            try await self.engine.bounce(name)
         case .signal:
             guard let number = signalNumber(named: request.signal?.uppercased() ?? "") else {
                 throw Failure.notValid("cannot send this signal: use a name such as HUP or SIGUSR1")

@@ -1,4 +1,5 @@
 import DependencyEngine
+import Dispatch
 import FoundationEssentials
 import Glibc
 import HoldfastAPIMessages
@@ -15,7 +16,7 @@ import NIOPosix
 /// the socket can send commands.
 struct EngineSocket: Sendable {
     let path: String
-    let control: EngineControl
+    let requests: AgentRequests
     let logger: Logger
 
     private static let longestLine = 64 * 1_024
@@ -45,11 +46,11 @@ struct EngineSocket: Sendable {
                 }
             }
         defer { unlink(self.path) }
+        chmod(self.path, 0o600)
         async let _: Void = {
-            while access(self.path, F_OK) == 0 { try await EngineClock.real.sleep(for: .seconds(1)) }
+            try await self.waitForRemoval()
             try await listener.channel.close()
         }()
-        chmod(self.path, 0o600)
         let openConnections = Locked(0)
         try await listener.executeThenClose { connections in
             try await withThrowingDiscardingTaskGroup { tasks in
@@ -68,6 +69,26 @@ struct EngineSocket: Sendable {
                 tasks.cancelAll()
             }
         }
+    }
+
+    private func waitForRemoval() async throws {
+        let events = inotify_init1(Int32(IN_CLOEXEC | IN_NONBLOCK))
+        // The removal changes the number of links, which is an attribute.
+        if events >= 0, inotify_add_watch(events, self.path, UInt32(IN_ATTRIB | IN_MOVE_SELF)) >= 0,
+            access(self.path, F_OK) == 0
+        {
+            let changed = FirstResult<Void>()
+            let source = DispatchSource.makeReadSource(fileDescriptor: events)
+            source.setEventHandler { @Sendable in changed.complete(.success(())) }
+            source.setCancelHandler { @Sendable in close(events) }
+            source.activate()
+            defer { source.cancel() }
+            try await changed.valueUnlessCancelled()
+        } else if events >= 0 {
+            close(events)
+        }
+        // The user may have reached the limit of inotify, or another attribute has changed.
+        while access(self.path, F_OK) == 0 { try await EngineClock.real.sleep(for: .seconds(1)) }
     }
 
     private func serve(_ connection: NIOAsyncChannel<ByteBuffer, ByteBuffer>) async throws {
@@ -104,7 +125,7 @@ struct EngineSocket: Sendable {
                     metadata: ["event": "worker-changed"]
                 )
             }
-            let answer = try await self.control.call(method, parameters: (request["params"] ?? [:]).serialized)
+            let answer = try await self.requests.call(method, parameters: request["params"] ?? [:])
             return JSONValue.object([
                 "request-id": .int(id), "response": try JSONValue.parse(answer, limits: Self.responseLimits),
             ]).serialized

@@ -10,7 +10,10 @@ struct GraphAgent<Program: Agent>: Supervised {
     private let configured: ConfiguredEngine<Program.Settings>
     private let options: RunOptions<Program>
     private let address: SocketAddressOption<Program>
+    private let folder: String?
     private let process: AgentProcess
+
+    let needsPolling = false
 
     var control: EngineControl { self.configured.control }
 
@@ -18,12 +21,14 @@ struct GraphAgent<Program: Agent>: Supervised {
     init(
         _ options: RunOptions<Program>,
         address: SocketAddressOption<Program>,
+        selection: [String],
         state: String?,
         in process: AgentProcess
     ) async throws {
         (self.options, self.address, self.process) = (options, address, process)
+        self.folder = options.settings.stackFolder
         // An agent can run without its default socket, for example in a read-only container.
-        do { _ = try await address.lock() } catch is ConfigurationError where address.socket == nil {}
+        do { _ = try await address.lock(stack: self.folder) } catch is ConfigurationError where address.socket == nil {}
         if let state {
             do { try FileManager.default.createDirectory(atPath: state, withIntermediateDirectories: true) } catch {
                 throw ConfigurationError("cannot create \(state): check --state and the permissions")
@@ -38,6 +43,7 @@ struct GraphAgent<Program: Agent>: Supervised {
         let hasReader = options.listen != nil || type(of: factory) != type(of: standard)
         self.configured = try await options.settings.makeEngine(
             process.start(version: Program.version, path: options.settings.path),
+            selection: selection,
             state: state,
             logger: process.logger,
             metrics: hasReader ? factory : nil
@@ -64,16 +70,17 @@ struct GraphAgent<Program: Agent>: Supervised {
         try await Monitor(pages: pages, address: address, logger: process.logger).start()
     }
 
-    func socketPath() async throws -> String? { try await self.address.lock() }
+    func socketPath() async throws -> String? { try await self.address.lock(stack: self.folder) }
 
-    func status(_ report: EngineReport) async -> (isReady: Bool, text: String) {
-        let health = await self.control.engine.health(
+    func status(_ report: EngineReport) async -> AgentHealth {
+        await self.control.engine.health(
             report,
             essential: Program.essentialWorkers,
             plugins: self.control.plugins
         )
-        return (health.isReady, health.text)
     }
+
+    func exitStatus(after error: EngineError?) -> Int32 { self.control.plugins?.exitStatus ?? error?.exitStatus ?? 0 }
 
     func reload() async throws -> String {
         try await self.configured.reload(in: self.process, path: self.options.settings.path)

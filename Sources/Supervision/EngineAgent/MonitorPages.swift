@@ -47,7 +47,7 @@ struct MonitorPages: Sendable {
                 essential: self.essentialWorkers,
                 plugins: self.plugins
             )
-            return text(health.isReady ? .ok : .serviceUnavailable, health.text)
+            return text(health.isHealthy ? .ok : .serviceUnavailable, health.text)
         case "/":
             do {
                 let page = try await self.workers(focus: url?.queryItems?.first { $0.name == "worker" }?.value)
@@ -90,7 +90,7 @@ struct MonitorPages: Sendable {
             pre { overflow: auto } svg { max-width: 100%; height: auto } table { border-collapse: collapse }
             td, th { text-align: left; padding: .3em 1.5em .3em 0; border-bottom: 1px solid #8884 }
             </style>
-            <h1>\(self.name.escapedForMarkup) is \(health.isReady ? "healthy" : "not healthy")</h1>
+            <h1>\(self.name.escapedForMarkup) is \(health.isHealthy ? "healthy" : "not healthy")</h1>
             <p>\(health.text.escapedForMarkup)
             <p><a href="?">All workers</a> · <a href="metrics">Metrics</a>
             \(explanation)

@@ -5,11 +5,14 @@ package protocol Supervised: Sendable {
     /// The engine with its manifolds, which must not run yet.
     var control: EngineControl { get }
 
+    /// Whether the status can change without an event of the engine.
+    var needsPolling: Bool { get }
+
     /// Returns the path for the control socket as soon as it may be used, or nil for no socket. Called again while there is no socket.
     func socketPath() async throws -> String?
 
-    /// Returns whether the program is ready, and one line for `systemctl status`. Called about once a second.
-    func status(_ report: EngineReport) async -> (isReady: Bool, text: String)
+    /// Returns whether the program is ready, and one line for `systemctl status`.
+    func status(_ report: EngineReport) async -> AgentHealth
 
     /// Reads and applies the settings after a SIGHUP, and describes the result for the log. Must change nothing if it throws.
     func reload() async throws -> String
@@ -17,14 +20,11 @@ package protocol Supervised: Sendable {
     /// Returns when the program's own threads have responded. The watchdog ends the process if this takes too long.
     func respond() async
 
-    /// Returns the exit status after an error of the engine.
-    func exitStatus(after error: EngineError) -> Int32
+    /// Returns the exit status after the engine has ended.
+    func exitStatus(after error: EngineError?) -> Int32
 }
 
 extension Supervised {
     /// Returns immediately, so the watchdog checks only the engine's threads.
     package func respond() async {}
-
-    /// Returns the error's own exit status.
-    package func exitStatus(after error: EngineError) -> Int32 { error.exitStatus }
 }

@@ -12,6 +12,8 @@ struct SystemdReporter: Sendable {
     let logger: Logger
     private let notifier = ServiceNotifier()
     private let reloadError = Locked<String?>(nil)
+    /// Has an element after each event of the engine, and after each reload.
+    private let changes = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
     private var engine: Engine { self.agent.control.engine }
 
@@ -33,24 +35,38 @@ struct SystemdReporter: Sendable {
         }
     }
 
-    func reload() async {
+    /// Reloads the agent, and returns a description of the changes. Call this from only one task at a time.
+    func reload() async -> Result<String, any Error> {
+        var result = Result<String, any Error>.success("")
         await self.notifier.reloading {
             do {
-                let result = try await self.agent.reload()
-                self.logger.notice("reloaded the configuration: \(result)", metadata: ["event": "reloaded"])
+                let summary = try await self.agent.reload()
+                self.logger.notice("reloaded the configuration: \(summary)", metadata: ["event": "reloaded"])
                 self.reloadError.withLock { $0 = nil }
+                result = .success(summary)
             } catch {
                 self.logger.error(
                     "failed to reload the configuration, keeping the current one: \(error)",
                     metadata: ["event": "reload-failed"]
                 )
                 self.reloadError.withLock { $0 = KnownSecrets.hide(in: "\(error)") }
+                result = .failure(error)
             }
         }
+        self.changes.continuation.yield()
+        return result
+    }
+
+    /// The agent's health as text, with the problems of plugins and reloads.
+    func text(of health: AgentHealth) -> String {
+        let rejection = self.agent.control.plugins?.rejections.first.map { "; \($0)" } ?? ""
+        return health.text + rejection
+            + (self.reloadError.withLock { $0 }.map { "; the last reload failed: \($0)" } ?? "")
     }
 
     private func reportStatus() async throws {
-        var (wasReady, lastText, pause) = (false, "", Duration.milliseconds(5))
+        var changes = self.changes.stream.makeAsyncIterator()
+        var (wasReady, wasHealthy, lastText, pause) = (false, false, "", Duration.milliseconds(5))
         while true {
             try await self.engine.clock.sleep(for: pause)
             pause = min(pause * 1.25, .seconds(1))
@@ -58,12 +74,11 @@ struct SystemdReporter: Sendable {
             if report.state == .idle { continue }
             guard report.state == .running else { return }
             let status = await self.agent.status(report)
-            let rejection = self.agent.control.plugins?.rejections.first.map { "; \($0)" } ?? ""
-            let text =
-                status.text + rejection
-                + (self.reloadError.withLock { $0 }.map { "; the last reload failed: \($0)" } ?? "")
-            if status.isReady, !exchange(&wasReady, with: true) {
+            let text = self.text(of: status)
+            if status.isHealthy, !exchange(&wasHealthy, with: true) {
                 self.logger.notice("ready: \(text)", metadata: ["event": "agent-ready"])
+            }
+            if status.isReady, !exchange(&wasReady, with: true) {
                 self.notifier.notify(.ready, .status(text))
             } else if text != lastText {
                 self.notifier.notify(.status(text))
@@ -76,11 +91,16 @@ struct SystemdReporter: Sendable {
             if !wasReady, isStarting, pause == .seconds(1) {
                 self.notifier.notify(.extendTimeout(Self.extraTime))
             }
+            // Only the texts about problems change with time.
+            if status.isHealthy, status.cause == nil, !self.agent.needsPolling { await changes.next() }
         }
     }
 
     private func reportStop(_ events: AsyncStream<EngineEvent>) async throws {
-        _ = await events.first { ![.idle, .running].contains($0.engineState) }
+        for await event in events {
+            self.changes.continuation.yield()
+            if ![.idle, .running].contains(event.engineState) { break }
+        }
         self.notifier.notify(.stopping, .status(""), .extendTimeout(Self.extraTime))
         while true {
             try await self.engine.clock.sleep(for: .seconds(1))

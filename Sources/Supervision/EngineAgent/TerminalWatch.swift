@@ -1,4 +1,4 @@
-import DependencyEngine
+import Dispatch
 import Glibc
 import HoldfastCAgent
 import HoldfastUtilities
@@ -9,23 +9,29 @@ import HoldfastUtilities
 struct TerminalWatch: Sendable {
     private let hadTerminal = !holdfast_ignored_hangups() && Self.hasTerminal
     private let lastSignal = Locked<ContinuousClock.Instant?>(nil)
+    private let signals = MonotonicSemaphore()
 
     private static var hasTerminal: Bool {
         let terminal = open("/dev/tty", O_RDONLY | O_NONBLOCK | O_CLOEXEC)
         return terminal >= 0 ? close(terminal) == 0 : errno != ENXIO && errno != EIO
     }
 
-    func recordSignal() { self.lastSignal.withLock { $0 = .now } }
+    func recordSignal() {
+        self.lastSignal.withLock { $0 = .now }
+        self.signals.signal()
+    }
 
-    /// Waits until the terminal is gone, and returns whether the agent must stop.
-    func waitForHangUp() async throws -> Bool {
-        guard self.hadTerminal else { return false }
-        var lastSeen = ContinuousClock.now
-        while Self.hasTerminal {
-            lastSeen = .now
-            try await EngineClock.real.sleep(for: .milliseconds(500))
+    /// Calls `body` on another thread if the agent must stop because its terminal is gone.
+    func onHangUp(_ body: @escaping @Sendable () -> Void) {
+        guard self.hadTerminal else { return }
+        DispatchQueue(label: "terminal").async {
+            var lastSeen = ContinuousClock.now
+            while Self.hasTerminal {
+                lastSeen = .now
+                self.signals.wait(upTo: .seconds(2))
+            }
+            self.signals.wait(upTo: .seconds(1))
+            if let signal = self.lastSignal.withLock({ $0 }), signal > lastSeen - .seconds(2) { body() }
         }
-        try await EngineClock.real.sleep(for: .seconds(1))
-        return self.lastSignal.withLock { $0 }.map { $0 > lastSeen - .seconds(2) } ?? false
     }
 }

@@ -48,8 +48,10 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
 
     func run() throws {
         let program = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
-        let config = [("--config", self.options.settings.config), ("--plugins", self.options.settings.plugins)].flatMap
-        { option, path in
+        let config = [
+            ("--config", self.options.settings.config), ("--plugins", self.options.settings.plugins),
+            ("--file", self.options.settings.stackFile?.path),
+        ].flatMap { option, path in
             path.map { [option, URL(filePath: $0).absoluteURL.path] } ?? []
         }
         let listen = self.options.listen.map { ["--listen", "\($0)"] } ?? []

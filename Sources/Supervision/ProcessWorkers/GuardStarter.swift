@@ -15,12 +15,13 @@ public func runGuardStarter(socket: Int32) {
     _exit(0)
 }
 
-/// A process with one thread that forks the `WorkerGuard` of each program, so that all guards share most of their memory.
+/// A process with one thread that forks the guard of each program, so that all guards share most of their memory.
 ///
 /// If a guard is killed, the starter adopts its processes and kills them. It keeps the guard's socket open until then. So the end of
 /// that socket tells the agent that no process is left.
 struct GuardStarter {
-    /// The size of an encoded `WorkerGuard`, in bytes. It must fit into the default buffer of a socket.
+    static let guardName = "worker-guard"
+    /// The size of an encoded `Launch`, in bytes. It must fit into the default buffer of a socket.
     static let largestRequest = 192 << 10
 
     /// The socket on which the agent sends requests, or -1 after its end.
@@ -73,18 +74,37 @@ struct GuardStarter {
         }
         let (socket, output, errors) = attachments.descriptors
         defer { for stream in [output, errors] { close(stream) } }
-        let workerGuard = try? JSONDecoder().decode(WorkerGuard.self, from: Data(request))
+        let launch = try? JSONDecoder().decode(Launch.self, from: Data(request))
         // The kernel drops the descriptors of a message if the receiver has too many.
         errno = EMFILE
         switch errors < 0 ? -1 : holdfast_fork() {
         case 0:
-            workerGuard?.run(socket: socket, output: output, errors: errors)
+            if let launch { Self.runGuard(launch, socket: socket, output: output, errors: errors) }
             _exit(0)
         case -1:
-            let error = ProgramError("cannot start the process \(WorkerGuard.name)", errno)
+            let error = ProgramError("cannot start the process \(Self.guardName)", errno)
             MessageSocket(socket).send(GuardReport.ended(ProgramOutcome(error: error.description)))
             close(socket)
         case let process: self.guards[process] = socket
+        }
+    }
+
+    /// Runs a program in a forked process. If the agent is killed, the socket closes, and the guard kills the program.
+    private static func runGuard(_ launch: Launch, socket: Int32, output: Int32, errors: Int32) {
+        let starter = getppid()
+        holdfast_become_guard(Self.guardName)
+        holdfast_set_name(Self.guardName)
+        // Some watchers of files exit at the end of their input.
+        if isatty(output) == 1 { dup2(output, STDIN_FILENO) }
+        dup2(output, STDOUT_FILENO)
+        dup2(errors, STDERR_FILENO)
+        // Let the program open its pipes as /dev/stdout and /dev/stderr after it has changed its user.
+        for stream in [output, errors] where isatty(stream) == 0 { fchmod(stream, 0o666) }
+        var agent = MessageSocket(closeDescriptors(except: socket))
+        GuardedProgram.run(launch, supervisor: &agent) { program in
+            // Without the starter, the program could outlive a killed guard. The agent restarts it under a new one.
+            guard getppid() != starter else { return }
+            program.fail("\(launch.executable) was stopped, because the process \(HOLDFAST_GUARD_STARTER) was killed")
         }
     }
 
@@ -128,12 +148,12 @@ struct StarterConnection {
     private var processes: [pid_t] = []
 
     /// Asks the starter to fork a guard, which receives copies of the descriptors.
-    static func start(_ workerGuard: WorkerGuard, socket: Int32, output: Int32, errors: Int32) async throws {
-        let request = Array(try JSONEncoder().encode(workerGuard))
+    static func start(_ launch: Launch, socket: Int32, output: Int32, errors: Int32) async throws {
+        let request = Array(try JSONEncoder().encode(launch))
         guard request.count <= GuardStarter.largestRequest else {
             throw ProgramError(
                 description:
-                    "the arguments and variables of \(workerGuard.executable) are too long: pass them in a file"
+                    "the arguments and variables of \(launch.executable) are too long: pass them in a file"
             )
         }
         try await withCheckedThrowingContinuation { continuation in

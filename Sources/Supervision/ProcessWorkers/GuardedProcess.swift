@@ -6,7 +6,7 @@ import HoldfastProcesses
 import HoldfastUtilities
 import Logging
 
-/// A program that runs below a `WorkerGuard`. Thread-safe.
+/// A program that runs below a guard. Thread-safe.
 final class GuardedProcess: Sendable {
     /// What the guard and the program have reported so far.
     struct State: Sendable {
@@ -63,60 +63,65 @@ final class GuardedProcess: Sendable {
         outputLimit: Int? = nil
     ) async throws {
         try Task.checkCancellation()
-        try program.checkBeforeStart()
         let log = try ProgramLog(
             level: logLevel,
             linesPerSecond: program.logLinesPerSecond,
             isRaw: program.hasRawOutput
         )
-        let launch = GuardedProgram.Launch(
+        let margin = outputLimit == nil ? log.console?.terminalMargin : nil
+        // Nobody can answer a pager in the pseudo-terminal.
+        let defaults = margin == nil ? [:] : ["PAGER": "cat", "GIT_PAGER": "cat"]
+        var launch = Launch(
             arguments: ([program.executable] + program.arguments).map { Array($0.utf8) },
-            environment: program.environment.merging(permit?.environment ?? [:]) { $1 },
-            stopping: .init(
-                signal: program.stopSignal.number,
-                signalsAll: program.signalsAll,
-                timeLimit: stopTime,
-                waitsForJobs: false
-            ),
+            environment: defaults.merging(program.environment) { $1 }.merging(permit?.environment ?? [:]) { $1 },
+            service: program.service,
+            stopTime: stopTime,
             deadlines: permit?.deadlines,
-            usesNotifications: usesNotifications
-        )
-        let (requests, reports, output, captured) = try await Self.start(
-            WorkerGuard(
-                launch: launch,
-                executable: program.executable,
+            usesNotifications: usesNotifications,
+            isolation: .init(
                 directory: program.directory,
-                user: program.user
-            ),
-            capturesOutput: outputLimit != nil
+                user: program.user,
+                fileMask: holdfast_initial_umask(),
+                fileLimit: holdfast_initial_file_limit()
+            )
         )
+        launch.stopping.isShellLine = program.shellLine != nil
+        let (requests, reports, streams) = try await Self.start(
+            launch,
+            separatesStreams: outputLimit != nil || log.console?.hasOneDestination == false,
+            terminalMargin: margin
+        )
+        let captured = outputLimit == nil ? nil : streams[.output]
+        let logged = streams.filter { captured == nil || $0.key == .errors }
         self.capture = captured.map { reader in
             Task(executorPreference: Engine.threads) { await reader.bytes(upTo: outputLimit ?? 0) }
         }
         let (state, setter) = Watched.make(State())
         (self.state, self.executable, self.permit, self.requests, self.log) = (
-            state, program.executable, permit, requests, log
+            state, program.shellLine == nil ? program.executable : "the command", permit, requests, log
         )
         self.supervision = Task(executorPreference: Engine.threads) {
-            async let logging: Void = log.write(output, of: Self.firstProcess(in: state) ?? 0)
-            async let _: Void? = permit?.followDeadlines { requests.send(WorkerGuard.Request.event(.deadlines($0))) }
+            async let logging: Void = log.write(logged, of: Self.firstProcess(in: state) ?? 0)
+            async let _: Void? = permit?.followDeadlines { requests.send(GuardRequest.event(.deadlines($0))) }
             await reports.forEachLine(splittingAt: .max) { line in
                 guard let report = try? JSONDecoder().decode(GuardReport.self, from: Data(line)) else { return }
+                if case .late = report { log.enter(.stopping) }
                 setter.update { $0.apply(report, now: .sinceBoot()) }
             }
             if state.current.outcome == nil {
                 // Processes can be left if the starter was killed too.
                 if let id = state.current.id { Glibc.kill(-id, SIGKILL) }
+                program.service.floatingAddress?.remove()
                 NotifySocket.remove(state.current.notifySocket)
                 setter.update {
                     $0.outcome = ProgramOutcome(
-                        error: "the process \(WorkerGuard.name) of \(program.executable) was killed"
+                        error: "the process \(GuardStarter.guardName) of \(program.executable) was killed"
                     )
                 }
             }
             // The program may have passed its output to another process.
-            output.closeSoon()
-            captured?.closeSoon()
+            for stream in streams.values { stream.closeSoon() }
+            log.enter(.ended)
             await logging
         }
         guard await Self.firstProcess(in: state) == nil else { return }
@@ -131,26 +136,29 @@ final class GuardedProcess: Sendable {
         await state.changes().first { $0.id != nil || $0.outcome != nil }?.id
     }
 
-    private static func start(_ workerGuard: WorkerGuard, capturesOutput: Bool) async throws -> (
-        requests: MessageSocket, reports: LineReader, logged: LineReader, captured: LineReader?
+    /// Starts the guard. Unless the streams are separated, the program writes both to `.output`, which keeps their order.
+    private static func start(_ launch: Launch, separatesStreams: Bool, terminalMargin: Int?) async throws -> (
+        requests: MessageSocket, reports: LineReader, streams: [StandardStream: LineReader]
     ) {
-        var (logged, captured): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
-        defer { for end in logged + captured where end >= 0 { close(end) } }
-        guard holdfast_pipe(&logged) == 0, !capturesOutput || holdfast_pipe(&captured) == 0 else {
+        var (output, errors): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
+        defer { for end in output + errors where end >= 0 { close(end) } }
+        let hasTerminal = terminalMargin.map { holdfast_pseudo_terminal(&output, Int32($0)) } == 0
+        guard hasTerminal || holdfast_pipe(&output) == 0, !separatesStreams || holdfast_pipe(&errors) == 0 else {
             throw ProgramError("cannot create a pipe", errno)
         }
         guard let (own, other) = socketPair() else { throw ProgramError("cannot create a socket", errno) }
         defer { close(other) }
         do {
-            let (reports, output) = (try await LineReader(copyOf: own), try await LineReader(copyOf: logged[0]))
-            let capture = capturesOutput ? try await LineReader(copyOf: captured[0]) : nil
+            let reports = try await LineReader(copyOf: own)
+            var streams = [StandardStream.output: try await LineReader(copyOf: output[0])]
+            if separatesStreams { streams[.errors] = try await LineReader(copyOf: errors[0]) }
             try await StarterConnection.start(
-                workerGuard,
+                launch,
                 socket: other,
-                output: (capturesOutput ? captured : logged)[1],
-                errors: logged[1]
+                output: output[1],
+                errors: (separatesStreams ? errors : output)[1]
             )
-            return (MessageSocket(own), reports, output, capture)
+            return (MessageSocket(own), reports, streams)
         } catch {
             close(own)
             throw error
@@ -177,11 +185,14 @@ final class GuardedProcess: Sendable {
     }
 
     /// Sends the program's stop signal, and kills all its processes after the stop time.
-    func requestStop() { self.requests.send(WorkerGuard.Request.event(.stop)) }
+    func requestStop() {
+        self.log.enter(.stopping)
+        self.requests.send(GuardRequest.event(.stop))
+    }
 
     /// Sends a signal to the first process. Returns false if the program has ended.
     func send(signal: Int32) -> Bool {
-        self.requests.send(WorkerGuard.Request.signal(signal))
+        self.requests.send(GuardRequest.signal(signal))
         return self.state.current.outcome == nil
     }
 

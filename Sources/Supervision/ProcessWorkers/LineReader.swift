@@ -40,6 +40,25 @@ struct LineReader: Sendable {
         if !line.isEmpty { body(line) }
     }
 
+    /// Calls `body` with one or more whole lines at a time, until the input ends. Each line ends with a line feed, which is added to the
+    /// last one if necessary, and whenever a line exceeds `limit` bytes.
+    func forEachBatch(splittingAt limit: Int, _ body: ([UInt8]) async -> Void) async {
+        let lineFeed = UInt8(ascii: "\n")
+        var rest: [UInt8] = []
+        try? await self.input.executeThenClose { buffers, _ in
+            for try await buffer in buffers {
+                let bytes = Array(buffer: buffer)
+                if let end = bytes.lastIndex(of: lineFeed) {
+                    await body(exchange(&rest, with: Array(bytes[(end + 1)...])) + bytes[...end])
+                } else {
+                    rest += bytes
+                    if rest.count > limit { await body(exchange(&rest, with: []) + [lineFeed]) }
+                }
+            }
+        }
+        if !rest.isEmpty { await body(rest + [lineFeed]) }
+    }
+
     /// Returns the whole input, or nil as soon as it has more than `limit` bytes.
     func bytes(upTo limit: Int) async -> [UInt8]? {
         var bytes: [UInt8] = []

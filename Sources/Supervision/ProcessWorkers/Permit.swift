@@ -31,7 +31,7 @@ extension Permit {
 /// Implements the key `lease` of program plugins. An agent that has leases provides it.
 package protocol ProgramLeases: Sendable {
     /// Returns a copy of `program` that runs only while it holds this lease.
-    func program(_ program: Program, holding lease: String, for duration: Duration) -> Program
+    func program(_ program: Program, holding lease: String, on terms: ServiceLease) throws -> Program
 }
 
 extension Input where Self == Resource<any ProgramLeases> {

@@ -17,6 +17,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
 
     /// Starts the program, unless it needs a permit.
     init(_ program: Program, as manifold: Manifold) async throws {
+        try program.checkBeforeClaim()
         self.program = program
         self.stopTime = manifold.deadlines.graceful
         self.isJob = manifold.isJob
@@ -88,6 +89,10 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
         }
         // `forwardReports` requests a restart, for which the engine first stops the dependents.
         if process.state.current.isLate { await context.stop.wait() }
+        if let onExit = self.program.onExit, !context.stop.isDraining {
+            onExit(status)
+            return await context.stop.drainRequested()
+        }
         // A job cannot finish after a stop request, so any status is a clean stop then.
         if self.isJob, status == 0 || context.stop.isRequested { return }
         guard context.stop.isRequested, [0, 128 + self.program.stopSignal.number].contains(status) else {

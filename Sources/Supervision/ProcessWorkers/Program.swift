@@ -1,5 +1,6 @@
 import DependencyEngine
 import Glibc
+import HoldfastProcesses
 public import Logging
 
 /// An external program with its arguments and environment. Together, they may have about 128 KiB.
@@ -40,11 +41,16 @@ public struct Program: Sendable {
     /// The name of the user as which the program runs, with all groups of this user. The agent must run as root for this.
     public var user: String?
     /// How many lines of output are logged in the long run, from 1 to 10,000. A burst may have 50 times as many.
-    public var logLinesPerSecond: Int
+    /// Nil means 100 for the journal and other log handlers, and no limit for an agent's standard streams.
+    public var logLinesPerSecond: Int?
     /// Whether an agent without a journal writes the program's lines unchanged, for example because they are JSON.
     public var hasRawOutput: Bool
-    /// Throws an error if the program must not start.
-    package var checkBeforeStart: @Sendable () throws -> Void = {}
+    /// An IP address that the host has while the program runs, and the network device for it. This needs a lease of at least 10 s, and root.
+    public var floatingAddress: (address: String, device: String)?
+    /// Set if the program is a line for the shell.
+    private(set) var shellLine: String?
+    /// If this is set, an end by itself is no failure. The function receives the exit status, and must shut the engine down.
+    package var onExit: (@Sendable (Int32) -> Void)?
     /// Waits until the program may start. `failures` is the number of its failures in a row.
     /// `onWait` receives what the program waits for, and whether another copy is active.
     package var acquirePermit:
@@ -59,7 +65,7 @@ public struct Program: Sendable {
         stopSignal: StopSignal = .terminate,
         signalsAll: Bool = false,
         user: String? = nil,
-        logLinesPerSecond: Int = 100,
+        logLinesPerSecond: Int? = nil,
         hasRawOutput: Bool = false
     ) {
         self.executable = executable
@@ -71,6 +77,45 @@ public struct Program: Sendable {
         self.user = user
         self.hasRawOutput = hasRawOutput
         self.logLinesPerSecond = logLinesPerSecond
+    }
+
+    /// Describes a line for `/bin/sh`. Signals also reach the programs that the shell has started.
+    public init(shell line: String) {
+        self.init("/bin/sh", ["-c", line])
+        self.shellLine = line
+    }
+
+    var service: ServiceOptions {
+        ServiceOptions(
+            stopSignal: self.stopSignal.number,
+            signalsAll: self.signalsAll,
+            address: self.floatingAddress?.address,
+            device: self.floatingAddress?.device
+        )
+    }
+
+    /// Throws if the program could not run on this host, so that it does not take a lease from another one.
+    func checkBeforeClaim() throws {
+        if let (option, text) = self.service.problem() { throw ProgramError(description: "the \(option) \(text)") }
+        guard self.acquirePermit != nil else {
+            if self.floatingAddress != nil {
+                throw ProgramError(description: "a floating address needs a lease: add holding(_:)")
+            }
+            return
+        }
+        try self.service.floatingAddress?.check()
+        if let problem = self.missingFile { throw ProgramError(description: problem) }
+    }
+
+    /// Describes the directory or the executable if it cannot be used now.
+    package var missingFile: String? {
+        let directory = self.directory ?? "."
+        if self.directory != nil, access("\(directory)/.", X_OK) != 0 { return "cannot use the directory \(directory)" }
+        let paths = possiblePaths(ofProgram: self.executable, searchPath: self.environment["PATH"])
+        guard !paths.contains(where: { isExecutableFile($0.hasPrefix("/") ? $0 : "\(directory)/\($0)") }) else {
+            return nil
+        }
+        return "\(self.executable) is missing or not executable: use a program in PATH, or a path such as ./NAME"
     }
 
     /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with `Logger.current`.
@@ -95,6 +140,7 @@ public struct Program: Sendable {
     }
 
     private func run(logLevel: Logger.Level, stopTime: Duration, outputLimit: Int?) async throws -> [UInt8] {
+        try self.checkBeforeClaim()
         let permit = try await self.acquirePermit?(0) { [logger = Logger.current] what, _ in
             logger.info("waiting for \(what)")
         }

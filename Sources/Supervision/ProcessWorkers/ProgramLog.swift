@@ -37,40 +37,95 @@ struct OutputLimiter {
     var isPending: Bool { !self.backlog.isEmpty || self.dropped > 0 }
 }
 
-/// Logs the output of a program with `Logger.current`. Thread-safe.
+/// Passes the output of a program to the agent's console, or else to `Logger.current`. Thread-safe.
 struct ProgramLog: Sendable {
+    /// Determines how many bytes may wait for a slow reader before the program has to wait too.
+    enum Stage: Comparable {
+        case running, stopping, ended
+
+        var largestBacklog: Int {
+            switch self {
+            case .running: 1 << 20
+            case .stopping: 16 << 20
+            case .ended: .max
+            }
+        }
+    }
+
     /// The levels for the prefixes `<0>` to `<7>` of sd-daemon(3).
     private static let levels: [Logger.Level] = [
         .critical, .critical, .critical, .error, .warning, .notice, .info, .debug,
     ]
     /// The default of journald's `LineMax=`, in bytes.
     private static let longestLine = 48 << 10
+    private static let longestConsoleLine = 1 << 20
 
+    let console: (any ProgramConsole)?
+    private let worker = Logger.current[metadataKey: "manifold"]?.description ?? Logger.current.label
     private let level: Logger.Level
     private let isRaw: Bool
+    private let hasLimit: Bool
+    private let stage = Locked(Stage.running)
     private let state: Locked<(limiter: OutputLimiter, lastLine: String?)>
 
-    init(level: Logger.Level, linesPerSecond: Int, isRaw: Bool) throws(ProgramError) {
-        guard Program.logRates.contains(linesPerSecond) else {
+    init(level: Logger.Level, linesPerSecond: Int?, isRaw: Bool) throws(ProgramError) {
+        guard linesPerSecond.map(Program.logRates.contains) ?? true else {
             throw ProgramError(description: "logLinesPerSecond must be from 1 to \(Program.logRates.upperBound)")
         }
+        self.console = level >= .info ? programConsole.withLock { $0 } : nil
         self.level = level
         self.isRaw = isRaw
-        self.state = Locked((OutputLimiter(linesPerSecond: linesPerSecond), nil))
+        self.hasLimit = linesPerSecond != nil
+        self.state = Locked((OutputLimiter(linesPerSecond: linesPerSecond ?? 100), nil))
     }
 
     var lastLine: String? { self.state.withLock { $0.lastLine } }
 
-    /// Logs the output until it ends.
-    func write(_ output: LineReader, of process: Int32) async {
+    func enter(_ stage: Stage) { self.stage.withLock { $0 = max($0, stage) } }
+
+    /// Passes the output on until it ends.
+    func write(_ streams: [StandardStream: LineReader], of process: Int32) async {
+        await withDiscardingTaskGroup { group in
+            for (stream, reader) in streams {
+                let source = OutputSource(worker: self.worker, process: process, stream: stream, isRaw: self.isRaw)
+                group.addTask {
+                    guard let console = self.console, !self.hasLimit else {
+                        return await self.limit(reader, from: source)
+                    }
+                    await self.copy(reader, from: source, to: console)
+                }
+            }
+        }
+    }
+
+    private func copy(_ reader: LineReader, from source: OutputSource, to console: any ProgramConsole) async {
+        await reader.forEachBatch(splittingAt: Self.longestConsoleLine) { lines in
+            console.write(lines, from: source)
+            if let end = lines.lastIndex(where: { $0 > UInt8(ascii: " ") }) {
+                let start = lines[..<end].lastIndex(of: UInt8(ascii: "\n")) ?? -1
+                self.state.withLock {
+                    $0.lastLine = String(
+                        decoding: lines[(start + 1)...end].visibleText(keepingColours: false),
+                        as: UTF8.self
+                    )
+                }
+            }
+            var pauses = ExponentialBackoff(first: .milliseconds(1), longest: .milliseconds(100))
+            while console.backlog(of: source.stream) > self.stage.withLock({ $0.largestBacklog }) {
+                try? await EngineClock.real.sleep(for: pauses.next(random: 1))
+            }
+        }
+    }
+
+    private func limit(_ reader: LineReader, from source: OutputSource) async {
         let backlogs = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         async let _: Void = {
             for await _ in backlogs.stream {
                 repeat { try await EngineClock.real.sleep(for: .milliseconds(100)) } while self.flush()
             }
         }()
-        await output.forEachLine(splittingAt: Self.longestLine) { bytes in
-            guard let line = ProgramLine(bytes, process: process, isRaw: self.isRaw) else { return }
+        await reader.forEachLine(splittingAt: Self.longestLine) { bytes in
+            guard let line = ProgramLine(bytes, from: source) else { return }
             self.state.withLock {
                 $0.limiter.add(line)
                 $0.lastLine = line.text

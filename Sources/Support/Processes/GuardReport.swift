@@ -1,6 +1,17 @@
 import FoundationEssentials
 package import Glibc
 
+/// A message from a supervisor to the guard of a running program.
+package enum GuardRequest: Codable, Sendable {
+    case event(StopRules.Event)
+    /// A signal for the first process. Only its parent knows whether the id still refers to that process.
+    case signal(Int32)
+    /// `lease run` has received a signal. If `isForGroup` is true, all processes in its process group have received it too.
+    case received(Int32, isForGroup: Bool)
+    /// `lease run` holds no leases any more, so the guard can end.
+    case end
+}
+
 /// A message from a guard to its supervisor, which is an agent or `lease run`.
 package enum GuardReport: Codable, Sendable {
     /// The first process runs. If the guard is killed, the supervisor must remove the socket.
@@ -46,13 +57,26 @@ package struct MessageSocket: Sendable {
         }
     }
 
-    /// Reads once, and returns the messages that are now complete. Returns `nil` if the other process has ended.
-    package mutating func receive<Message: Decodable>(_: Message.Type) -> [Message]? {
-        guard let bytes = readBytes(from: self.descriptor) else { return nil }
-        self.unread += bytes
-        guard bytes.contains(UInt8(ascii: "\n")) else { return [] }
-        var lines = self.unread.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+    /// Whether a complete message has already been read.
+    var hasMessage: Bool { self.unread.contains(UInt8(ascii: "\n")) }
+
+    /// Returns up to `limit` complete messages. If there are none, reads once first. Returns `nil` if the other process has ended.
+    package mutating func receive<Message: Decodable>(_: Message.Type, limit: Int = .max) -> [Message]? {
+        if !self.hasMessage {
+            guard let bytes = readBytes(from: self.descriptor) else { return nil }
+            self.unread += bytes
+        }
+        var lines = self.unread.split(separator: UInt8(ascii: "\n"), maxSplits: limit, omittingEmptySubsequences: false)
         self.unread = Array(lines.removeLast())
         return lines.compactMap { try? JSONDecoder().decode(Message.self, from: Data($0)) }
+    }
+
+    /// Waits for the next message. Returns nil if it has another type, or if the other process has ended.
+    package mutating func receiveOne<Message: Decodable>(_: Message.Type) -> Message? {
+        while !self.hasMessage {
+            guard let bytes = readBytes(from: self.descriptor) else { return nil }
+            self.unread += bytes
+        }
+        return self.receive(Message.self, limit: 1)?.first
     }
 }

@@ -1,66 +1,50 @@
-import FoundationEssentials
 package import Glibc
 import HoldfastCProcess
-package import HoldfastUtilities
+import HoldfastUtilities
 
 /// A program as its guard sees it. Starts the program, carries out the `StopRules`, and reports to the supervisor.
 ///
-/// The guard must block all signals and adopt orphans. This type never waits for the supervisor while the program runs.
+/// The guard must block all signals. This type never waits for the supervisor while the program runs.
 package struct GuardedProgram {
-    package struct Launch: Codable, Sendable {
-        /// The arguments as bytes, because they do not have to be UTF-8.
-        let arguments: [Data]
-        /// Variables in addition to those of the guard.
-        let environment: [String: String]
-        package let stopping: StopRules.Options
-        package let deadlines: ProgramDeadlines?
-        /// Whether the program gets a `NOTIFY_SOCKET` from the guard.
-        let usesNotifications: Bool
-
-        package init(
-            arguments: [[UInt8]],
-            environment: [String: String],
-            stopping: StopRules.Options,
-            deadlines: ProgramDeadlines?,
-            usesNotifications: Bool
-        ) {
-            self.arguments = arguments.map { Data($0) }
-            self.environment = environment
-            self.stopping = stopping
-            self.deadlines = deadlines
-            self.usesNotifications = usesNotifications
-        }
-    }
-
-    /// The variables that systemd has set for the supervisor itself.
-    package static let supervisorVariables = [
-        "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES",
-        "JOURNAL_STREAM",
-    ]
     /// `poll` does not count the time while the machine is suspended, so it must not wait longer than this for a deadline.
     private static let longestPause = Duration.milliseconds(500)
 
-    package let firstProcess: pid_t
-    package var outcome = ProgramOutcome()
+    private let firstProcess: pid_t
+    package private(set) var outcome = ProgramOutcome()
     package private(set) var rules: StopRules
-    package private(set) var supervisor: MessageSocket
+    private var supervisor: MessageSocket
     private let startTime = Uptime.sinceBoot()
     private var hasSupervisor = true
     private let notifications: NotifySocket?
     private let childEvents = holdfast_child_events()
     /// Nil if the program has no deadlines. The guard then searches only when it must send signals.
     private var known: KnownProcesses?
+    private var address: AddressKeeper?
     private var hasKilledKnown = false
     /// The process group in which the guard has started. In a terminal, `lease run` and its command share this group.
-    package let supervisorGroup = getpgrp()
+    private let supervisorGroup = getpgrp()
     /// All processes of the program, if the latest call of `next` has completed a periodic search.
     package private(set) var searchResult: [Descendant]?
 
-    /// Starts the program. If that fails or is too late, reports the outcome and returns nil.
+    /// Runs a program until its last process has ended, and reports the outcome. This is the loop of every guard.
     ///
-    /// - Parameter start: calls `holdfast_start_command` with the given arguments. The text of its error is reported.
-    package init?(_ launch: Launch, supervisor: MessageSocket, start: ([UnsafeMutablePointer<CChar>?]) throws -> pid_t)
-    {
+    /// - Parameter afterEvent: called after each event, and at least twice a second if the program has deadlines.
+    package static func run(
+        _ launch: Launch,
+        supervisor: inout MessageSocket,
+        afterEvent: (inout GuardedProgram) -> Void = { _ in }
+    ) {
+        holdfast_adopt_orphans()
+        guard var program = GuardedProgram(launch, supervisor: supervisor) else { return }
+        while let requests = program.next() {
+            for request in requests { program.perform(request) }
+            afterEvent(&program)
+        }
+        supervisor = program.supervisor
+    }
+
+    /// Starts the program. If that fails or is too late, reports the outcome and returns nil.
+    private init?(_ launch: Launch, supervisor: MessageSocket) {
         let notifications = launch.usesNotifications ? NotifySocket() : nil
         var outcome = ProgramOutcome()
         var first: pid_t?
@@ -69,12 +53,15 @@ package struct GuardedProgram {
         } else if launch.usesNotifications, notifications == nil {
             outcome.error = "cannot create the socket for sd_notify: make /tmp writable, or set TMPDIR"
         } else {
-            if let notifications { setenv("NOTIFY_SOCKET", notifications.path, 1) }
-            for (name, value) in launch.environment { setenv(name, value, 1) }
-            let arguments: [UnsafeMutablePointer<CChar>?] = launch.arguments.map {
-                strdup($0.map { CChar(truncatingIfNeeded: $0) } + [0])
+            do {
+                if let address = launch.address {
+                    self.address = try AddressKeeper(address, until: launch.deadlines?.kill ?? .zero)
+                }
+                first = try launch.start(notifySocket: notifications?.path)
+            } catch {
+                outcome.error = "\(error)"
+                launch.address?.remove()
             }
-            do { first = try start(arguments + [nil]) } catch { outcome.error = "\(error)" }
         }
         guard let first else {
             NotifySocket.remove(notifications?.path)
@@ -87,17 +74,58 @@ package struct GuardedProgram {
         supervisor.send(GuardReport.started(first, notifySocket: notifications?.path))
     }
 
+    private mutating func perform(_ request: GuardRequest) {
+        switch request {
+        case .end: break
+        case .event(let event): self.handle(event)
+        case .signal(let number):
+            guard self.outcome.termination == nil else { return }
+            let programs = self.rules.behindShell(self.processes).filter { !$0.isShell }.map(\.id)
+            for process in programs.isEmpty ? [self.firstProcess] : programs { kill(process, number) }
+        case .received(let number, let isForGroup):
+            let isStop = number == SIGTERM || number == self.rules.options.signal && !isForGroup
+            // If only background jobs are left, the exit status of the first process must not hide their interruption.
+            if isStop || number == SIGINT, self.outcome.termination == .exited(0) {
+                self.outcome.termination = .signalled(number)
+            }
+            if isStop { self.handle(.stop) } else { self.pass(number, isForGroup: isForGroup) }
+        }
+    }
+
+    /// Passes a signal on to the processes that would have received it without `lease run`.
+    private mutating func pass(_ number: Int32, isForGroup: Bool) {
+        let isInterrupt = [SIGINT, SIGQUIT, SIGABRT].contains(number)
+        let isForAll = isInterrupt && (isForGroup || self.rules.options.signalsAll)
+        let hasFirstEnded = self.outcome.termination != nil
+        let processes = Array(self.processes.prefix { isForAll || $0.isChild })
+        for process in processes where !(isForGroup && process.group == self.supervisorGroup) {
+            if isForAll || (hasFirstEnded ? process.isChild : process.id == self.firstProcess) {
+                kill(process.id, number)
+            }
+        }
+        // An interrupted script does not end its background jobs, and these jobs ignore SIGINT.
+        if isInterrupt { self.handle(.interrupted) }
+    }
+
+    /// Stops the program, and reports this as a failure. Does nothing if it is already stopping.
+    package mutating func fail(_ problem: String) {
+        guard !self.rules.isStopping else { return }
+        self.outcome.error = problem
+        self.handle(.stop)
+    }
+
     package mutating func handle(_ event: StopRules.Event) { self.rules.handle(event, now: .sinceBoot()) }
 
     /// A search for the program's processes that ends when they must be killed.
-    package var processes: ProcessTree { ProcessTree(until: self.rules.isKilling ? nil : self.rules.killTime) }
+    private var processes: ProcessTree { ProcessTree(until: self.rules.isKilling ? nil : self.rules.killTime) }
 
     /// Sends the signals that are due, and then waits for an event. Returns the supervisor's new requests.
     ///
     /// When the last process has ended, reports the outcome and returns nil.
-    package mutating func next<Request: Decodable>(_: Request.Type) -> [Request]? {
+    private mutating func next() -> [GuardRequest]? {
         self.searchResult = nil
         guard self.reap() else {
+            self.address?.remove()
             // The last messages can explain a failure.
             for _ in 0..<16 where self.canReport { self.forwardNotification() }
             NotifySocket.remove(self.notifications?.path)
@@ -105,8 +133,12 @@ package struct GuardedProgram {
             return nil
         }
         // A request can postpone a deadline that has passed while the guard was busy.
-        if self.hasSupervisor, self.isSupervisor(readyFor: POLLIN) { return self.receive(Request.self) }
+        if self.hasSupervisor, self.supervisor.hasMessage || self.isSupervisor(readyFor: POLLIN) {
+            return self.receive()
+        }
+        if let problem = self.address?.problem { self.fail(problem) }
         self.sendSignals()
+        if let deadline = self.rules.deadlines?.kill { self.address?.keep(until: deadline) }
         if self.rules.isLate, !exchange(&self.outcome.isLate, with: true) {
             if self.canReport { self.supervisor.send(GuardReport.late) }
             // Find the newest processes before they must be killed.
@@ -134,8 +166,8 @@ package struct GuardedProgram {
         return []
     }
 
-    private mutating func receive<Request: Decodable>(_: Request.Type) -> [Request] {
-        if let requests = self.supervisor.receive(Request.self) { return requests }
+    private mutating func receive() -> [GuardRequest] {
+        if let requests = self.supervisor.receive(GuardRequest.self) { return requests }
         self.hasSupervisor = false
         self.handle(.kill)
         return []
@@ -149,6 +181,7 @@ package struct GuardedProgram {
             }
             return
         }
+        self.address?.beginRemoval()
         // Kill the known processes before the search, which is slow while they compete with the guard for the processor.
         var killedGroups: Set<pid_t> = []
         if !exchange(&self.hasKilledKnown, with: true) {

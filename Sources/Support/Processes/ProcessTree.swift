@@ -13,6 +13,10 @@ package struct Descendant: CustomStringConvertible {
     package let isZombie: Bool
     /// Whether the descendant is the `CommandGuard` of a nested run.
     package let isGuard: Bool
+    /// Nil for a direct child.
+    var parent: pid_t?
+
+    var isShell: Bool { self.name == "sh" }
 
     /// Whether the descendant runs as another user, so that this process may not send signals to it.
     package var isProtected: Bool { !self.isZombie && kill(self.id, 0) < 0 && errno == EPERM }
@@ -43,6 +47,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
     /// The folders in `/proc` of the processes that the search has found, beginning with that of this process.
     private var folders: [String] = []
     private var foundFolders: Set<String> = []
+    /// The id of each descendant, by its folder.
+    private var ids: [String: pid_t] = [:]
     /// The index in `folders` of the next process to read.
     private var position = 0
     /// The process whose children are being listed, with the threads that are not read yet. Each thread has its own children.
@@ -116,8 +122,10 @@ package struct ProcessTree: Sequence, IteratorProtocol {
                 user: status["Uid"].first.flatMap { uid_t($0) },
                 isChild: parent == self.folders[0],
                 isZombie: status["State"].first?.first == "Z",
-                isGuard: name == Self.leaseGuard && Self.program(of: folder) == Self.program(of: "thread-self")
+                isGuard: name == Self.leaseGuard && Self.program(of: folder) == Self.program(of: "thread-self"),
+                parent: self.ids[parent]
             )
+            self.ids[folder] = id
         }
         let threads =
             status["Threads"] == ["1"]

@@ -14,6 +14,8 @@ package struct StopRules {
         let timeLimit: Duration?
         /// Whether background jobs may continue after the first process has exited by itself.
         let waitsForJobs: Bool
+        /// Whether the first process is a shell that runs one line, and would not pass a signal on.
+        package var isShellLine = false
 
         package init(signal: Int32, signalsAll: Bool, timeLimit: Duration?, waitsForJobs: Bool) {
             self.signal = signal
@@ -42,9 +44,9 @@ package struct StopRules {
     /// The time in which the guard of a killed `lease run` can revoke its leases.
     private static let revokeTime = Duration.seconds(1)
 
-    private let options: Options
+    let options: Options
     private let firstProcess: pid_t
-    private var deadlines: ProgramDeadlines?
+    private(set) var deadlines: ProgramDeadlines?
     private var isInterrupted = false
     private var firstEndedAt: Uptime?
     private var stopTimeEnd: Uptime?
@@ -109,11 +111,23 @@ package struct StopRules {
                 // Signal only orphans, because a server usually stops its own processes in a certain order.
                 now < end + Self.signalDelay ? [] : processes.prefix(while: \.isChild).map(\.id)
             } else {
-                [self.firstProcess]
+                self.signalled.isEmpty ? [self.firstProcess] + self.behindShell(processes).map(\.id) : []
             }
         // A stopped process would not handle the signal without SIGCONT.
         return targets.filter { self.signalled.insert($0).inserted }.flatMap {
             [($0, self.options.signal), ($0, SIGCONT)]
+        }
+    }
+
+    /// The processes that the shell of a line and its subshells have started. Parents must come before their children in `processes`.
+    func behindShell(_ processes: some Sequence<Descendant>) -> [Descendant] {
+        guard self.options.isShellLine else { return [] }
+        var shells: Set<pid_t?> = []
+        return processes.filter { process in
+            let isBehind = shells.contains(process.parent)
+            // The shell may have replaced itself with the program.
+            if process.isShell, isBehind || process.id == self.firstProcess { shells.insert(process.id) }
+            return isBehind
         }
     }
 

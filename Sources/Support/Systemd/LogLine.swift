@@ -23,11 +23,11 @@ public struct LogLine: Sendable {
         let worker = self.metadata["manifold"] ?? agent
         let fields = [
             "PRIORITY=\(output.priority ?? self.level.syslogPriority)", "SYSLOG_IDENTIFIER=\(worker)",
-            "SYSLOG_PID=\(output.process)",
+            "SYSLOG_PID=\(output.source.process)",
             "SYSLOG_FACILITY=3", "AGENT=\(agent)", "WORKER=\(worker)",
             "GENERATION=\(self.metadata["generation"] ?? "")",
         ]
-        return [Array("MESSAGE=".utf8) + output.bytesWithoutSecrets] + fields.map { Array($0.utf8) }
+        return [Array("MESSAGE=".utf8) + KnownSecrets.hide(inBytes: output.bytes)] + fields.map { Array($0.utf8) }
     }
 
     /// The fields for the journal. Each metadata value gets its own field, unless `journalFieldName` returns `nil` for
@@ -35,23 +35,26 @@ public struct LogLine: Sendable {
     func journalFields(identifier: String) -> [String] {
         let fields = [
             "MESSAGE=\(printable(self.message))", "PRIORITY=\(self.level.syslogPriority)",
-            "SYSLOG_IDENTIFIER=\(identifier)",
+            "SYSLOG_IDENTIFIER=\(identifier)", "SYSLOG_FACILITY=3",
             "LOGGER=\(self.label)", "CODE_FILE=\(self.file)", "CODE_LINE=\(self.line)", "CODE_FUNC=\(self.function)",
         ]
         return fields
             + self.metadata.compactMap { key, value in journalFieldName(key).map { "\($0)=\(printable(value))" } }
     }
 
-    /// The line as text for standard error. Line feeds in the message and the metadata are escaped.
-    var text: String {
-        let time = self.time.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
-        if let output = self.output {
-            let source = "\(self.metadata["manifold"] ?? self.label)[\(output.process)]"
-            return printable("\(time) \(self.level.rawValue) \(source): \(self.message)") + "\n"
-        }
-        let metadata = self.metadata.sorted(by: <).map { " \($0.key)=\($0.value)" }.joined()
-        let line = "\(time) \(self.level.rawValue) \(self.label): \(self.message)\(metadata)"
-        return printable(line).replacing("\n", with: "\\n") + "\n"
+    /// The line as text for standard error.
+    var text: String { self.text(after: "\(self.time.logText) \(self.level.rawValue) \(self.label): ", omitting: []) }
+
+    /// The line for a terminal, without its time and label.
+    func shortText(omitting keys: Set<String>) -> String {
+        self.text(after: [.info, .notice].contains(self.level) ? "" : "\(self.level.rawValue): ", omitting: keys)
+    }
+
+    /// Line feeds in the message and the metadata are escaped.
+    private func text(after prefix: String, omitting keys: Set<String>) -> String {
+        let metadata = self.metadata.filter { !keys.contains($0.key) }.sorted(by: <).map { " \($0.key)=\($0.value)" }
+            .joined()
+        return printable(prefix + self.message + metadata).replacing("\n", with: "\\n") + "\n"
     }
 }
 

@@ -1,7 +1,7 @@
 internal import Dispatch
 import Glibc
 internal import HoldfastCSystemd
-import HoldfastUtilities
+package import HoldfastUtilities
 public import Logging
 import Synchronization
 
@@ -34,6 +34,10 @@ public final class LogSink: Sendable {
     private static let skipsOutput = Atomic(false)
     private let queuedOwnBytes = Locked(0)
     private let queuedOutputBytes = Locked(0)
+    package let console = Console()
+    /// The bytes that programs have queued through `ProgramConsole`.
+    private let backlogs = Locked<[StandardStream: Int]>([:])
+    private let writeCount = Atomic(0)
     private let dropped = Atomic(0)
     /// The value of `dropped` in the last warning. Only `queue` uses this and `isReportScheduled`.
     private let reported = Atomic(0)
@@ -138,8 +142,40 @@ public final class LogSink: Sendable {
             line.metadata[key] = KnownSecrets.hide(in: value)
         }
         if self.destination == .journal, sendToJournal(self.journalFields(of: line)) { return true }
-        guard let output = line.output, output.isRaw else { return writeToStandardError(Array(line.text.utf8)) }
-        return writeToStandardError(output.bytesWithoutSecrets + [UInt8(ascii: "\n")])
+        guard let output = line.output else { return self.write(self.console.format(line), to: .errors) }
+        let bytes = self.console.format(
+            output.bytes + [UInt8(ascii: "\n")],
+            from: output.source,
+            level: line.level.rawValue,
+            at: line.time
+        )
+        return self.write(bytes, to: self.streamOf(output.source))
+    }
+
+    /// If both streams have one destination, everything uses one of them, so that it stays in order.
+    private func streamOf(_ source: OutputSource) -> StandardStream { self.hasOneDestination ? .errors : source.stream }
+
+    /// Returns whether all bytes were written.
+    private func write(_ all: [UInt8], to stream: StandardStream) -> Bool {
+        // A pipe or a terminal gets small pieces, so that `finishOutput` sees the progress of a slow reader.
+        let limit = all.count > 4_096 && lseek(stream.rawValue, 0, SEEK_CUR) < 0 ? 4_096 : all.count
+        var bytes = all[...]
+        while !bytes.isEmpty {
+            let piece = bytes.prefix(limit)
+            let count = piece[...(piece.lastIndex(of: UInt8(ascii: "\n")) ?? piece.endIndex - 1)].withUnsafeBytes {
+                Glibc.write(stream.rawValue, $0.baseAddress, $0.count)
+            }
+            if count > 0 {
+                bytes = bytes.dropFirst(count)
+                self.writeCount.add(1, ordering: .relaxed)
+            } else if errno == EAGAIN {
+                var event = pollfd(fd: stream.rawValue, events: Int16(POLLOUT), revents: 0)
+                poll(&event, 1, -1)
+            } else if errno != EINTR {
+                return false
+            }
+        }
+        return true
     }
 
     private func journalFields(of line: LogLine) -> [[UInt8]] {
@@ -153,10 +189,7 @@ public final class LogSink: Sendable {
     ///
     /// The unit's `SyslogLevel=err` then applies only to standard error, where crashes are reported.
     package func separateStandardOutput() {
-        var (output, errors) = (stat(), stat())
-        guard self.destination == .journal, fstat(STDOUT_FILENO, &output) == 0, fstat(STDERR_FILENO, &errors) == 0,
-            (output.st_dev, output.st_ino) == (errors.st_dev, errors.st_ino)
-        else { return }
+        guard self.destination == .journal, self.hasOneDestination else { return }
         let stream = holdfast_sd_journal_stream_fd(self.identifier, LOG_INFO, 1)
         guard stream >= 0 else { return }
         dup2(stream, STDOUT_FILENO)
@@ -177,11 +210,43 @@ private func sendToJournal(_ fields: [[UInt8]]) -> Bool {
     return holdfast_sd_journal_sendv(buffers, Int32(buffers.count)) >= 0
 }
 
-private func writeToStandardError(_ line: [UInt8]) -> Bool {
-    var bytes = line[...]
-    while !bytes.isEmpty {
-        let count = bytes.withUnsafeBytes { Glibc.write(STDERR_FILENO, $0.baseAddress, $0.count) }
-        if count > 0 { bytes = bytes.dropFirst(count) } else if errno != EINTR { return false }
+extension LogSink: ProgramConsole {
+    /// Running programs wait long before this. Only the last lines of very many ended programs can reach it.
+    private static let largestBacklog = 64 << 20
+    /// A stalled reader of standard output must not delay the agent's log on standard error.
+    private static let outputQueue = DispatchQueue(label: "holdfast.output")
+
+    package var hasOneDestination: Bool { self.console.hasOneDestination }
+    package var terminalMargin: Int? { self.console.terminalMargin }
+
+    package func align(_ names: [String]) { self.console.align(names) }
+
+    package func backlog(of stream: StandardStream) -> Int { self.backlogs.withLock { $0[stream] ?? 0 } }
+
+    package func write(_ lines: [UInt8], from source: OutputSource) {
+        let (bytes, stream) = (self.console.format(lines, from: source), self.streamOf(source))
+        guard self.backlog(of: source.stream) < Self.largestBacklog else { return self.drop(bytes) }
+        let size = max(bytes.count, 256)
+        self.backlogs.withLock { $0[source.stream, default: 0] += size }
+        (stream == .errors ? Self.queue : Self.outputQueue).async {
+            if !self.write(bytes, to: stream) { self.drop(bytes) }
+            self.backlogs.withLock { $0[source.stream, default: 0] -= size }
+        }
     }
-    return true
+
+    private func drop(_ lines: [UInt8]) {
+        self.dropped.add(lines.count { $0 == UInt8(ascii: "\n") }, ordering: .relaxed)
+        Self.queue.async { self.reportDroppedLines() }
+    }
+
+    /// Waits until the output of all programs is written. Returns false if the reader takes nothing for five seconds.
+    package func finishOutput(clock: some Clock<Duration>) async -> Bool {
+        var (count, lastProgress) = (0, clock.now)
+        while self.backlogs.withLock({ $0.values.contains { $0 > 0 } }) {
+            if exchange(&count, with: self.writeCount.load(ordering: .relaxed)) != count { lastProgress = clock.now }
+            guard lastProgress.duration(to: clock.now) < .seconds(5) else { return false }
+            try? await clock.sleep(for: .milliseconds(5))
+        }
+        return true
+    }
 }

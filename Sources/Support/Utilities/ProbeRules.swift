@@ -1,23 +1,50 @@
-/// Decides when a service that fails its probe must stop. Workers, plugins and `lease run` share these rules.
-package struct ProbeRules: Sendable {
+/// The schedule of probes, which workers, program files and `lease run` share.
+///
+/// A probe receives its time limit, and returns nil if it succeeds, or else its problem. The functions throw if the task is cancelled.
+package enum ProbeRules {
     // The defaults for external programs.
     package static let intervalSeconds = 2
     package static let readySeconds = 30
     package static let stopSeconds = 10
     package static let failureLimit = 3
 
-    private let failureLimit: Int
-    private var failuresInARow = 0
+    /// Repeats a probe until it succeeds. The time limit is the interval, but at least a second.
+    package static func waitUntilReady(
+        every interval: Duration,
+        clock: some Clock<Duration>,
+        probe: (Duration) async throws -> String?
+    ) async throws {
+        try await Self.repeating(every: interval, clock: clock) {
+            try await probe(max(interval, .seconds(1))) == nil ? () : nil
+        }
+    }
 
-    package init(failureLimit: Int = Self.failureLimit) { self.failureLimit = failureLimit }
+    /// Repeats the probe of a ready service until it has failed too often in a row, and returns the reason. The time limit is the interval.
+    package static func waitUntilStuck(
+        every interval: Duration,
+        failures: Int = Self.failureLimit,
+        clock: some Clock<Duration>,
+        probe: (Duration) async throws -> String?
+    ) async throws -> String {
+        var failuresInARow = 0
+        return try await Self.repeating(every: interval, clock: clock) {
+            let problem = try await probe(interval)
+            failuresInARow = problem == nil ? 0 : failuresInARow + 1
+            return failuresInARow < failures ? nil : problem.map { "its liveness probe fails: \($0)" }
+        }
+    }
 
-    /// The time limit for one probe of a service that is not ready yet. Afterwards, the interval itself is the limit.
-    package static func timeLimitAtStart(interval: Duration) -> Duration { max(interval, .seconds(1)) }
-
-    /// Records the result of a probe of a ready service. Returns the reason if the service must stop.
-    package mutating func record(failure: String?) -> String? {
-        self.failuresInARow = failure == nil ? 0 : self.failuresInARow + 1
-        guard let failure, self.failuresInARow >= self.failureLimit else { return nil }
-        return "its liveness probe fails: \(failure)"
+    private static func repeating<Result>(
+        every interval: Duration,
+        clock: some Clock<Duration>,
+        _ attempt: () async throws -> Result?
+    ) async throws -> Result {
+        while true {
+            let next = clock.now.advanced(by: interval)
+            let result = try await attempt()
+            try Task.checkCancellation()
+            if let result { return result }
+            try await clock.sleep(until: next, tolerance: nil)
+        }
     }
 }

@@ -8,27 +8,18 @@ package struct ProgramLine: Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
     /// The priority of syslog(3), if the line had a prefix such as `<3>`.
     package let priority: Int?
-    package let process: Int32
-    /// Whether the line is also written unchanged if there is no journal.
-    package let isRaw: Bool
+    package let source: OutputSource
 
     /// Removes the prefix of sd-daemon(3) and the trailing white space, as journald does. Returns nil if nothing is left.
-    package init?(_ line: [UInt8], process: Int32, isRaw: Bool) {
+    package init?(_ line: [UInt8], from source: OutputSource) {
         var rest = line[...]
         if let last = line.lastIndex(where: { !" \t\r".utf8.contains($0) }) { rest = line[...last] }
         self.priority = rest.first == UInt8(ascii: "<") ? (0...7).first { rest.starts(with: "<\($0)>".utf8) } : nil
         self.bytes = Array(rest.dropFirst(self.priority == nil ? 0 : 3))
-        self.process = process
-        self.isRaw = isRaw
+        self.source = source
         if self.bytes.isEmpty { return nil }
     }
 
     package var text: String { String(decoding: self.bytes, as: UTF8.self) }
-    package var description: String { "\(self.process)" }
-
-    package var bytesWithoutSecrets: [UInt8] {
-        let text = self.text
-        let hidden = KnownSecrets.hide(in: text)
-        return hidden == text ? self.bytes : Array(hidden.utf8)
-    }
+    package var description: String { "\(self.source.process)" }
 }

@@ -81,7 +81,7 @@ import Testing
         #expect(
             rejections.map(\.reason) == [
                 .notAPlugin("it is too short to be a shared object"), .writableByOthers("is writable by all users"),
-                .notAFile, .notAFile,
+                .notAPlugin("it is too short to be a shared object"), .notAFile,
                 .tooLarge(bytes: PluginLoader.largestFile + 1, limit: PluginLoader.largestFile), .notAFile,
             ]
         )

@@ -63,7 +63,12 @@ enum Container {
         """#
 
     /// Runs a script that can use `functions`, and expects that each command succeeds.
-    static func run(_ script: String, with programs: [String] = [], sourceLocation: SourceLocation = #_sourceLocation)
+    static func run(
+        _ script: String,
+        with programs: [String] = [],
+        files: [String] = [],
+        sourceLocation: SourceLocation = #_sourceLocation
+    )
         async throws
     {
         let directory = program("container-\(UUID())")
@@ -77,6 +82,9 @@ enum Container {
             // Prefer hard links, because copying 300 MB of packages would delay the disk writes of other tests.
             let (source, target) = (package + suffix, "\(directory.path)/holdfast\(suffix)")
             if link(source, target) != 0 { try FileManager.default.copyItem(atPath: source, toPath: target) }
+        }
+        for file in files.map({ Project.root.appending(path: $0) }) {
+            try FileManager.default.copyItem(at: file, to: directory.appending(path: file.lastPathComponent))
         }
         for name in programs {
             try FileManager.default.linkItem(at: program(name), to: directory.appending(path: name))

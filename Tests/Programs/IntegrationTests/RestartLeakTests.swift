@@ -72,7 +72,7 @@ import Testing
         case .program, .leasedProgram:
             let manifold = Manifold.process("tested") {
                 var program = Program("sleep", ["infinity"])
-                program.checkBeforeStart = { [marker = self.track(Marker())] in withExtendedLifetime(marker) {} }
+                program.onExit = { [marker = self.track(Marker())] _ in withExtendedLifetime(marker) {} }
                 return kind == .program ? program : program.holding(election)
             }
             return [manifold]

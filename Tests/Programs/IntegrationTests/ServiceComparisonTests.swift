@@ -8,18 +8,9 @@ import Testing
             ["supervisors", "sample", "comparison", "daemons"].map { "Tests/Programs/Services/\($0).py" } + [
                 "Tests/Faults/local_cluster.py"
             ]
-        let copies = try paths.map { "cat >/services/$(basename \($0)) <<'END'\n\(try Project.text($0))END" }
         try await Container.run(
-            #"""
-            mkdir /services /plugins
-            \#(copies.joined(separator: "\n"))
-            cluster 1
-            setting '"plugin-directory": "\/plugins"'
-            chown -R root: .
-            systemd-run --unit controller --service-type notify holdfastd run --config $PWD/1/holdfastd.json
-            await holdfast status
-            /usr/bin/python3 /services/\#(command)
-            """#
+            Project.text("Tests/Programs/Services/start-agent.sh") + "/usr/bin/python3 /services/\(command)",
+            files: paths
         )
     }
 

@@ -92,7 +92,7 @@ import Testing
         ]
     )
     func floatingAddress(address: String, faults: String) async throws {
-        // The script must work without the unit's own clean-up.
+        // The guard must work without the unit's own clean-up.
         let unit = try Project.codeBlock("A floating address", in: "leases/recipes").replacing(
             "ExecStopPost",
             with: "#"
@@ -102,6 +102,26 @@ import Testing
             """
             address=\(address) faults='\(faults)' preference='\(Project.codeBlock("A preferred host", in: "leases/recipes"))'
             \(Project.text("Tests/Programs/Services/address-faults.sh"))
+            """
+        )
+    }
+
+    @Test("a stack keeps its address on the preferred host, and moves it after faults")
+    func floatingAddressOfStack() async throws {
+        try await self.run(
+            unit: """
+                [Service]
+                Environment=HOLDFAST_CONFIG=/etc/holdfast/app.json
+                ExecStart=unshare --uts sh -c 'hostname %H; exec holdfast-agent --socket /run/%N.socket'
+                KillMode=mixed
+                """,
+            """
+            dpkg -i holdfast-agent.deb
+            cd /etc/holdfast-agent
+            echo '\(Project.codeBlock("On one of several hosts", in: "agents/holdfast-agent").replacing("web1", with: "b"))' >holdfast.yaml
+            printf '%s\\n' 'frontend web' 'mode http' 'bind :8080' 'http-request return status 200' >haproxy.cfg
+            address=192.0.2.100 faults=
+            \(["address-faults", "preferred-stack"].map { try Project.text("Tests/Programs/Services/\($0).sh") }.joined())
             """
         )
     }

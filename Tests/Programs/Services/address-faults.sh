@@ -1,4 +1,5 @@
 # Applies each of $faults to the host that has $address. `ServiceRecipeTests` runs this script.
+# shellcheck disable=SC2154,SC2155,SC2207
 has_address() { [ -n "$(ip -n $1 address show to $address)" ]; }
 active() { local host; for host in a b c; do if has_address $host; then echo $host; fi; done; }
 answers() { curl -fsm 1 -o /dev/null "$([[ $address = *:* ]] && echo "[$address]" || echo $address):8080"; }
@@ -8,7 +9,7 @@ set_frozen() { echo $1 >/sys/fs/cgroup/system.slice/$host.service/cgroup.freeze;
 
 stop() { systemctl stop $host; [ $(show Result $host) = success ]; fails has_address $host; moves; systemctl start $host; }
 kill_run() { kill -KILL $(show MainPID $host); moves; }
-kill_guard() { kill -KILL $(process lease-guard); moves; }
+kill_guard() { kill -KILL $(process "(lease|worker)-guard"); moves; }
 partition() { ip link set to-$host down; moves; ip link set to-$host up; }
 failed_link() { ip link set lan-$host down; moves; ip link set lan-$host up; }
 deleted() { ip -n $host address flush to $address; await 'has_address $host && answers'; }

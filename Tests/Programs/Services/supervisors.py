@@ -47,14 +47,14 @@ class LeaseRun(Unit):
 
 class Worker:
     def __init__(self, name, command, options):
-        self.name, draft = name, pathlib.Path(f"/plugins/{name}")
+        self.name, draft = name, pathlib.Path(f"/etc/holdfast-agent/{name}")
         draft.write_text(json.dumps({"command": command, "ready-seconds": 60, "stop-seconds": 60} | options))
         draft.rename(f"{draft}.program.json")
-        run("systemctl", "kill", "--kill-who=main", "--signal=HUP", "controller")
+        run("systemctl", "kill", "--kill-who=main", "--signal=HUP", "holdfast-agent")
 
     def why(self):
         with socket.socket(socket.AF_UNIX) as engine:
-            engine.connect("/var/lib/holdfast/1/data/engine.socket")
+            engine.connect("/run/holdfast-agent/engine.socket")
             engine.sendall(json.dumps({"type": "Engine", "request": "Why", "params": {"name": self.name}}).encode() + b"\n")
             return json.loads(engine.makefile().readline())["response"].get("explanation", {})
 
@@ -62,7 +62,7 @@ class Worker:
     def is_ready(self): return self.why().get("state") == "ready"
 
     def stop(self):
-        run("holdfast", "engine", "park", self.name)
+        run("holdfast-agent", "stop", "--no-wait", self.name)
         wait(f"{self.name} stops", lambda: self.why().get("state") == "parked")
         def log(): return run("journalctl", "--output=cat", f"WORKER={self.name}")
         wait(f"the end of {self.name} is logged", lambda: f"{self.name} stopped" in log() or f"{self.name} failed" in log())

@@ -15,12 +15,11 @@ import Testing
         let directory = FileManager.default.temporaryDirectory.appending(path: "\(UUID())").path
         mkdir(directory, 0o700)
         defer { try? FileManager.default.removeItem(atPath: directory) }
-        func write(_ text: String, to name: String = "job.program.json", mode: mode_t = 0o644) throws {
-            try text.write(toFile: "\(directory)/\(name)", atomically: false, encoding: .utf8)
-            chmod("\(directory)/\(name)", mode)
+        func write(_ text: String) throws {
+            try text.write(toFile: "\(directory)/job.program.json", atomically: false, encoding: .utf8)
+            chmod("\(directory)/job.program.json", 0o644)
         }
         try write(Self.valid)
-        try write("", to: "open.sh", mode: 0o666)
         return try await withEngine { engine in
             let settings = try LoadedSettings<NoSettings>(agent: "test", path: nil)
             let logger = Logger(label: "test", factory: SwiftLogNoOpLogHandler.init)
@@ -51,25 +50,19 @@ import Testing
     @Test(
         "an invalid file is reported with its key, and the running worker stays",
         arguments: [
-            (#"{"command": ["true"], "directory": "/tmp"}"#, #""directory" uses /tmp"#),
-            (#"{"command": ["true"], "lease": "db"}"#, #""lease" needs a cluster"#),
             (#"{"command": ["true"], "lease": "\#(String(repeating: "x", count: 513))"}"#, "1 to 512 bytes"),
             (#"{"command": ["true"], "lease": "db", "lease-seconds": 1}"#, "from 2 to 86400"),
             (#"{"command": ["true"], "lease-seconds": 5}"#, #"needs "lease""#),
-            (#"{"command": ["true"], "user": "no such user"}"#, "an existing user"),
             (#"{"command": ["true"], "stop-signal": "SIGNAL"}"#, "the name of a signal"),
             (#"{"command": ["true"], "log-lines-per-second": 10001}"#, "from 1 to 10000"),
             (#"{"command": ["true"], "job": true, "notify": true}"#, #""job" is ready when it has ended"#),
             (#"{"command": ["true"], "after": ["prot"]}"#, #""after" contains the unknown worker prot"#),
-            (#"{"command": ["true"], "after": ["job"]}"#, "cannot be installed"),
+            (#"{"command": ["true"], "after": ["job"]}"#, "this cycle"),
             (#"{"command": ["true"], "ready-seconds": 86401}"#, "from 1 to 86400"),
-            ("{}", #""command" must be a list"#),
-            (#"{"command": "true"}"#, #""command" must be a list"#),
-            (#"{"command": ["missing"]}"#, #""command" begins with missing"#),
-            (#"{"command": ["sh", "-e", "open.sh"]}"#, "is writable by all users"),
+            ("{}", #""command" must be a line"#),
             (#"{"command": ["true"], "need": []}"#, #"unknown setting "need""#),
             (#"{"command": ["true"], "needs": ["prot"]}"#, #""needs" contains the unknown worker prot"#),
-            (#"{"command": ["true"], "needs": ["job"]}"#, "cannot be installed"),
+            (#"{"command": ["true"], "needs": ["job"]}"#, "this cycle"),
             (#"{"command": ["true"], "stop-seconds": 86401}"#, #""stop-seconds" must be from 1 to 86400"#),
         ]
     )

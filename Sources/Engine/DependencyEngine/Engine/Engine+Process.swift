@@ -20,8 +20,12 @@ extension Engine {
     /// The threads of the workers. Tasks on them continue even if other code blocks all of Swift's threads.
     package static var threads: any TaskExecutor { WorkerThreads.shared }
 
+    /// - Parameter flush: called before `finish`, without a time limit.
     /// - Parameter finish: called when the engine has ended. Returns the exit status.
-    package nonisolated func runAndExit(_ finish: @escaping @Sendable (EngineError?) async -> Int32) async -> Never {
+    package nonisolated func runAndExit(
+        flush: @escaping @Sendable () async -> Void = {},
+        finish: @escaping @Sendable (EngineError?) async -> Int32
+    ) async -> Never {
         reportCrashes()
         Task(executorPreference: Self.threads) {
             let signals = await UnixSignalsSequence(trapping: .sigterm, .sigint)
@@ -35,6 +39,7 @@ extension Engine {
             }
             var failure: EngineError?
             do { try await self.run() } catch { failure = error as? EngineError }
+            await flush()
             self.endProcess(failure?.exitStatus ?? 0) { [failure] in await finish(failure) }
         }
         // Wait until the process ends.

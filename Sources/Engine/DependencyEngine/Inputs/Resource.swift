@@ -186,9 +186,10 @@ extension Input {
 package struct NamedInputs: Input {
     package let edges: [InputEdge]
 
-    /// - Parameter isAfter: see `Resource.after`.
-    package init(_ names: [String], isAfter: Bool = false) {
-        self.edges = names.map { InputEdge(name: $0, kind: .required, valueType: Self.self, isAfter: isAfter) }
+    package init(required: [String], after: [String]) {
+        self.edges = (required + after).map {
+            InputEdge(name: $0, kind: .required, valueType: Self.self, isAfter: after.contains($0))
+        }
     }
 
     package func received(from values: InputValues) {}

@@ -63,6 +63,11 @@ extension EngineMachine {
         let isRepeated = self.nodes[id].failures.lastError == message
         self.nodes[id].failures.lastError = message
         let failures = self.nodes[id].failures.inARow
+        if self.nodes[id].isManualJob {
+            self.parkReasons[id] = "failed, and runs again only on request: \(message)"
+            self.setHold(id, .parkedOnRequest)
+            return self.report(.failed, id, error: message)
+        }
         if failures >= policy.budget ?? .max {
             switch policy.exhausted {
             case .endEngine(let code):

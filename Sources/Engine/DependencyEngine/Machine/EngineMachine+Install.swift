@@ -82,7 +82,7 @@ extension EngineMachine {
         let groups = Set(new.flatMap(\.groups).compactMap { self.groupIDs[$0.group] })
         let roots = changed + new.compactMap { self.ids[$0.name] } + groups.flatMap { self.groups[$0].dependents }
         let affected = self.allUsers(of: roots) { !$0.isAfter }.keys.sorted()
-        let jobs = affected.filter { self.nodes[$0].isJob }
+        let jobs = affected.filter { self.nodes[$0].isJob && !self.nodes[$0].isManualJob }
         for id in jobs { self.requestStop(id, .inputRedeclared) }
         guard !jobs.isEmpty else { return }
         self.outdatedWorkers.formUnion(affected.filter { self.nodes[$0].isStopping })
@@ -96,7 +96,7 @@ extension EngineMachine {
         let replacement = self.pendingReplacements.removeValue(forKey: id)
         self.remove(id)
         guard let replacement else { return }
-        self.add(replacement)
+        self.add(replacement, isReplacement: true)
         // If the old manifold was parked on request, park the new one too, because the request applies to the name.
         guard wasParked else { return }
         self.parkReasons[id] = parkReason
@@ -104,7 +104,7 @@ extension EngineMachine {
     }
 
     @discardableResult
-    private mutating func add(_ manifold: SharedManifold) -> ManifoldID {
+    private mutating func add(_ manifold: SharedManifold, isReplacement: Bool = false) -> ManifoldID {
         let id = self.identify(manifold.name)
         var inputs: [MachineNode.Input] = []
         inputs.reserveCapacity(manifold.edges.count)
@@ -127,6 +127,8 @@ extension EngineMachine {
         if let reason = manifold.parkReason {
             self.parkReasons[id] = reason
             self.park(id)
+        } else if manifold.startsOnRequest, !isReplacement || manifold.isManualJob {
+            self.waitForRequest(id)
         }
         return id
     }

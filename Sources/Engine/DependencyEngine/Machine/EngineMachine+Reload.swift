@@ -24,24 +24,30 @@ extension EngineMachine {
 
         var changes = GraphChanges()
         var (installed, replaced, outdated): ([SharedManifold], [ManifoldID], [ManifoldID]) = ([], [], [])
+        var switched: [(id: ManifoldID, startsOnRequest: Bool)] = []
         for manifold in manifolds {
             let id = self.ids[manifold.name].flatMap { leaving.remove($0) }
             let old = id.flatMap { self.futureManifold($0, without: []) }
             changes.settings += manifold.settings.enumerated().map {
                 ($1.value, old?.settings.dropFirst($0).first != $1)
             }
+            if let id, manifold.startsOnRequest != old?.startsOnRequest {
+                switched.append((id, manifold.startsOnRequest))
+            }
             if let id, let old, manifold.value.isCompatible(with: old.value) {
-                if manifold.settings != old.settings { outdated.append(id) }
+                if manifold.settings != old.settings, !manifold.isManualJob { outdated.append(id) }
                 self.redeclare(id, as: manifold)
             } else {
                 installed.append(manifold)
                 if let id { replaced.append(id) } else { changes.added.append(manifold.name) }
             }
         }
+        for case (let id, true) in switched { self.waitForRequest(id) }
         let wasRunning = self.nodes.indices.filter { self.nodes[$0].isRunning }
         self.change(removing: leaving.sorted() + replaced, installing: installed, restarting: outdated)
         let changed = (outdated + replaced).filter { self.nodes[$0].hold != .parkedOnRequest }
         let restarted = Set(changed + wasRunning.filter { !self.nodes[$0].isRunning }).subtracting(leaving)
+        for case (let id, false) in switched where self.isWaitingForRequest(id) { self.resume(id) }
         // The new declaration may have removed the cause of a failure.
         for id in changed { self.resume(id) }
 
@@ -70,7 +76,8 @@ extension Manifold {
         let hasSameInputs = self.sortedEdges.elementsEqual(other.sortedEdges) {
             ($0.name, $0.kind, $0.isAfter, $0.isGroup) == ($1.name, $1.kind, $1.isAfter, $1.isGroup)
         }
-        guard hasSameInputs, self.site == other.site, self.outputType == other.outputType, self.form == other.form,
+        guard hasSameInputs, self.isFromFile && other.isFromFile || self.site == other.site,
+            self.outputType == other.outputType, self.form == other.form,
             self.groups.map(\.group) == other.groups.map(\.group)
         else { return false }
         return (self.readiness, self.liveness, self.deadlines) == (other.readiness, other.liveness, other.deadlines)

@@ -87,7 +87,7 @@ extension EngineMachine {
         // Requests change whether the manifold may start. All except `resume` also move it from `running` to `stopping`.
         case (_, .request(.bounce)): self.bounce(id)
         case (_, .request(.park)): self.park(id)
-        case (_, .request(.resume)): self.resume(id)
+        case (_, .request(.resume)): self.resumeWithInputs(id)
 
         // The state stays the same.
         case (.stopping, .fail(let failure)): self.endIfFatal(id, failure)

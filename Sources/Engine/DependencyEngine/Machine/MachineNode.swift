@@ -210,6 +210,7 @@ extension MachineNode {
     var isRunning: Bool { if case .running = self.state { true } else { false } }
 
     var isStopping: Bool { if case .stopping = self.state { true } else { false } }
+    var isManualJob: Bool { self.manifold?.isManualJob == true }
     var isJob: Bool { self.manifold?.isJob == true }
 
     /// Whether the worker was asked to end, or the start function was cancelled.

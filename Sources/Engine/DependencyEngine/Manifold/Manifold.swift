@@ -49,7 +49,7 @@ public struct Manifold: Sendable {
     /// The part of `name` before the declared name; see `Graph.init(prefix:_:)`.
     var prefix: String?
     /// Where the manifold was declared, as `Module/File.swift:line`.
-    package let site: String
+    package var site: String
     /// The file name of the plugin that declares the manifold, or nil if the manifold was compiled into the program.
     package var origin: String?
     /// The resources and groups that the manifold needs.
@@ -75,6 +75,12 @@ public struct Manifold: Sendable {
     package var isQuarantinable = false
     /// Whether a graceful shutdown stops this manifold and its users, also the deferred ones, before it asks any other worker to drain.
     package var stopsFirst = false
+    /// Whether the manifold is installed as parked, until it or a manifold that requires it is resumed.
+    package var startsOnRequest = false
+    /// Whether this is a job that runs once for each request, and is not repeated after a failure or a reload.
+    package var isManualJob = false
+    /// Whether `site` is a line of a data file. A reload then ignores it, because the settings contain the whole declaration.
+    package var isFromFile = false
     /// If this is set, the manifold is installed as parked.
     package var parkReason: String?
 

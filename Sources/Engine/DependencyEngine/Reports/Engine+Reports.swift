@@ -11,6 +11,20 @@ extension Engine {
         return self.machine.makeReport(now: self.clock.elapsed)
     }
 
+    /// The workers that start only on request, and are not meant to run now.
+    package var unrequestedWorkers: Set<String> {
+        Set(
+            self.machine.nodes.filter {
+                $0.manifold?.startsOnRequest == true && ($0.hold == .parkedOnRequest || $0.isManualJob)
+            }.map(\.name)
+        )
+    }
+
+    /// The workers that were parked on request or by a quarantine.
+    package var parkedWorkers: Set<String> {
+        Set(self.machine.nodes.filter { $0.hold == .parkedOnRequest }.map(\.name))
+    }
+
     /// The workers that were asked to stop, and have not ended yet.
     package var endingWorkers: [String] { self.machine.nodes.filter(\.isStopRequested).map(\.name).sorted() }
 

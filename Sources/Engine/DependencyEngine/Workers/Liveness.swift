@@ -82,11 +82,10 @@ extension WorkerHandle {
     private func failedProbe(of started: Manifold.StartedWorker, every interval: Duration, failures: Int) async throws
         -> String
     {
-        var rules = ProbeRules(failureLimit: failures)
-        while true {
+        try await ProbeRules.waitUntilStuck(every: interval, failures: failures, clock: self.engine.clock) { limit in
             let isChecked = await self.engine.livenessStart(of: self) != nil
             // Never wait for the probe, because it may be stuck together with its worker.
-            let error = Locked<(any Error)?>(ProbeTimeout(limit: interval))
+            let error = Locked<(any Error)?>(ProbeTimeout(limit: limit))
             let call = Task(executorPreference: ProbeExecutor(self)) {
                 do {
                     if isChecked { try await started.probe?() }
@@ -94,9 +93,8 @@ extension WorkerHandle {
                 } catch let failure { error.withLock { $0 = failure } }
             }
             defer { self.cancelLater(call) }
-            try await self.engine.clock.sleep(for: interval)
-            let failure = isChecked ? error.withLock { $0 } : nil
-            if let problem = rules.record(failure: failure.map { "\($0)" }) { return problem }
+            try await self.engine.clock.sleep(for: limit)
+            return isChecked ? error.withLock { $0 }.map { "\($0)" } : nil
         }
     }
 }

@@ -253,23 +253,18 @@ extension WorkerHandle {
         every pause: Duration,
         output: @Sendable () -> any Output
     ) async {
-        let clock = self.engine.clock
         var lastText: String?
-        while !Task.isCancelled {
-            let begin = clock.elapsed
-            do {
-                try await self.call(probe, within: ProbeRules.timeLimitAtStart(interval: pause))
-                if !Task.isCancelled { self.sendUnlessEnded(.ready(output: output())) }
-                return
-            } catch {
-                if Task.isCancelled { return }
+        try? await ProbeRules.waitUntilReady(every: pause, clock: self.engine.clock) { limit in
+            do { try await self.call(probe, within: limit) } catch {
+                try Task.checkCancellation()
                 // If the same error is repeated, report it only once.
                 let text = KnownSecrets.hide(in: "\(error)")
-                if text != lastText { self.sendUnlessEnded(.waits(for: text)) }
-                lastText = text
+                if exchange(&lastText, with: text) != text { self.sendUnlessEnded(.waits(for: text)) }
+                return text
             }
-            do { try await clock.sleep(until: .init(offset: begin + pause)) } catch { return }
+            return nil
         }
+        if !Task.isCancelled { self.sendUnlessEnded(.ready(output: output())) }
     }
 
     private func call(

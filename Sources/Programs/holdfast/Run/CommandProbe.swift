@@ -17,24 +17,16 @@ struct CommandProbe: Sendable {
     /// Keeps probing, and returns why the command must stop. Throws only `CancellationError`.
     func watch(onReady: () -> Void) async throws -> String {
         let start = ContinuousClock.now
-        var (rules, isReady) = (ProbeRules(), false)
-        while true {
-            let begin = ContinuousClock.now
-            let failure = await self.failure(
-                within: isReady ? self.interval : ProbeRules.timeLimitAtStart(interval: self.interval)
-            )
-            try Task.checkCancellation()
-            if isReady {
-                if let problem = rules.record(failure: failure) { return problem }
-            } else if let failure {
-                if .now - start >= self.startTime {
-                    return "it was not ready within \(seconds(self.startTime)); its probe fails: \(failure)"
-                }
-            } else {
-                isReady = true
-                onReady()
+        do {
+            try await ProbeRules.waitUntilReady(every: self.interval, clock: .continuous) { limit in
+                let failure = await self.failure(within: limit)
+                guard let failure, .now - start >= self.startTime, !Task.isCancelled else { return failure }
+                throw LaunchError("it was not ready within \(seconds(self.startTime)); its probe fails: \(failure)")
             }
-            try await Task.sleep(until: begin + self.interval, clock: .continuous)
+        } catch let error as LaunchError { return error.description }
+        onReady()
+        return try await ProbeRules.waitUntilStuck(every: self.interval, clock: .continuous) {
+            await self.failure(within: $0)
         }
     }
 
@@ -46,12 +38,14 @@ struct CommandProbe: Sendable {
         _ = startOwnProgram(as: Self.guardName, passing: other)
         close(other)
         let deadline = Uptime.sinceBoot() + limit
-        let launch = GuardedProgram.Launch(
+        let launch = Launch(
             arguments: ["/bin/sh", "-c", self.script].map { Array($0.utf8) },
             environment: self.environment,
-            stopping: .init(signal: SIGKILL, signalsAll: true, timeLimit: .zero, waitsForJobs: false),
+            service: ServiceOptions(stopSignal: SIGKILL, signalsAll: true),
+            stopTime: .zero,
             deadlines: ProgramDeadlines(stop: deadline, kill: deadline),
-            usesNotifications: false
+            usesNotifications: false,
+            isolation: .init()
         )
         return await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
@@ -64,7 +58,7 @@ struct CommandProbe: Sendable {
         }
     }
 
-    private static func failure(of launch: GuardedProgram.Launch, socket: Int32, limit: Duration) -> String? {
+    private static func failure(of launch: Launch, socket: Int32, limit: Duration) -> String? {
         var socket = MessageSocket(socket)
         socket.send(launch)
         while let reports = socket.receive(GuardReport.self) {
@@ -84,20 +78,10 @@ struct CommandProbe: Sendable {
     /// The main function of a probe's guard. The probe keeps only standard error.
     static func runGuard(socket: Int32) -> Never {
         holdfast_set_name(Self.guardName)
-        holdfast_adopt_orphans()
         let null = open("/dev/null", O_RDWR)
         for stream in [STDIN_FILENO, STDOUT_FILENO] { dup2(null, stream) }
-        for name in GuardedProgram.supervisorVariables { unsetenv(name) }
         var socket = MessageSocket(closeDescriptors(except: socket))
-        while let messages = socket.receive(GuardedProgram.Launch.self) {
-            guard let launch = messages.first else { continue }
-            var program = GuardedProgram(launch, supervisor: socket) { arguments in
-                let first = holdfast_start_command(arguments, false, nil, nil)
-                guard first > 0 else { throw CommandError("cannot start the probe", errno: errno) }
-                return first
-            }
-            while program?.next(StopRules.Event.self) != nil {}
-        }
+        if let launch = socket.receiveOne(Launch.self) { GuardedProgram.run(launch, supervisor: &socket) }
         _exit(0)
     }
 }

@@ -5,25 +5,6 @@ import HoldfastCommandLineSupport
 import HoldfastProcesses
 import HoldfastUtilities
 
-/// A message from `lease run` to its `CommandGuard`.
-enum GuardMessage: Codable {
-    /// A command with the leases that were granted for it.
-    struct Job: Codable {
-        var launch: GuardedProgram.Launch
-        var leases: [RunStatus.Grant]
-        var duration: Duration
-        var statusFile: String?
-        var deadlineFile: String?
-    }
-
-    case start(Job)
-    case deadlines(ProgramDeadlines)
-    /// `lease run` has received a signal. If `isForGroup` is true, all processes in its process group have received it too.
-    case signal(Int32, isForGroup: Bool)
-    /// `lease run` holds no leases any more, so the guard can end.
-    case end
-}
-
 /// Starts the process of a `CommandGuard`, and sends messages to it. Thread-safe.
 struct GuardConnection: Sendable {
     private let socket: MessageSocket
@@ -53,8 +34,10 @@ struct GuardConnection: Sendable {
         self.afterGuard.async { Self.reap(until: process) }
     }
 
+    func start(_ job: CommandGuard.Job) { self.writes.async { self.socket.send(job) } }
+
     /// Sends a message without blocking.
-    func send(_ message: GuardMessage) { self.writes.async { self.socket.send(message) } }
+    func send(_ message: GuardRequest) { self.writes.async { self.socket.send(message) } }
 
     /// Waits until all processes of the command have ended, even if the task is cancelled. Returns `nil` if the guard was
     /// killed. `onReport` receives the reports of the guard on another thread.

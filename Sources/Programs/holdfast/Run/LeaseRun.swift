@@ -26,7 +26,7 @@ struct LeaseRun: ClusterCommand {
             """
     )
 
-    /// The maximum number of names, and of slots.
+    /// The maximum number of names.
     private static let mostLeases = 64
 
     /// One array for both, because debug builds of ArgumentParser reject a command with two arrays of arguments.
@@ -73,7 +73,7 @@ struct LeaseRun: ClusterCommand {
 
     @Option(
         help:
-            "The longest time from the stop signal until SIGKILL, for example 1m. (default: 10s with --probe or --deadline-file, otherwise as long as the lease is held)",
+            "The longest time from the stop signal until SIGKILL, for example 1m. (default: 10s with --probe, --address or --deadline-file, otherwise as long as the lease is held)",
         transform: DurationArgument.parse
     )
     var stopTimeout: DurationArgument?
@@ -99,12 +99,20 @@ struct LeaseRun: ClusterCommand {
     )
     var probeInterval: DurationArgument?
 
+    @Option(
+        help: "Keep this IP address on --device while the command runs. Requires root, and a lease of at least 10s."
+    )
+    var address: String?
+
+    @Option(help: "The network device for --address, such as eth0.")
+    var device: String?
+
     @Option(help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"))
     var statusFile: String?
 
     @Option(
         help: ArgumentHelp(
-            "Keep the command's deadline in this file, as holdfast-address needs. The lease is released early only if the command deletes it.",
+            "Keep the command's deadline in this file. The lease is released early only if the command deletes it.",
             valueName: "file"
         )
     )
@@ -113,17 +121,31 @@ struct LeaseRun: ClusterCommand {
     @OptionGroup(visibility: .private) var output: OutputOptions
 
     /// The arguments after `--`, with their original bytes.
-    private var command: [[UInt8]] {
+    private var arguments: [[UInt8]] {
         CommandLine.arguments.indices.drop { CommandLine.arguments[$0] != "--" }.dropFirst().compactMap { index in
             CommandLine.unsafeArgv[index].map { Array(UnsafeRawBufferPointer(start: $0, count: strlen($0))) }
         }
     }
 
-    private var names: [String] { self.namesAndCommand.dropLast(self.command.count) }
+    private var names: [String] { self.namesAndCommand.dropLast(self.arguments.count) }
+
+    /// The address and the device after `holdfast-address`. That command is another way to write `--address` and `--device`.
+    private var wrapperArguments: [String]? {
+        let words = self.arguments.prefix(3).map { String(decoding: $0, as: UTF8.self) }
+        return words.count == 3 && "/\(words[0])".hasSuffix("/holdfast-address") ? Array(words[1...]) : nil
+    }
+
+    private var command: [[UInt8]] {
+        guard self.wrapperArguments != nil else { return self.arguments }
+        return self.arguments.count > 3 ? Array(self.arguments[3...]) : ["sleep", "infinity"].map { Array($0.utf8) }
+    }
+
+    /// The guard removes an address itself, so `holdfast-address` gets no file.
+    private var usedDeadlineFile: String? { self.wrapperArguments == nil ? self.deadlineFile : nil }
 
     private var stopTime: Duration? {
         self.stopTimeout?.duration
-            ?? (self.probe == nil && self.deadlineFile == nil ? nil : .seconds(ProbeRules.stopSeconds))
+            ?? (self.isService ? .seconds(ProbeRules.stopSeconds) : nil)
     }
 
     private var commandProbe: CommandProbe? {
@@ -142,28 +164,41 @@ struct LeaseRun: ClusterCommand {
         return (probing ?? self.startTimeout?.duration ?? .zero) + (self.stopTime ?? .zero)
     }
 
-    private var stopping: StopRules.Options {
-        .init(
-            signal: signalNumber(named: self.stopSignal) ?? SIGTERM,
-            signalsAll: self.signalAll,
-            timeLimit: self.stopTime,
-            waitsForJobs: true
+    private var terms: ServiceLease {
+        ServiceLease(
+            duration: self.holding.duration.duration,
+            holder: self.claim.holder,
+            priority: self.priority,
+            requestsHandover: self.handOver,
+            slots: self.slots,
+            grace: self.grace?.duration
         )
     }
+
+    private var service: ServiceOptions {
+        ServiceOptions(
+            stopSignal: signalNumber(named: self.stopSignal),
+            signalsAll: self.signalAll,
+            address: self.wrapperArguments?[0] ?? self.address,
+            device: self.wrapperArguments?[1] ?? self.device,
+            lease: self.terms
+        )
+    }
+
+    private var stopSignalNumber: Int32 { signalNumber(named: self.stopSignal) ?? SIGTERM }
+
+    /// A command with one of these options is a service, which should never end by itself.
+    private var isService: Bool { self.probe != nil || self.deadlineFile != nil || self.service.address != nil }
 
     func validate() throws {
         func require(_ condition: Bool, _ message: String) throws { if !condition { throw ValidationError(message) } }
         try require(!self.command.isEmpty, "add a command after --")
         try require((1...Self.mostLeases).contains(self.names.count), "name 1 to \(Self.mostLeases) leases")
         try require(Set(self.names).count == self.names.count, "name each lease only once")
-        try require((1...Self.mostLeases).contains(self.slots), "--slots must be 1 to \(Self.mostLeases)")
         try require(self.slots == 1 || self.names.count == 1, "--slots works only with one name")
-        try require((0...100).contains(self.priority), "--priority must be 0 to 100")
-        try require(self.grace?.milliseconds ?? .max >= 200, "--grace must be at least 200ms")
-        try require(
-            signalNumber(named: self.stopSignal) != nil,
-            "--stop-signal must be the name of a signal, such as SIGINT or SIGRTMIN+3"
-        )
+        if let (option, text) = self.service.problem(spell: { "--\($0)" }) {
+            throw ValidationError("--\(option) \(text)")
+        }
         try require(
             self.startTimeout == nil || self.probe != nil || UnitReporter(startTime: nil) != nil,
             "--start-timeout works only with --probe, or in the main process of a unit with Type=notify"
@@ -172,10 +207,9 @@ struct LeaseRun: ClusterCommand {
         try require(self.probeInterval == nil || self.probe != nil, "--probe-interval requires --probe")
         try require(self.probeInterval?.milliseconds ?? .max >= 500, "--probe-interval must be at least 500ms")
         try require(!self.noWait || self.timeout == nil, "use either --no-wait or --timeout")
-        try require(!self.handOver || self.priority > 0, "--hand-over requires a --priority of at least 1")
         try require(
-            !self.handOver || !self.noWait && self.slots == 1,
-            "--hand-over does not work with --no-wait or --slots"
+            !self.handOver || !self.noWait,
+            "--hand-over does not work with --no-wait"
         )
     }
 
@@ -233,6 +267,7 @@ struct LeaseRun: ClusterCommand {
         if let status = self.reportMissingProgram() { return .exited(status) }
         let stage = Locked(Stage.waiting)
         do {
+            try self.service.floatingAddress?.check()
             let commandGuard = try GuardConnection()
             let signals = try self.signals()
             let unit = UnitReporter(startTime: self.startTimeout?.duration, isProbed: self.probe != nil)
@@ -243,7 +278,7 @@ struct LeaseRun: ClusterCommand {
                     let current = stage.withLock { stage in
                         let endsWait = self.endsWait(number, isForGroup: isForGroup)
                         if case .running(let isStopping) = stage {
-                            commandGuard.send(.signal(number, isForGroup: isForGroup))
+                            commandGuard.send(.received(number, isForGroup: isForGroup))
                             stage = .running(isStopping: isStopping || endsWait && number != SIGHUP)
                         }
                         if case .waiting = stage, endsWait { stage = .interrupted(by: number) }
@@ -272,14 +307,14 @@ struct LeaseRun: ClusterCommand {
 
     /// Whether a signal ends a run whose command has not started.
     private func endsWait(_ number: Int32, isForGroup: Bool) -> Bool {
-        if [SIGINT, SIGQUIT, SIGTERM, SIGABRT].contains(number) || number == self.stopping.signal && !isForGroup {
+        if [SIGINT, SIGQUIT, SIGTERM, SIGABRT].contains(number) || number == self.stopSignalNumber && !isForGroup {
             return true
         }
         // In a unit, SIGHUP asks for a reload.
         return number == SIGHUP && UnitReporter.isMainProcess != true
     }
 
-    /// Handles the signals that are meant for the command, and returns them. See `GuardMessage.signal`.
+    /// Handles the signals that are meant for the command, and returns them. See `GuardRequest.received`.
     private func signals() throws -> AsyncStream<(number: Int32, isForGroup: Bool)> {
         var ends: [Int32] = [0, 0]
         guard pipe(&ends) == 0 else { throw CommandError("cannot create a pipe", errno: errno) }
@@ -287,9 +322,9 @@ struct LeaseRun: ClusterCommand {
         var numbers = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGABRT]
         // Some signals have their own meaning for this process, even if they stop the command.
         if ![SIGCHLD, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGTRAP].contains(
-            self.stopping.signal
+            self.stopSignalNumber
         ) {
-            numbers.append(self.stopping.signal)
+            numbers.append(self.stopSignalNumber)
         }
         for number in numbers { holdfast_report_signal(number, ends[1]) }
         return AsyncStream { [ends] signals in
@@ -315,14 +350,7 @@ struct LeaseRun: ClusterCommand {
         _ unit: UnitReporter?,
         _ stage: Locked<Stage>
     ) async throws -> Termination {
-        let contender = Contender(
-            holder: self.claim.holder,
-            for: self.holding.duration.duration,
-            priority: self.priority,
-            requestsHandover: self.handOver,
-            grace: self.grace?.duration,
-            value: self.claim.value
-        )
+        let contender = Contender(self.terms, value: self.claim.value)
         let deadline = self.noWait ? .now : self.timeout.map { ContinuousClock.now + $0.duration }
         let claims = RunClaims(
             client: client,
@@ -344,24 +372,26 @@ struct LeaseRun: ClusterCommand {
         var status = RunStatus(state: .held, leases: held.map { RunStatus.Grant($0, slot: slot) })
         self.report(status)
 
-        let job = GuardMessage.Job(
+        let job = CommandGuard.Job(
             launch: .init(
                 arguments: self.command,
                 environment: Self.environment(held, slot: slot),
-                stopping: self.stopping,
+                service: self.service,
+                stopTime: self.stopTime,
                 deadlines: Self.deadlines(of: held),
-                usesNotifications: unit != nil
+                usesNotifications: unit != nil,
+                isolation: nil
             ),
             leases: status.leases,
             duration: contender.duration,
             statusFile: self.statusFile,
-            deadlineFile: self.deadlineFile
+            deadlineFile: self.usedDeadlineFile
         )
         let terminal = TerminalState()
         let hasStarted = stage.withLock { stage in
             guard case .waiting = stage else { return false }
             stage = .running(isStopping: false)
-            commandGuard.send(.start(job))
+            commandGuard.start(job)
             return true
         }
         guard hasStarted else {
@@ -374,6 +404,7 @@ struct LeaseRun: ClusterCommand {
             try await self.stopIfUnhealthy(Self.environment(held, slot: slot), commandGuard, unit, stage)
         }
         let outcome = await Self.sendDeadlines(of: held, to: commandGuard, unit)
+        if outcome == nil { self.service.floatingAddress?.remove() }
         probing.cancel()
         let lastStage = stage.withLock { exchange(&$0, with: .waiting) }
         warning.cancel()
@@ -388,8 +419,8 @@ struct LeaseRun: ClusterCommand {
         } else if let problem = try? await probing.value {
             (status.state, termination) = (.unhealthy, .exited(ExitStatus.unhealthy))
             status.reason = "the command was stopped, because \(problem)"
-        } else if outcome?.termination == nil {
-            status.state = .failed
+        } else if outcome?.termination == nil || outcome?.error != nil {
+            (status.state, termination) = (.failed, .exited(ExitStatus.failure))
             status.reason = outcome?.error ?? "the process \(CommandGuard.name) was killed; the command was ended"
         }
         terminal?.restore(includingModes: status.state != .released)
@@ -409,8 +440,7 @@ struct LeaseRun: ClusterCommand {
         guard status.state == .released else { return status.state != .lost }
         // systemd's watchdog stops a hung service with SIGABRT.
         if case .running(isStopping: true) = lastStage { return status.commandStatus == 128 + SIGABRT }
-        // A command with one of these options is a service, which should never end by itself.
-        return status.commandStatus != 0 || self.probe != nil || self.deadlineFile != nil
+        return status.commandStatus != 0 || self.isService
     }
 
     /// Stops the command if it fails its probe, and returns the reason. Returns nil without a probe, or if the user has stopped it first.
@@ -423,7 +453,7 @@ struct LeaseRun: ClusterCommand {
         guard var probe = self.commandProbe else { return nil }
         probe.environment = environment
         let problem = try await probe.watch { unit?.probeSucceeded() }
-        defer { commandGuard.send(.signal(SIGTERM, isForGroup: false)) }
+        defer { commandGuard.send(.received(SIGTERM, isForGroup: false)) }
         guard case .running(isStopping: false) = stage.withLock({ $0 }) else { return nil }
         Notices.print("stopping the command because of its probe")
         unit?.handle(.late)
@@ -432,7 +462,7 @@ struct LeaseRun: ClusterCommand {
 
     /// If the command has left its deadline file behind, waits until everything that it has set up has expired. Ignores a cancellation.
     private func waitForCleanUp(until deadline: ContinuousClock.Instant) async {
-        guard DeadlineFile.exists(self.deadlineFile), .now < deadline else { return }
+        guard DeadlineFile.exists(self.usedDeadlineFile), .now < deadline else { return }
         Notices.print(
             "keeping the lease for \(seconds(deadline - .now)), because the command has not deleted its deadline file"
         )
@@ -461,7 +491,7 @@ struct LeaseRun: ClusterCommand {
                 group.addTask {
                     var isReported = false
                     for await _ in lease.changes() {
-                        lock.withLock { _ in commandGuard.send(.deadlines(Self.deadlines(of: held))) }
+                        lock.withLock { _ in commandGuard.send(.event(.deadlines(Self.deadlines(of: held)))) }
                         guard lease.isRevoked, !exchange(&isReported, with: true) else { continue }
                         let remaining = seconds(max(lease.safeUntil - .now, .zero))
                         Notices.print(

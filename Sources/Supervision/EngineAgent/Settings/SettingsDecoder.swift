@@ -5,6 +5,7 @@ import HoldfastJSON
 
 /// An error that already names its key.
 struct SettingsError: Error, CustomStringConvertible {
+    var key: SettingKey = []
     let description: String
 }
 
@@ -47,6 +48,10 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
         var part = self
         (part.key, part.given, part.defaultValue, part.text) = (self.key + [name], given, value, nil)
         if given == nil { part.source = .standard }
+        if self.sources.isUntyped, let text = given?.string {
+            part.text = text
+            if let number = try? JSONValue.parse(text), number.double != nil { part.given = number }
+        }
         if let (text, source) = try self.sources.override(of: part.key) {
             (part.given, part.text, part.source) = ((try? JSONValue.parse(text)) ?? .string(text), text, source)
         }
@@ -125,9 +130,13 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
         guard let setting = self.results.settings[self.key] else { return }
         if let unknown = setting.givenParts.first(where: { !setting.parts.contains($0) }) {
             let names = setting.parts.sorted().map { (self.key + [$0]).dotted }.joined(separator: ", ")
+            let similar = EngineMachine.mostSimilar(to: unknown, in: setting.parts.sorted()).map {
+                (self.key + [$0]).dotted
+            }
             throw SettingsError(
+                key: self.key + [unknown],
                 description:
-                    "unknown setting \"\((self.key + [unknown]).dotted)\": remove it, or use a name such as \(names)"
+                    "unknown setting \"\((self.key + [unknown]).dotted)\": remove it, or use a name such as \(similar ?? names)"
             )
         }
         // Also visit the parts that were read through a nested container, such as an enum's associated values.
@@ -151,7 +160,7 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
         default: break
         }
         let origin = [.file, .standard].contains(self.source) ? "" : " (from the \(self.source))"
-        return SettingsError(description: "\"\(self.key.dotted)\"\(origin) \(problem)")
+        return SettingsError(key: self.key, description: "\"\(self.key.dotted)\"\(origin) \(problem)")
     }
 }
 
@@ -173,7 +182,9 @@ extension SettingsDecoder {
             section[names[1]] = section[names[1]] ?? member.value
             (given[names[0]], given[member.key]) = (.object(section), nil)
         }
-        self.results.settings[self.key, default: .init()].givenParts = given.filter { !$1.isNull }.keys.sorted()
+        self.results.settings[self.key, default: .init()].givenParts = given.filter {
+            !$1.isNull || self.sources.isUntyped
+        }.keys.sorted()
         return KeyedDecodingContainer(Members(decoder: self, given: given, defaults: defaults))
     }
 

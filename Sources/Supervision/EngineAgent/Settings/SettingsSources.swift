@@ -46,6 +46,11 @@ struct SettingsSources: Sendable {
     private(set) var variables: [String: String] = [:]
     private var credentials: [String: URL] = [:]
 
+    /// Whether all scalars of the file are texts, as in YAML. The type of each setting then decides what its text means.
+    private(set) var isUntyped = false
+
+    init(untyped object: JSONObject) { (self.file, self.isUntyped) = (object, true) }
+
     init(file bytes: [UInt8]) throws(ConfigurationError) {
         let value: JSONValue
         do { value = try JSONValue.parse(bytes) } catch {

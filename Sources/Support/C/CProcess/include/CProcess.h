@@ -72,4 +72,20 @@ long holdfast_send_message(int socket, const void *bytes, size_t count, int firs
 /* Receives a message without blocking. Returns its whole size, which can exceed `capacity`, or -1 and errno. */
 long holdfast_receive_message(int socket, void *bytes, size_t capacity, holdfast_attachments *attachments);
 
+/* The following functions manage an IP address of 4 or 16 bytes. Their results are 0 or an errno. */
+
+/* Checks that a network device exists and has a carrier. */
+int holdfast_check_link(const char *device);
+
+/* Checks that the caller may add and announce addresses of this kind. */
+int holdfast_check_address_rights(const unsigned char *address, size_t size);
+
+/* Adds or renews an address, which the kernel removes after `seconds`. */
+int holdfast_add_address(const char *device, const unsigned char *address, size_t size, int prefix, unsigned seconds, bool *is_new);
+
+int holdfast_remove_address(const char *device, const unsigned char *address, size_t size, int prefix);
+
+/* Tells the neighbours on an Ethernet that the address is now on this host. */
+void holdfast_announce_address(const char *device, const unsigned char *address, size_t size);
+
 #endif

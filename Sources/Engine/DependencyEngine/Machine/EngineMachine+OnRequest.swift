@@ -1,0 +1,23 @@
+/// The rules for manifolds that start only on request. They use an ordinary park with a reason of its own.
+extension EngineMachine {
+    private static let requestReason = "starts only on request"
+
+    func isWaitingForRequest(_ id: ManifoldID) -> Bool { self.parkReasons[id] == Self.requestReason }
+
+    mutating func waitForRequest(_ id: ManifoldID) {
+        guard self.nodes[id].hold != .parkedOnRequest else { return }
+        self.parkReasons[id] = Self.requestReason
+        self.park(id)
+    }
+
+    /// Resumes a manifold for an operator, together with the required inputs that wait for a request.
+    mutating func resumeWithInputs(_ id: ManifoldID) {
+        if self.nodes[id].isManualJob, self.nodes[id].isFinishedJob { self.bounce(id) }
+        var work = [id]
+        while let next = work.popLast() {
+            self.resume(next)
+            work += self.nodes[next].inputs.filter { $0.kind == .required && self.isWaitingForRequest($0.provider) }
+                .map(\.provider)
+        }
+    }
+}

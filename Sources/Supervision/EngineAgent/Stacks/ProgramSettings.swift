@@ -1,0 +1,70 @@
+import DependencyEngine
+import FoundationEssentials
+
+// The keys of a program that can have two shapes.
+
+/// A line for the shell, or a program with its arguments.
+enum CommandSetting: Codable, Equatable, Sendable {
+    case line(String)
+    case words([String])
+
+    init(from decoder: any Decoder) throws {
+        if let line = try? String(from: decoder) {
+            self = .line(line)
+        } else if let words = try? [String](from: decoder) {
+            self = .words(words)
+        } else {
+            throw SettingProblem("must be a line for the shell, or a list of texts")
+        }
+    }
+
+    func encode(to encoder: any Encoder) throws {
+        switch self {
+        case .line(let line): try line.encode(to: encoder)
+        case .words(let words): try words.encode(to: encoder)
+        }
+    }
+
+    var isEmpty: Bool {
+        switch self {
+        case .line(let line): line.allSatisfy(\.isWhitespace)
+        case .words(let words): words.isEmpty
+        }
+    }
+}
+
+/// A priority for all hosts, or priorities by the names of hosts. With names, all hosts can have the same file.
+enum PrioritySetting: Codable, Equatable, Sendable {
+    case number(Int)
+    case byHost([String: Int])
+
+    init(from decoder: any Decoder) throws {
+        if let number = try? Int(from: decoder) {
+            self = .number(number)
+        } else if let hosts = try? [String: Int](from: decoder), hosts.values.allSatisfy({ $0 >= 0 }) {
+            self = .byHost(hosts)
+        } else {
+            throw SettingProblem("must be a number from 0 to 100, or such numbers by host name, as in {web1: 10}")
+        }
+    }
+
+    func encode(to encoder: any Encoder) throws {
+        switch self {
+        case .number(let number): try number.encode(to: encoder)
+        case .byHost(let hosts): try hosts.encode(to: encoder)
+        }
+    }
+
+    var highest: Int {
+        switch self {
+        case .number(let number): number
+        case .byHost(let hosts): hosts.values.max() ?? 0
+        }
+    }
+
+    var onThisHost: Int {
+        guard case .byHost(let hosts) = self else { return self.highest }
+        let name = ProcessInfo.processInfo.hostName
+        return hosts[name] ?? hosts[String(name.prefix { $0 != "." })] ?? 0
+    }
+}

@@ -1,0 +1,104 @@
+import DependencyEngine
+import HoldfastUtilities
+import Logging
+import ProcessWorkers
+
+/// An agent whose purpose is to run the programs in its files. It takes them as a whole or not at all.
+package protocol StackAgent: Agent {}
+
+extension Agent {
+    static var runsStack: Bool { Self.self is any StackAgent.Type }
+}
+
+/// One run of a `StackAgent`. Thread-safe.
+package struct Stack: Sendable {
+    /// The name of the only file, if the agent does not read a whole directory. This file is trusted like a Makefile.
+    var file: String?
+    /// The programs that the user has named. If there are none, all run except the manual ones.
+    var selection: [String] = []
+    /// The status with which the agent must exit, because of a program with `ends-stack`.
+    let exitStatus = Locked<Int32?>(nil)
+}
+
+/// The programs of all files. Checks the rules that involve several of them, and creates their manifolds.
+struct ProgramSet {
+    private let programs: [String: ProgramPlugin]
+    /// The names of all workers of the agent.
+    private let workers: Set<String>
+    private let stack: Stack?
+
+    init(_ entries: [ProgramEntry], workers: Set<String>, stack: Stack?) throws(ConfigurationError) {
+        self.programs = Dictionary(entries.map { ($0.name, $0.declaration) }) { first, _ in first }
+        (self.workers, self.stack) = (workers, stack)
+        if let unknown = stack?.selection.first(where: { self.programs[$0] == nil }) {
+            throw ConfigurationError(
+                "the stack has no program \(unknown): use \(self.programs.keys.sorted().abbreviated(to: 40))"
+            )
+        }
+    }
+
+    var hasCluster: Bool { self.workers.contains(Resource<any ProgramLeases>.programLeases.name) }
+
+    /// Everything that must be ready before these programs can start.
+    private func inputs(of names: [String]) -> Set<String> {
+        var (found, work) = (Set<String>(), names)
+        while let name = work.popLast() {
+            work += (self.programs[name].map { $0.needs + $0.after } ?? []).filter { found.insert($0).inserted }
+        }
+        return found
+    }
+
+    func manifold(for entry: ProgramEntry, in engine: Engine) throws(ConfigurationError) -> Manifold {
+        try self.check(entry)
+        var manifold = entry.declaration.manifold(entry.name, hasCluster: self.hasCluster) {
+            [stack, weak engine] status in
+            Logger.current.notice("\(entry.name) ended with status \(status), so the stack stops")
+            stack?.exitStatus.withLock { $0 = $0 ?? status }
+            engine?.shutdown()
+        }
+        let selection = self.stack?.selection ?? []
+        manifold.startsOnRequest =
+            selection.isEmpty
+            ? entry.declaration.manual : !self.inputs(of: selection).union(selection).contains(entry.name)
+        (manifold.site, manifold.isFromFile) = (entry.site(), true)
+        return manifold
+    }
+
+    private func check(_ entry: ProgramEntry) throws(ConfigurationError) {
+        let program = entry.declaration
+        if self.stack == nil, program.manual || program.endsStack {
+            throw entry.error(program.manual ? .manual : .endsStack, "works only with holdfast-agent: remove it")
+        }
+        for name in program.needs + program.after {
+            let key: ProgramPlugin.CodingKeys = program.needs.contains(name) ? .needs : .after
+            guard self.workers.contains(name) else {
+                throw entry.error(
+                    key,
+                    "contains the unknown worker \(name): use \(self.workers.sorted().abbreviated(to: 40))"
+                )
+            }
+            if self.inputs(of: [name]).contains(entry.name) {
+                throw entry.error(
+                    key,
+                    "contains \(name), which itself waits for \(entry.name): remove one step of this cycle"
+                )
+            }
+            if !program.manual, self.programs[name]?.manual == true {
+                throw entry.error(
+                    key,
+                    "contains \(name), which starts only on request: make both programs manual, or neither"
+                )
+            }
+        }
+        // A job releases its lease before its dependents start.
+        guard let lease = program.lease,
+            let holder = self.inputs(of: [entry.name]).sorted().first(where: {
+                self.programs[$0]?.lease == lease && self.programs[$0]?.job == false
+            })
+        else { return }
+        throw entry.error(
+            .lease,
+            "is already held by \(holder), for which \(entry.name) waits: remove the key, and list \(holder) in \"needs\""
+        )
+    }
+}

@@ -1,0 +1,38 @@
+/// The methods that an agent serves only on its socket, in addition to each `EngineMethod`.
+package enum AgentMethod: String, Sendable {
+    /// Returns an `AgentStatus`.
+    case health = "Health"
+    /// Returns an `EngineText` with the changes.
+    case reload = "Reload"
+    /// Returns `RecentLines`. The optional parameters are the worker's `name`, and `after` with the cursor of an earlier response.
+    case logs = "Logs"
+}
+
+package struct AgentStatus: Codable, Sendable {
+    package let healthy: Bool
+    package let text: String
+
+    package init(healthy: Bool, text: String) { (self.healthy, self.text) = (healthy, text) }
+}
+
+/// The lines that an agent remembers.
+package struct RecentLines: Codable, Sendable {
+    package struct Line: Codable, Sendable {
+        /// In seconds since 1970.
+        package let time: Double
+        package let worker: String?
+        package let message: String
+
+        package init(time: Double, worker: String?, message: String) {
+            (self.time, self.worker, self.message) = (time, worker, message)
+        }
+    }
+
+    /// Nil if the agent writes to the journal.
+    package var lines: [Line]?
+    package var cursor = 0
+    /// The unit of an agent that writes to the journal.
+    package var unit: String?
+
+    package init() {}
+}

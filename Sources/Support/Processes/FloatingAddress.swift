@@ -1,0 +1,116 @@
+import Dispatch
+import Glibc
+import HoldfastCProcess
+import HoldfastUtilities
+
+/// An IPv4 or IPv6 address that a host has only while it runs a program under a lease. The methods can block.
+package struct FloatingAddress: Codable, Sendable {
+    private let text: String
+    private let device: String
+    private let bytes: [UInt8]
+    private let prefix: Int32
+
+    /// Returns nil unless `text` is an address, with an optional prefix length.
+    package init?(_ text: String, device: String) {
+        let parts = text.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
+        var bytes = [UInt8](repeating: 0, count: text.contains(":") ? 16 : 4)
+        guard inet_pton(bytes.count == 16 ? AF_INET6 : AF_INET, String(parts[0]), &bytes) == 1,
+            let prefix = parts.count == 2 ? Int(parts[1]) : 8 * bytes.count, (1...8 * bytes.count).contains(prefix)
+        else { return nil }
+        (self.text, self.device, self.bytes, self.prefix) = (text, device, bytes, Int32(prefix))
+    }
+
+    /// Throws if this host could not use the address now. Such a host must not take the lease from another one.
+    package func check() throws(LaunchError) {
+        try self.require(holdfast_check_link(self.device))
+        try self.require(holdfast_check_address_rights(self.bytes, self.bytes.count))
+    }
+
+    /// Removes the address if this host has it.
+    package func remove() { holdfast_remove_address(self.device, self.bytes, self.bytes.count, self.prefix) }
+
+    /// Adds or renews the address with a lifetime that ends before `deadline`. Returns whether it was missing.
+    fileprivate func renew(until deadline: Uptime) throws(LaunchError) -> Bool {
+        try self.require(holdfast_check_link(self.device))
+        // The kernel can remove an expired address more than a second late. A lifetime does not pass while the host is suspended, so keep it short.
+        let seconds = min((deadline - .sinceBoot() - .milliseconds(1_500)).components.seconds, 5)
+        var isNew = false
+        if seconds > 0 {
+            try self.require(
+                holdfast_add_address(self.device, self.bytes, self.bytes.count, self.prefix, UInt32(seconds), &isNew)
+            )
+        }
+        // This process may have been frozen after it had read the clock.
+        guard .sinceBoot() + .seconds(max(seconds, 0)) >= deadline else { return isNew }
+        self.remove()
+        return false
+    }
+
+    fileprivate func announce() { holdfast_announce_address(self.device, self.bytes, self.bytes.count) }
+
+    private func require(_ code: Int32) throws(LaunchError) {
+        guard code != 0 else { return }
+        let problem =
+            switch code {
+            case ENETDOWN: "the link of \(self.device) is down"
+            case ENODEV: "there is no device \(self.device); 'ip link' lists them"
+            case EPERM: "run this as root, or with CAP_NET_ADMIN and CAP_NET_RAW"
+            case EAFNOSUPPORT: "allow AF_NETLINK, AF_PACKET and AF_INET6 in the unit's RestrictAddressFamilies="
+            default: String(cString: strerror(code))
+            }
+        throw LaunchError("cannot use the address \(self.text): \(problem)")
+    }
+}
+
+/// Renews a floating address for a guard. It uses another thread, because the guard must not wait for the kernel's network lock.
+struct AddressKeeper {
+    private static let announcementCount = 3
+
+    private let address: FloatingAddress
+    private let queue = DispatchQueue(label: "address")
+    private let state = Locked((announcements: Self.announcementCount, problem: String?.none))
+    private var nextRenewal = Uptime.zero
+    private var deadline: Uptime
+    private var isRemoved = false
+
+    /// Adds the address. This starts no thread, so the guard can still fork.
+    init(_ address: FloatingAddress, until deadline: Uptime) throws(LaunchError) {
+        (self.address, self.deadline) = (address, deadline)
+        // Another program may have left the address behind without a lifetime.
+        address.remove()
+        guard try address.renew(until: deadline) else {
+            throw LaunchError("the lease is too short for an address: use at least 10 s")
+        }
+    }
+
+    /// Why the address cannot be used any more.
+    var problem: String? { self.state.withLock { $0.problem } }
+
+    /// Renews the address once a second, and after each change of the deadline. Call this at least twice a second.
+    mutating func keep(until deadline: Uptime) {
+        guard !self.isRemoved, exchange(&self.deadline, with: deadline) != deadline || .sinceBoot() >= self.nextRenewal
+        else { return }
+        self.nextRenewal = .sinceBoot() + .milliseconds(750)
+        self.queue.async { [address, state] in
+            do {
+                let isNew = try address.renew(until: deadline)
+                let isDue = state.withLock { state in
+                    if isNew { state.announcements = Self.announcementCount }
+                    state.announcements -= 1
+                    return state.announcements >= 0
+                }
+                if isDue, .sinceBoot() < deadline { address.announce() }
+            } catch { state.withLock { $0.problem = "\(error)" } }
+        }
+    }
+
+    mutating func beginRemoval() {
+        if !exchange(&self.isRemoved, with: true) { self.queue.async { [address] in address.remove() } }
+    }
+
+    /// Blocks until the address is gone.
+    mutating func remove() {
+        self.beginRemoval()
+        self.queue.sync {}
+    }
+}

@@ -1,0 +1,133 @@
+package import FoundationEssentials
+import Glibc
+import HoldfastUtilities
+
+/// Formats lines for the standard streams, and remembers the latest ones. Thread-safe.
+package final class Console: Sendable {
+    /// One or more lines that were written together.
+    package struct Batch: Sendable {
+        /// Counts the batches of this process.
+        package let number: Int
+        package let time: Date
+        package let worker: String?
+        package let bytes: [UInt8]
+    }
+
+    private struct Memory {
+        var lastNumber = 0
+        /// Each program has its own limit, so that it cannot displace the lines of others. The key nil stands for the agent.
+        var recent: [String?: (batches: ArraySlice<Batch>, size: Int)] = [:]
+    }
+
+    private static let rememberedBytes = 64 << 10
+    private static let rememberedPrograms = 512
+    private static let ownName = "agent"
+    private static let lineFeed = UInt8(ascii: "\n")
+    /// The engine's messages already contain these values.
+    private static let repeatedKeys: Set = [
+        "event", "manifold", "generation", "attempt", "reason", "error", "retry-in-ms", "plugin",
+    ]
+
+    let hasOneDestination: Bool
+    private let terminals = Set([StandardStream.output, .errors].filter { isatty($0.rawValue) == 1 })
+    private let hasColours = getenv("NO_COLOR") == nil && getenv("TERM").map { String(cString: $0) } != "dumb"
+    private let nameWidth = Locked(Console.ownName.count)
+    private let memory = Locked(Memory())
+
+    init() {
+        var (output, errors) = (stat(), stat())
+        self.hasOneDestination =
+            fstat(STDOUT_FILENO, &output) == 0 && fstat(STDERR_FILENO, &errors) == 0
+            && (output.st_dev, output.st_ino) == (errors.st_dev, errors.st_ino)
+    }
+
+    var terminalMargin: Int? {
+        self.terminals.contains(.output) ? "00:00:00  | ".count + self.nameWidth.withLock { $0 } : nil
+    }
+
+    func align(_ names: [String]) {
+        self.nameWidth.withLock { $0 = max($0, min(names.map(\.count).max() ?? 0, 24)) }
+    }
+
+    /// Returns the bytes to write for whole lines of a program.
+    func format(_ lines: [UInt8], from source: OutputSource, level: String = "info", at time: Date = Date()) -> [UInt8]
+    {
+        let lines = KnownSecrets.hide(inBytes: lines)
+        self.remember(lines, of: source.worker, isOwn: false, at: time)
+        let isTerminal = self.terminals.contains(source.stream)
+        guard isTerminal || !source.isRaw else { return lines }
+        let prefix = Array(
+            (isTerminal
+                ? self.terminalPrefix(source.worker, at: time)
+                : "\(time.logText) \(level) \(source.worker)[\(source.process)]: ").utf8
+        )
+        var (result, start) = ([UInt8](), 0)
+        for end in lines.indices where lines[end] == Self.lineFeed {
+            result += prefix
+            if isTerminal {
+                result += lines[start..<end].visibleText(keepingColours: self.hasColours)
+                result += (self.hasColours ? "\u{1B}[0m\n" : "\n").utf8
+            } else {
+                result += lines[start...end]
+            }
+            start = end + 1
+        }
+        return result
+    }
+
+    /// Returns the bytes to write for a line of the log, whose secrets are already hidden.
+    func format(_ line: LogLine) -> [UInt8] {
+        let (isEvent, worker) = (line.metadata["event"] != nil, line.metadata["manifold"])
+        let text = line.shortText(omitting: isEvent ? Self.repeatedKeys : ["manifold", "generation", "attempt"])
+        self.remember(Array(text.utf8), of: worker, isOwn: true, at: line.time)
+        guard self.terminals.contains(.errors) else { return Array(line.text.utf8) }
+        return Array((self.terminalPrefix(isEvent ? nil : worker, at: line.time) + text).utf8)
+    }
+
+    private func terminalPrefix(_ worker: String?, at time: Date) -> String {
+        let name = worker ?? Self.ownName
+        self.align([name])
+        let padding = String(repeating: " ", count: max(self.nameWidth.withLock { $0 } - name.count, 0))
+        let prefix = "\(time.localText("%T")) \(name)\(padding) |"
+        // The agent is bold, and each worker has one of five colours.
+        let style = worker.map { 32 + $0.utf8.reduce(0) { $0 + Int($1) } % 5 } ?? 1
+        return self.hasColours ? "\u{1B}[\(style)m\(prefix)\u{1B}[0m " : "\(prefix) "
+    }
+
+    private func remember(_ lines: [UInt8], of worker: String?, isOwn: Bool, at time: Date) {
+        let start = lines.dropLast(Self.rememberedBytes).lastIndex(of: Self.lineFeed) ?? -1
+        let (bytes, key) = (Array(lines[(start + 1)...]), isOwn ? nil : worker)
+        // Each batch also needs some memory of its own.
+        func size(_ bytes: [UInt8]) -> Int { max(bytes.count, 64) }
+        self.memory.withLock { memory in
+            var own = memory.recent.removeValue(forKey: key) ?? ([], 0)
+            memory.lastNumber += 1
+            own.batches.append(Batch(number: memory.lastNumber, time: time, worker: worker, bytes: bytes))
+            own.size += size(bytes)
+            while let first = own.batches.first, own.size - size(first.bytes) >= Self.rememberedBytes {
+                own.size -= size(own.batches.removeFirst().bytes)
+            }
+            if memory.recent.count >= Self.rememberedPrograms { memory.recent.remove(at: memory.recent.startIndex) }
+            memory.recent[key] = own
+        }
+    }
+
+    /// The remembered lines of one worker or of all, oldest first.
+    package func recent(of worker: String?, after number: Int) -> [Batch] {
+        self.memory.withLock { $0.recent.values.flatMap(\.batches) }
+            .filter { $0.number > number && (worker == nil || $0.worker == worker) }.sorted { $0.number < $1.number }
+    }
+}
+
+extension Date {
+    package var logText: String { self.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true)) }
+
+    /// Returns the local time in a format of strftime(3).
+    package func localText(_ format: String) -> String {
+        var (seconds, parts) = (time_t(self.timeIntervalSince1970), tm())
+        localtime_r(&seconds, &parts)
+        return String(unsafeUninitializedCapacity: 32) { text in
+            text.baseAddress.map { strftime($0, 32, format, &parts) } ?? 0
+        }
+    }
+}

@@ -1,0 +1,22 @@
+/// How a service competes for its lease. The options of `lease run` and the keys of program files both create this value.
+package struct ServiceLease: Sendable {
+    package var duration: Duration
+    /// Nil means the default holder.
+    package var holder: String?
+    package var priority = 0
+    package var requestsHandover = false
+    package var slots = 1
+    package var grace: Duration?
+
+    package init(
+        duration: Duration,
+        holder: String?,
+        priority: Int,
+        requestsHandover: Bool,
+        slots: Int,
+        grace: Duration?
+    ) {
+        (self.duration, self.holder, self.priority) = (duration, holder, priority)
+        (self.requestsHandover, self.slots, self.grace) = (requestsHandover, slots, grace)
+    }
+}

@@ -1,0 +1,39 @@
+# Commands reach the stack of their folder, wait for the outcome, and tell it.
+umask 002
+for project in /shop /blog; do
+    stack $project <<'END'
+build: {command: cp /bin/sleep server, job: true}
+web: {command: [./server, 999], needs: build}
+mail: test ! -e broken && echo sending && sleep 999
+cache: {command: sleep 999, manual: true}
+seed: {command: echo >>seeded; test ! -e broken, needs: [web, cache], job: true, manual: true}
+tests: {command: exit 7, needs: [web], manual: true, ends-stack: true}
+END
+    fails holdfast-agent status
+    exits 7 holdfast-agent run tests >output
+    fails grep sending output
+    exits 78 holdfast-agent run nothing
+    holdfast-agent &
+    await holdfast-agent status
+done
+mkdir deep
+(cd deep; holdfast-agent stop web 2>&1 | grep -x 'stack /blog')
+fails holdfast-agent status
+(cd /shop; holdfast-agent status)
+fails holdfast-agent restart web
+holdfast-agent start web | grep -x 'web is ready'
+holdfast-agent logs mail | grep 'mail: sending'
+fails holdfast-agent logs nothing
+
+holdfast-agent start seed
+holdfast-agent start seed
+sed -i 's/server, 999/server, 998/' holdfast.yaml
+holdfast-agent reload | grep -x 'restarted web'
+[ $(wc -l <seeded) = 2 ]
+touch broken
+fails holdfast-agent start seed
+holdfast-agent why seed | grep 'only on request'
+fails holdfast-agent restart mail
+echo 'new: {command: sleep 999, neds: web}' >>holdfast.yaml
+fails holdfast-agent reload 2>error
+grep '/blog/holdfast.yaml:7: new: .*needs' error

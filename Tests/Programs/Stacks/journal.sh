@@ -1,0 +1,23 @@
+# Output ignores the log level and displaces no event, and can stay unchanged without a journal.
+echo '{"log-level": "notice"}' >/etc/holdfast-agent.json
+program noise 'until [ -e /go ]; do sleep 0.1; done; seq -f %0100g 50000; touch /done; exec sleep 999' '"log-lines-per-second": 10000'
+program json 'echo "{\"a\": 1}"; exec sleep 999' '"raw-output": true'
+systemctl start holdfast-agent
+program syslog 'exec logger -t resolver -f /lines'
+mkfifo /lines; exec 3<>/lines; echo "no servers" >&3
+holdfast-agent reload
+await "holdfast-agent logs | grep 'resolver: no servers'"
+logged '^{"a": 1}$' -t json
+kill -STOP $(show MainPID systemd-journald)
+touch /go
+await '[ -e /done ]'
+engine bounce json
+kill -CONT $(show MainPID systemd-journald)
+logged 'bounce the worker json'
+logged dropped EVENT=lines-dropped
+systemctl stop holdfast-agent
+rm /etc/holdfast-agent/noise.*
+unshare --fork --pid --mount-proc holdfast-agent >log &
+await "grep -x '{.a.: 1}' log"
+pkill --parent $!
+wait $!

@@ -1,0 +1,14 @@
+# Runs before each of the other scripts, as root next to a real systemd. `Container` defines further functions.
+dpkg -i holdfast-agent.deb
+# Declares the program $1 with the script $2, and the further keys $3.
+program() {
+    echo "$2" >/etc/holdfast-agent/$1.sh
+    echo "{\"command\": [\"sh\", \"$1.sh\"]${3:+, $3}}" >/etc/holdfast-agent/$1.program.json
+}
+engine() { holdfast-agent engine "$@"; }
+# Waits until the worker $1 is ready after $2 starts.
+started() { await "engine report | grep '^$1 .* ready  *$2 '"; }
+# Enters the new folder $1, and writes standard input to its stack.
+stack() { mkdir -p $1; cd $1; cat >holdfast.yaml; }
+# Checks that a command ends with the status $1.
+exits() { local status=0; "${@:2}" || status=$?; [ $status = $1 ]; }

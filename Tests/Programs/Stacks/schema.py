@@ -1,0 +1,28 @@
+"""Checks that the schema and `holdfast-agent check` agree on the keys and their values: schema.py AGENT"""
+import json, pathlib, re, subprocess, sys, tempfile
+
+import jsonschema, yaml
+
+root = pathlib.Path(__file__).resolve().parents[3]
+schema = json.loads((root / "Packaging/holdfast.schema.json").read_text())
+keys = schema["definitions"]["program"]["properties"]
+guide = (root / "docs/agents/holdfast-agent.md").read_text()
+
+
+def check(text):
+    with tempfile.NamedTemporaryFile("w") as file:
+        print(text, file=file, flush=True)
+        result = subprocess.run([sys.argv[1], "check", "--file", file.name], capture_output=True, text=True)
+    assert result.returncode == (0 if jsonschema.Draft7Validator(schema).is_valid(yaml.safe_load(text)) else 78), (text, result)
+    return result
+
+
+assert check("a: {command: x, zzzzzzzz: 1}").stderr.split("such as ")[1].strip().split(", ") == sorted(keys)
+assert re.findall(r"(?m)^\| `([a-z-]+)` \|", guide.split("## The keys")[1]) == list(keys)
+for text in re.findall(r"(?s)```yaml\n(.*?)```", guide) + [(root / "Examples/Stack/holdfast.yaml").read_text()]:
+    assert check(text).returncode == 0
+for key, rule in keys.items():
+    values = [[{}]]
+    if "minimum" in rule: values += [rule["minimum"] - 1, rule["minimum"], rule["maximum"], rule["maximum"] + 1]
+    if rule.get("type") == "boolean": values += [True, "perhaps"]
+    for value in values: check(json.dumps({"a": {"command": "x", "lease": "a", "priority": 1, key: value}}))

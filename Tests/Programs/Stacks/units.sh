@@ -1,0 +1,24 @@
+# Units work for root with a sandbox, in a namespace of the journal and for a user, and logs finds their lines.
+program web 'echo first; echo "$RUN$RUNTIME_DIRECTORY$STATE_DIRECTORY as $(id -un)"; exec sleep 999' '"user": "nobody", "essential": true'
+holdfast-agent unit --user root >/etc/systemd/system/holdfast-agent.service
+override holdfast-agent Environment=RUN=system LogNamespace=agent
+systemctl start holdfast-agent
+systemctl reload holdfast-agent
+await 'holdfast-agent logs web | grep "web: system as nobody"'
+[ $(holdfast-agent logs web -n 2 | wc -l) = 2 ]
+await 'engine history web -n 1 | grep "web ready"'
+[ -z "$(journalctl -q --namespace agent -p warning -u holdfast-agent)" ]
+kill -ABRT $(show MainPID holdfast-agent)
+await 'holdfast-agent logs | grep "error: ended by SIGABRT"'
+systemctl stop holdfast-agent
+
+useradd --create-home --uid 4321 ada
+program web 'echo "user unit of $(id -un)"; exec sleep 999'
+holdfast-agent unit --user-unit | install -D -m 644 /dev/stdin /etc/systemd/user/mine.service
+install -d -o ada /run/ada
+override user@4321 PAMName= Environment=XDG_RUNTIME_DIR=/run/ada
+override user-runtime-dir@4321 ExecStart= ExecStart=true
+systemctl start user@4321
+for verb in start reload; do XDG_RUNTIME_DIR=/run/ada setpriv --reuid ada systemctl --user $verb mine; done
+await 'holdfast-agent logs --unit mine | grep "web: user unit of ada"'
+await 'holdfast-agent logs --unit mine | grep "mine(user 4321).systemd.*Started"'
