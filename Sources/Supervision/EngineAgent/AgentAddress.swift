@@ -26,34 +26,49 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
     static var waitsForOutcomes: Bool { true }
 
     private static var serviceSocket: String { "/run/\(Program.name)/engine.socket" }
-    private static var userDirectory: String? { ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"] }
-
-    /// The directory of the agents that this user runs outside a service. A read-only container can often write only to /dev/shm.
-    private static var privateDirectory: String {
-        let parent = [Self.userDirectory, "/tmp", "/dev/shm"].compactMap(\.self).first { access($0, W_OK) == 0 }
-        return "\(parent ?? "/tmp")/\(Program.name)-\(geteuid())"
+    private static var userDirectory: String {
+        ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"] ?? "/run/user/\(geteuid())"
     }
 
-    /// The socket in that directory. Nil unless the directory exists, and no other user can access it.
-    private static func privateSocket(stack folder: String?) -> String? {
+    /// The possible directories of the agents that this user runs outside a service, best first.
+    /// A job of cron has no `XDG_RUNTIME_DIR`, and a read-only container can often write only to /dev/shm.
+    private static var privateDirectories: [String] {
+        [Self.userDirectory, "/tmp", "/dev/shm"].map { "\($0)/\(Program.name)-\(geteuid())" }
+    }
+
+    /// The socket in such a directory. Nil unless the directory exists, and no other user can access it.
+    private static func privateSocket(in directory: String, stack folder: String?) -> String? {
         var status = stat()
-        guard lstat(Self.privateDirectory, &status) == 0, status.st_uid == geteuid(), status.st_mode & 0o077 == 0 else {
+        guard lstat(directory, &status) == 0, status.st_uid == geteuid(), status.st_mode & 0o077 == 0 else {
             return nil
         }
         // The path of a socket can have only about 100 bytes.
-        return
-            "\(Self.privateDirectory)/\(folder.map { String(PluginFile.checksum(of: Array($0.utf8)), radix: 36) } ?? "engine").socket"
+        let name = folder.map { String(PluginFile.checksum(of: Array($0.utf8)), radix: 36) } ?? "engine"
+        return "\(directory)/\(name).socket"
+    }
+
+    private static func privateSockets(stack folder: String?) -> [String] {
+        Self.privateDirectories.compactMap { Self.privateSocket(in: $0, stack: folder) }
+    }
+
+    /// Whether this user runs a stack in this folder, or has run one from a file with any name that still exists.
+    fileprivate static func hasStack(in folder: String) -> Bool {
+        Self.privateSockets(stack: folder).contains { access($0, F_OK) == 0 || access("\($0).file", F_OK) == 0 }
     }
 
     /// Reserves the socket for this process, and returns its path.
-    func lock(stack folder: String?) async throws -> String {
+    func lock(stack folder: String?, file: String?) async throws -> String {
         var path = self.socket ?? Program.serviceDirectory("RUNTIME_DIRECTORY").map { "\($0)/engine.socket" }
-        if path == nil {
-            mkdir(Self.privateDirectory, 0o700)
-            path = Self.privateSocket(stack: folder)
+        for directory in Self.privateDirectories where path == nil {
+            mkdir(directory, 0o700)
+            path = Self.privateSocket(in: directory, stack: folder)
+            if let path, let folder, let file {
+                unlink("\(path).file")
+                symlink("\(folder)/\(file)", "\(path).file")
+            }
         }
         guard let path else {
-            throw ConfigurationError("cannot create the private directory \(Self.privateDirectory): use --socket")
+            throw ConfigurationError("cannot create a private directory in /tmp or /dev/shm: use --socket")
         }
         // Do not run next to a service with the same workers by mistake. Its directory exists only while it runs.
         if self.socket == nil, let other = folder == nil ? Self.serviceSocket : await Self.runningSocket(stack: folder),
@@ -71,10 +86,10 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
 
     /// Finds the agent that runs the stack in this folder, which can also be a service. Without a folder, finds the service.
     private static func runningSocket(stack folder: String?) async -> String? {
-        let own = Self.privateSocket(stack: folder)
-        let services = [Self.serviceSocket, Self.userDirectory.map { "\($0)/\(Program.name)/engine.socket" }]
-        for case let path? in services + [own] where access(path, W_OK) == 0 {
-            guard folder != nil, path != own else { return path }
+        let own = Self.privateSockets(stack: folder)
+        let services = [Self.serviceSocket, "\(Self.userDirectory)/\(Program.name)/engine.socket"]
+        for path in services + own where access(path, W_OK) == 0 {
+            guard folder != nil, !own.contains(path) else { return path }
             let plugins = try? await JSONDecoder().decode(
                 PluginReport.self,
                 from: Data(callEngine(at: path, EngineMethod.plugins.rawValue, [:]))
@@ -143,15 +158,8 @@ extension Agent {
         guard Self.runsStack, let parts = realPath(of: ".")?.split(separator: "/") else { return nil }
         let folder = (0...parts.count).reversed().lazy.map { "/" + parts.prefix($0).joined(separator: "/") }.first {
             (try? PluginDirectory(path: $0).list(suffixes: ProgramFiles.suffixes))?.isEmpty == false
-                || SocketAddressOption<Self>.hasAgent(in: $0)
+                || SocketAddressOption<Self>.hasStack(in: $0)
         }
         return folder.flatMap { Self.isServiceFolder($0) ? nil : $0 }
-    }
-}
-
-extension SocketAddressOption {
-    /// Whether this user runs a stack in this folder. Its file can have any name.
-    fileprivate static func hasAgent(in folder: String) -> Bool {
-        Self.privateSocket(stack: folder).map { access($0, F_OK) == 0 } ?? false
     }
 }

@@ -27,6 +27,13 @@ extension Engine {
         }
         let unrequested = self.unrequestedWorkers
         let installed = report.manifolds.filter { $0.state != .unknown && !unrequested.contains($0.name) }
+        if installed.isEmpty, !unrequested.isEmpty {
+            return AgentHealth(
+                isReady: true,
+                isHealthy: false,
+                summary: "nothing runs, because all programs are manual"
+            )
+        }
         let ready = Set(installed.filter { $0.state == .ready }.map(\.name))
         let standby = report.addingWaiters(to: Set(installed.filter { $0.standby == true }.map(\.name)))
         let own = essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)

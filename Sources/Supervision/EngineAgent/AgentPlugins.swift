@@ -45,7 +45,7 @@ package struct AgentPlugins: Sendable {
     var exitStatus: Int32? {
         // Tests that were interrupted have not passed.
         let wasInterrupted = self.current.versions.values.flatMap(\.programs).contains {
-            $0.declaration.manual && $0.declaration.endsStack && self.stack?.selection.contains($0.name) == true
+            $0.declaration.endsStack && self.stack?.selection.contains($0.name) == true
         }
         return self.stack?.exitStatus.withLock { $0 } ?? (wasInterrupted ? EXIT_FAILURE : nil)
     }

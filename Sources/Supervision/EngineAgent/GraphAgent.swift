@@ -28,7 +28,9 @@ struct GraphAgent<Program: Agent>: Supervised {
         (self.options, self.address, self.process) = (options, address, process)
         self.folder = options.settings.stackFolder
         // An agent can run without its default socket, for example in a read-only container.
-        do { _ = try await address.lock(stack: self.folder) } catch is ConfigurationError where address.socket == nil {}
+        do {
+            _ = try await address.lock(stack: self.folder, file: options.settings.stackFile?.lastPathComponent)
+        } catch is ConfigurationError where address.socket == nil {}
         if let state {
             do { try FileManager.default.createDirectory(atPath: state, withIntermediateDirectories: true) } catch {
                 throw ConfigurationError("cannot create \(state): check --state and the permissions")
@@ -70,7 +72,9 @@ struct GraphAgent<Program: Agent>: Supervised {
         try await Monitor(pages: pages, address: address, logger: process.logger).start()
     }
 
-    func socketPath() async throws -> String? { try await self.address.lock(stack: self.folder) }
+    func socketPath() async throws -> String? {
+        try await self.address.lock(stack: self.folder, file: self.options.settings.stackFile?.lastPathComponent)
+    }
 
     func status(_ report: EngineReport) async -> AgentHealth {
         await self.control.engine.health(

@@ -22,7 +22,7 @@ struct LineReader: Sendable {
     /// A zero byte also ends a line, as it does for journald.
     ///
     /// Reads at most 10,000 lines a second, so that a program cannot use all of the agent's time.
-    func forEachLine(splittingAt limit: Int, _ body: ([UInt8]) -> Void) async {
+    func forEachLine(splittingAt limit: Int, _ body: ([UInt8]) async -> Void) async {
         var line: [UInt8] = []
         var rate = TokenBucket(capacity: 1_000, interval: .microseconds(100))
         try? await self.input.executeThenClose { buffers, _ in
@@ -31,13 +31,13 @@ struct LineReader: Sendable {
                     let isEnd = byte == UInt8(ascii: "\n") || byte == 0
                     if !isEnd { line.append(byte) }
                     guard isEnd || line.count == limit else { continue }
-                    if !line.isEmpty { body(exchange(&line, with: [])) }
+                    if !line.isEmpty { await body(exchange(&line, with: [])) }
                     let pause = rate.reserve(1, now: .sinceBoot())
                     if pause > .milliseconds(10) { try await EngineClock.real.sleep(for: pause) }
                 }
             }
         }
-        if !line.isEmpty { body(line) }
+        if !line.isEmpty { await body(line) }
     }
 
     /// Calls `body` with one or more whole lines at a time, until the input ends. Each line ends with a line feed, which is added to the

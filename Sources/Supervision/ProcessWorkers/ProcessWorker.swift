@@ -90,7 +90,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
         // `forwardReports` requests a restart, for which the engine first stops the dependents.
         if process.state.current.isLate { await context.stop.wait() }
         if let onExit = self.program.onExit, !context.stop.isDraining {
-            onExit(status)
+            try onExit(status)
             return await context.stop.drainRequested()
         }
         // A job cannot finish after a stop request, so any status is a clean stop then.

@@ -50,7 +50,7 @@ public struct Program: Sendable {
     /// Set if the program is a line for the shell.
     private(set) var shellLine: String?
     /// If this is set, an end by itself is no failure. The function receives the exit status, and must shut the engine down.
-    package var onExit: (@Sendable (Int32) -> Void)?
+    package var onExit: (@Sendable (Int32) throws -> Void)?
     /// Waits until the program may start. `failures` is the number of its failures in a row.
     /// `onWait` receives what the program waits for, and whether another copy is active.
     package var acquirePermit:

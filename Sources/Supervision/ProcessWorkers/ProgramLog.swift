@@ -110,10 +110,14 @@ struct ProgramLog: Sendable {
                     )
                 }
             }
-            var pauses = ExponentialBackoff(first: .milliseconds(1), longest: .milliseconds(100))
-            while console.backlog(of: source.stream) > self.stage.withLock({ $0.largestBacklog }) {
-                try? await EngineClock.real.sleep(for: pauses.next(random: 1))
-            }
+            await self.waitForReader(of: source.stream)
+        }
+    }
+
+    private func waitForReader(of stream: StandardStream) async {
+        var pauses = ExponentialBackoff(first: .milliseconds(1), longest: .milliseconds(100))
+        while self.console?.backlog(of: stream) ?? 0 > self.stage.withLock({ $0.largestBacklog }) {
+            try? await EngineClock.real.sleep(for: pauses.next(random: 1))
         }
     }
 
@@ -131,11 +135,13 @@ struct ProgramLog: Sendable {
                 $0.lastLine = line.text
             }
             if self.flush() { backlogs.continuation.yield() }
+            await self.waitForReader(of: source.stream)
         }
         _ = self.flush(isEnd: true)
     }
 
     private func log(_ line: ProgramLine) {
+        if let console = self.console { return console.write(line.bytes + [UInt8(ascii: "\n")], from: line.source) }
         var logger = Logger.current
         let level = line.priority.map { Self.levels[$0] } ?? self.level
         // Output for debugging, such as that of a probe, follows the log level. All other output is always logged.

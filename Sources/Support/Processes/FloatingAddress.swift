@@ -5,6 +5,9 @@ import HoldfastUtilities
 
 /// An IPv4 or IPv6 address that a host has only while it runs a program under a lease. The methods can block.
 package struct FloatingAddress: Codable, Sendable {
+    /// In seconds. A lifetime does not pass while the host is suspended, so it must be short.
+    private static let longestLifetime: Int64 = 5
+
     private let text: String
     private let device: String
     private let bytes: [UInt8]
@@ -26,23 +29,29 @@ package struct FloatingAddress: Codable, Sendable {
         try self.require(holdfast_check_address_rights(self.bytes, self.bytes.count))
     }
 
-    /// Removes the address if this host has it.
-    package func remove() { holdfast_remove_address(self.device, self.bytes, self.bytes.count, self.prefix) }
+    /// Removes the address if this host has it. If that fails, waits until it has expired.
+    package func remove() {
+        if holdfast_remove_address(self.bytes, self.bytes.count) != 0 { sleep(UInt32(Self.longestLifetime + 2)) }
+    }
 
     /// Adds or renews the address with a lifetime that ends before `deadline`. Returns whether it was missing.
     fileprivate func renew(until deadline: Uptime) throws(LaunchError) -> Bool {
         try self.require(holdfast_check_link(self.device))
-        // The kernel can remove an expired address more than a second late. A lifetime does not pass while the host is suspended, so keep it short.
-        let seconds = min((deadline - .sinceBoot() - .milliseconds(1_500)).components.seconds, 5)
-        var isNew = false
-        if seconds > 0 {
+        // The kernel can remove an expired address more than a second late.
+        func lifetime() -> Int64 {
+            min((deadline - .sinceBoot() - .milliseconds(1_500)).components.seconds, Self.longestLifetime)
+        }
+        var wasMissing: Bool?
+        while case let seconds = lifetime(), seconds > 0 {
+            var isNew = false
             try self.require(
                 holdfast_add_address(self.device, self.bytes, self.bytes.count, self.prefix, UInt32(seconds), &isNew)
             )
+            wasMissing = wasMissing ?? isNew
+            // This process may have been frozen after it had read the clock. The lifetime is then too long.
+            if lifetime() == seconds { return wasMissing == true }
         }
-        // This process may have been frozen after it had read the clock.
-        guard .sinceBoot() + .seconds(max(seconds, 0)) >= deadline else { return isNew }
-        self.remove()
+        if wasMissing != nil || .sinceBoot() >= deadline { self.remove() }
         return false
     }
 

@@ -15,6 +15,8 @@ package struct Descendant: CustomStringConvertible {
     package let isGuard: Bool
     /// Nil for a direct child.
     var parent: pid_t?
+    /// Whether standard input is a pipe.
+    var readsPipe = false
 
     var isShell: Bool { self.name == "sh" }
 
@@ -123,7 +125,9 @@ package struct ProcessTree: Sequence, IteratorProtocol {
                 isChild: parent == self.folders[0],
                 isZombie: status["State"].first?.first == "Z",
                 isGuard: name == Self.leaseGuard && Self.program(of: folder) == Self.program(of: "thread-self"),
-                parent: self.ids[parent]
+                parent: self.ids[parent],
+                readsPipe: (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(folder)/fd/0"))?
+                    .hasPrefix("pipe:") == true
             )
             self.ids[folder] = id
         }

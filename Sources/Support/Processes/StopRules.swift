@@ -49,6 +49,7 @@ package struct StopRules {
     private(set) var deadlines: ProgramDeadlines?
     private var isInterrupted = false
     private var firstEndedAt: Uptime?
+    private var consumersSparedUntil = Uptime.zero
     private var stopTimeEnd: Uptime?
     private var extendedUntil = Uptime.zero
     private var killingSince: Uptime?
@@ -104,15 +105,21 @@ package struct StopRules {
         process: pid_t, signal: Int32
     )] {
         guard self.isStopping else { return [] }
-        let targets: [pid_t] =
-            if self.options.signalsAll, self.signalled.isEmpty {
-                processes.map(\.id)
-            } else if let end = self.firstEndedAt {
-                // Signal only orphans, because a server usually stops its own processes in a certain order.
-                now < end + Self.signalDelay ? [] : processes.prefix(while: \.isChild).map(\.id)
-            } else {
-                self.signalled.isEmpty ? [self.firstProcess] + self.behindShell(processes).map(\.id) : []
+        var targets: [pid_t] = []
+        if self.options.signalsAll, self.signalled.isEmpty {
+            targets = processes.map(\.id)
+        } else if let end = self.firstEndedAt {
+            // Signal only orphans, because a server usually stops its own processes in a certain order.
+            let orphans: [Descendant] = now < end + Self.signalDelay ? [] : processes.prefix(while: \.isChild)
+            targets = self.withoutConsumers(orphans).map(\.id)
+            if targets.count < orphans.count {
+                self.consumersSparedUntil = now + .seconds(1)
+            } else if now < self.consumersSparedUntil {
+                targets = []
             }
+        } else if self.signalled.isEmpty {
+            targets = [self.firstProcess] + self.behindShell(processes).map(\.id)
+        }
         // A stopped process would not handle the signal without SIGCONT.
         return targets.filter { self.signalled.insert($0).inserted }.flatMap {
             [($0, self.options.signal), ($0, SIGCONT)]
@@ -123,12 +130,19 @@ package struct StopRules {
     func behindShell(_ processes: some Sequence<Descendant>) -> [Descendant] {
         guard self.options.isShellLine else { return [] }
         var shells: Set<pid_t?> = []
-        return processes.filter { process in
+        let all = processes.filter { process in
             let isBehind = shells.contains(process.parent)
             // The shell may have replaced itself with the program.
             if process.isShell, isBehind || process.id == self.firstProcess { shells.insert(process.id) }
             return isBehind
         }
+        return self.withoutConsumers(all)
+    }
+
+    /// In a line such as `server | tee log`, the consumer must outlive the server, which would otherwise die from SIGPIPE.
+    private func withoutConsumers(_ processes: [Descendant]) -> [Descendant] {
+        let producers = processes.filter { !$0.readsPipe }
+        return self.options.isShellLine && !producers.isEmpty ? producers : processes
     }
 
     /// How long no signal becomes due without an event. Nil means no limit.

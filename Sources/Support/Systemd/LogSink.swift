@@ -244,7 +244,7 @@ extension LogSink: ProgramConsole {
         var (count, lastProgress) = (0, clock.now)
         while self.backlogs.withLock({ $0.values.contains { $0 > 0 } }) {
             if exchange(&count, with: self.writeCount.load(ordering: .relaxed)) != count { lastProgress = clock.now }
-            guard lastProgress.duration(to: clock.now) < .seconds(5) else { return false }
+            guard lastProgress.duration(to: clock.now) < .seconds(5), !Task.isCancelled else { return false }
             try? await clock.sleep(for: .milliseconds(5))
         }
         return true

@@ -25,7 +25,7 @@ import Testing
             [ -z "$(systemd-analyze verify shop.service 2>&1)" ]
             systemd-analyze security --offline=true --threshold=15 shop.service | tail -n 1
             systemctl start shop
-            show StatusText shop | grep '4 of 4 workers are ready'
+            await 'show StatusText shop | grep "2 of 2 workers are ready"'
             echo '{"greeting": "hi"}' >/etc/shop.json
             systemctl reload shop
             logged 'greeting with hi' WORKER=tenants/web
@@ -100,7 +100,7 @@ import Testing
             systemctl stop shop
 
             SHOP_PASSWORD=swordfish shop check --show | grep 'password = <secret> (variable SHOP_PASSWORD)'
-            SHOP_PASSWORD=swordfish shop 2>log &
+            SHOP_PASSWORD=swordfish shop &>log &
             await 'grep "using <secret>" log'
             kill -HUP $!
             await 'grep "no setting" log'
@@ -134,7 +134,7 @@ import Testing
             await 'grep agent-stopped log'
             runs --socket /sockets/tnohup
 
-            SHOP_PASSWORD=swordfish SHOP_SAVING_SECONDS=1 unshare --fork --pid --mount-proc shop 2>log &
+            SHOP_PASSWORD=swordfish SHOP_SAVING_SECONDS=1 unshare --fork --pid --mount-proc shop &>log &
             await 'grep "using <secret>" log'
             inside() { nsenter --target $(pgrep --parent $!) --pid --mount sh -c "$1"; }
             orphan=$(inside 'sleep 0.2 & echo $!')

@@ -72,7 +72,9 @@ import Testing
         case .program, .leasedProgram:
             let manifold = Manifold.process("tested") {
                 var program = Program("sleep", ["infinity"])
-                program.onExit = { [marker = self.track(Marker())] _ in withExtendedLifetime(marker) {} }
+                program.onExit = { [marker = self.track(Marker())] _ in
+                    try withExtendedLifetime(marker) { throw Fault() }
+                }
                 return kind == .program ? program : program.holding(election)
             }
             return [manifold]

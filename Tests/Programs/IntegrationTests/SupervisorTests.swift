@@ -5,7 +5,7 @@ import Testing
     @Test(
         "a stack behaves as its script describes",
         arguments: [
-            "example", "commands", "output", "container", "keys", "journal", "units", "leases", "private-pids",
+            "example", "commands", "output", "container", "keys", "journal", "leases",
             "interrupted-job",
         ]
     )
@@ -15,4 +15,8 @@ import Testing
             files: ["Examples/Stack/holdfast.yaml", "Examples/Stack/web.py"]
         )
     }
+
+    /// `make test-debian` repeats these with newer versions of systemd.
+    @Test("the units behave as their scripts describe", arguments: ["units", "private-pids"])
+    func units(name: String) async throws { try await self.script(name: name) }
 }

@@ -37,3 +37,18 @@ fails holdfast-agent restart mail
 echo 'new: {command: sleep 999, neds: web}' >>holdfast.yaml
 fails holdfast-agent reload 2>error
 grep '/blog/holdfast.yaml:7: new: .*needs' error
+kill $(jobs -p)
+wait
+
+stack /broken <<'END'
+migrate: {command: exit 1, job: true}
+tests: {command: 'true', needs: migrate, ends-stack: true}
+END
+exits 1 holdfast-agent run tests
+
+# A stopped stack hides the one above it, whatever the name of its file.
+mkdir inner; cd inner
+echo 'job: {command: exit 0, ends-stack: true}' >Procfile
+holdfast-agent --file Procfile
+fails holdfast-agent status 2>error
+grep '/broken/inner is not running' error

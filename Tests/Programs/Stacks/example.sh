@@ -1,5 +1,5 @@
 # The example's stack explains a killed database, recovers, and stops in order.
-install -D -m 664 -t /stack /test/{holdfast.yaml,web.py}
+install -D -m 664 -t /stack example/*
 chown -R nobody /stack
 cd /stack
 engine() { setpriv --reuid nobody holdfast-agent engine "$@"; }

@@ -21,3 +21,14 @@ END
 TERM=xterm script --quiet --return --command holdfast-agent screen >/dev/null
 grep -F $' a           |\e[0m \e[31mred\e[0m' screen
 [ $(grep -c ' a  *|' screen) = 5001 ]
+
+stack /limited <<<'lines: {command: seq 20000, raw-output: true, ends-stack: true, log-lines-per-second: 1000}'
+holdfast-agent | (sleep 3; cmp - <(seq 20000))
+
+stack /pipeline <<<'web: bash server | tee log'
+echo 'trap "sleep 1; echo saved; exit" TERM; echo serving; while sleep 0.1; do :; done' >server
+holdfast-agent &
+await grep serving log
+kill $!
+wait $!
+grep saved log

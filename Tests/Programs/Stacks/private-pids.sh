@@ -5,7 +5,7 @@ systemctl start holdfast-agent
 systemctl reload holdfast-agent
 logged reloaded EVENT=reloaded
 last=$(show WatchdogTimestampMonotonic holdfast-agent)
-await '[ $(show WatchdogTimestampMonotonic holdfast-agent) -gt $last ]'
+await "[ \$(show WatchdogTimestampMonotonic holdfast-agent) -gt $last ]"
 [ $(show NRestarts holdfast-agent) = 0 ]
 kill -ABRT $(show MainPID holdfast-agent)
 await '[ $(show NRestarts holdfast-agent) = 1 ] && systemctl is-active holdfast-agent'

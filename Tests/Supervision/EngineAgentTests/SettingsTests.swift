@@ -130,9 +130,9 @@ import Testing
         arguments: [
             (
                 #"{"http": {"prot": 8}}"#,
-                #"unknown setting "http.prot": remove it, or use a name such as http.host, http.port"#
+                #"unknown setting "http.prot": remove it, or use a name such as http.port"#
             ),
-            (#"{"databse": {}}"#, #"unknown setting "databse": remove it, or use a name such as database, "#),
+            (#"{"databse": {}}"#, #"unknown setting "databse": remove it, or use a name such as database"#),
             (#"{"store": {"memory": {"size": 1}}}"#, #"unknown setting "store.memory.size""#),
             (#"{"http": {"port": "8"}}"#, #""http.port" must be a whole number"#),
             (#"{"mirrors": [{"port": 70000}]}"#, #""mirrors.0.port" must be a whole number from 0 to 65535"#),

@@ -1,3 +1,4 @@
+import HoldfastUtilities
 import Logging
 import UnixSignals
 
@@ -20,7 +21,7 @@ extension Engine {
     /// The threads of the workers. Tasks on them continue even if other code blocks all of Swift's threads.
     package static var threads: any TaskExecutor { WorkerThreads.shared }
 
-    /// - Parameter flush: called before `finish`, without a time limit.
+    /// - Parameter flush: called before `finish`, without a time limit. A signal cancels it.
     /// - Parameter finish: called when the engine has ended. Returns the exit status.
     package nonisolated func runAndExit(
         flush: @escaping @Sendable () async -> Void = {},
@@ -29,17 +30,22 @@ extension Engine {
         reportCrashes()
         Task(executorPreference: Self.threads) {
             let signals = await UnixSignalsSequence(trapping: .sigterm, .sigint)
+            let flushing = Locked<Task<Void, Never>?>(nil)
             Task.detached(executorPreference: Self.threads) {
                 var first: ContinuousClock.Instant?
                 for await _ in signals {
                     // Programs such as `timeout` signal both the process and its group, which is still one request.
-                    self.post(.shutdown(.now - (first ?? .now) < .seconds(1) ? .graceful : .cancelled))
+                    let isRepeated = .now - (first ?? .now) >= .seconds(1)
+                    if isRepeated || first == nil { flushing.withLock { $0 }?.cancel() }
+                    self.post(.shutdown(isRepeated ? .cancelled : .graceful))
                     first = first ?? .now
                 }
             }
             var failure: EngineError?
             do { try await self.run() } catch { failure = error as? EngineError }
-            await flush()
+            let task = Task(executorPreference: Self.threads, operation: flush)
+            flushing.withLock { $0 = task }
+            await task.value
             self.endProcess(failure?.exitStatus ?? 0) { [failure] in await finish(failure) }
         }
         // Wait until the process ends.
@@ -63,11 +69,16 @@ extension Engine {
         Task.detached(priority: self.callerPriority) { EngineThread.shared.cancel(exiting) }
     }
 
-    /// Ends the process with the result of `finish`. If that or a function that was registered with `atexit` blocks, ends it with
-    /// `status` after 5 seconds.
+    /// Ends the process with the result of `finish`. If that or a function that was registered with `atexit` blocks, ends it after
+    /// 5 seconds, with `status` if there is no result.
     private nonisolated func endProcess(_ status: Int32, _ finish: @escaping @Sendable () async -> Int32) {
-        _ = EngineThread.shared.call(after: .seconds(5)) { exitProcessImmediately(status) }
-        Task.detached(executorPreference: Self.threads) { exitProcess(await finish()) }
+        let known = Locked(status)
+        _ = EngineThread.shared.call(after: .seconds(5)) { exitProcessImmediately(known.withLock { $0 }) }
+        Task.detached(executorPreference: Self.threads) {
+            let result = await finish()
+            known.withLock { $0 = result }
+            exitProcess(result)
+        }
     }
 }
 

@@ -60,6 +60,12 @@ struct ProgramSet {
         manifold.startsOnRequest =
             selection.isEmpty
             ? entry.declaration.manual : !self.inputs(of: selection).union(selection).contains(entry.name)
+        // Otherwise, `run tests` would wait forever for a migration that always fails.
+        let awaited = self.inputs(of: selection.filter { self.programs[$0]?.endsStack == true })
+        if awaited.contains(entry.name), !entry.declaration.endsStack {
+            let attempts = exchange(&manifold.isManualJob, with: false) ? 1 : 3
+            manifold = manifold.restart(RestartPolicy(budget: attempts, exhausted: .endEngine(code: 1)))
+        }
         (manifold.site, manifold.isFromFile) = (entry.site(), true)
         return manifold
     }

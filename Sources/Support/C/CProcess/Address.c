@@ -3,6 +3,7 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <ifaddrs.h>
 #include <limits.h>
 #include <linux/rtnetlink.h>
 #include <net/if.h>
@@ -74,8 +75,25 @@ int holdfast_add_address(const char *device, const unsigned char *address, size_
     return error == EEXIST ? request(RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, index, address, size, prefix, seconds) : error;
 }
 
-int holdfast_remove_address(const char *device, const unsigned char *address, size_t size, int prefix) {
-    return request(RTM_DELADDR, 0, if_nametoindex(device), address, size, prefix, 0);
+static const unsigned char *bytes_of(const struct sockaddr *address) {
+    if (address->sa_family == AF_INET6) return ((const struct sockaddr_in6 *)address)->sin6_addr.s6_addr;
+    return (const unsigned char *)&((const struct sockaddr_in *)address)->sin_addr;
+}
+
+int holdfast_remove_address(const unsigned char *address, size_t size) {
+    struct ifaddrs *all;
+    if (getifaddrs(&all) != 0) return errno;
+    int result = 0;
+    for (struct ifaddrs *entry = all; entry; entry = entry->ifa_next) {
+        if (!entry->ifa_addr || entry->ifa_addr->sa_family != (size == 16 ? AF_INET6 : AF_INET)) continue;
+        if (memcmp(bytes_of(entry->ifa_addr), address, size) != 0) continue;
+        int prefix = 0;
+        for (size_t i = 0; i < size; i++) prefix += __builtin_popcount(bytes_of(entry->ifa_netmask)[i]);
+        int error = request(RTM_DELADDR, 0, if_nametoindex(entry->ifa_name), address, size, prefix, 0);
+        if (error != 0 && error != EADDRNOTAVAIL) result = error;
+    }
+    freeifaddrs(all);
+    return result;
 }
 
 static int socket_for_announcements(size_t size) {

@@ -83,7 +83,8 @@ int holdfast_check_address_rights(const unsigned char *address, size_t size);
 /* Adds or renews an address, which the kernel removes after `seconds`. */
 int holdfast_add_address(const char *device, const unsigned char *address, size_t size, int prefix, unsigned seconds, bool *is_new);
 
-int holdfast_remove_address(const char *device, const unsigned char *address, size_t size, int prefix);
+/* Removes an address from all devices that have it. */
+int holdfast_remove_address(const unsigned char *address, size_t size);
 
 /* Tells the neighbours on an Ethernet that the address is now on this host. */
 void holdfast_announce_address(const char *device, const unsigned char *address, size_t size);
