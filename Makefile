@@ -105,6 +105,7 @@ faults: build
 	Tests/Faults/standbys
 	Tests/Faults/disk-faults
 	Tests/Faults/history-faults
+	Tests/Faults/pods --rounds 100
 	Tests/Faults/rolling-restarts
 	Tests/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
 
@@ -150,6 +151,8 @@ test-processes: build-tests
 	@# The scripts stop at each error, and their names contain no spaces.
 	shellcheck --shell bash --severity warning --exclude SC2046,SC2164 Tests/Programs/*/*.sh Packaging/holdfast-address
 	/usr/bin/python3 Tests/Programs/Stacks/schema.py .build/debug/holdfast-agent
+	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
+	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --manifest compose --ipv6 --rounds 2
 	@Scripts/test-setup
 	@Packaging/monitoring/test-alerts
 	@Tests/Programs/JujuClient/install

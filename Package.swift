@@ -326,7 +326,7 @@ let package = Package(
                 "HoldfastPeerLink", "HoldfastPeerLinksManifold",
                 "HoldfastPrometheus", "HoldfastRaftForwarderManifold", "HoldfastRaftManifold", "HoldfastJSON",
                 "HoldfastRPC", "HoldfastRPCServer", "EngineAgent",
-                "HoldfastSystemd", logging, metrics, nioCore, nioPosix,
+                "HoldfastSystemd", logging, metrics, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
 

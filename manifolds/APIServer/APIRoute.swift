@@ -3,10 +3,11 @@ import HoldfastClusterIdentity
 import HoldfastDashboard
 import HoldfastPeerLink
 import HoldfastRPCServer
-import HoldfastResources
+package import HoldfastResources
 import HoldfastUtilities
 import NIOCore
 import NIOHTTP1
+import NIOPosix
 import NIOSSL
 
 /// What a client connection is for: the whole controller or one model. The client selects this with the path of its
@@ -41,6 +42,8 @@ struct APIRouter: Sendable {
     let limits: SessionLimits
     /// False if the metrics have a port of their own.
     var servesMetrics = true
+    /// See `APIServerOptions.admitsEmptyControllers`.
+    var admitsEmptyControllers = false
 
     /// Routes a request on the port for clients. It also accepts other controllers, for clusters that have no peer addresses.
     func route(_ request: HTTPRequest) -> RouteDecision {
@@ -58,6 +61,15 @@ struct APIRouter: Sendable {
     /// Routes a request on the port for metrics.
     func routeMonitoring(_ request: HTTPRequest) -> RouteDecision {
         switch request.path {
+        case "/live":
+            .respondLater { loop in
+                let response = loop.makePromise(of: HTTPResponse.self)
+                Task(executorPreference: Engine.threads) {
+                    await waitForEventLoops(and: self.services.raft.current)
+                    response.succeed(HTTPResponse(.ok, "alive"))
+                }
+                return response.futureResult
+            }
         case "/health": .respond(self.health)
         case "/ready": .respond(self.readiness)
         case "/metrics": self.session(.http, RouteDecision.http)
@@ -84,6 +96,17 @@ struct APIRouter: Sendable {
     /// Routes a request on the port for other controllers. The client's certificate must contain the id of a controller. TLS has
     /// already checked that this cluster has issued the certificate.
     func routePeer(_ request: HTTPRequest) -> RouteDecision {
+        if request.path == Enrolment.path {
+            guard self.admitsEmptyControllers else {
+                return .respond(
+                    HTTPResponse(
+                        .forbidden,
+                        "this controller admits no others: set its \"controllers\" and \"cluster-secret\""
+                    )
+                )
+            }
+            return EnrolmentHandler(self.services).route(request, as: self.services.identity)
+        }
         guard request.path == PeerLinks.path else {
             return .respond(HTTPResponse(.notFound, "this port is only for controllers"))
         }
@@ -130,6 +153,7 @@ struct APIRouter: Sendable {
         guard let status = self.services.raft.current?.status, status.isCaughtUp else {
             return HTTPResponse(.serviceUnavailable, "catching up")
         }
+        guard status.role != .standby else { return HTTPResponse(.serviceUnavailable, "not a voter yet") }
         guard let overview = self.services.overview?.current else {
             return HTTPResponse(.serviceUnavailable, "the worker overview does not run")
         }
@@ -155,4 +179,12 @@ extension HTTPResponse {
     fileprivate static var shuttingDown: HTTPResponse {
         HTTPResponse(.serviceUnavailable, "apiserver shutdown in progress, try another controller")
     }
+}
+
+/// Returns when the threads of the API server and Raft have responded. Both the watchdog and `/live` rely on this.
+///
+/// Raft does not have to run or to have a leader, because a restart would not help with that.
+package func waitForEventLoops(and raft: (any RaftService)?) async {
+    for loop in MultiThreadedEventLoopGroup.singleton.makeIterator() { try? await loop.submit {}.get() }
+    await raft?.ping()
 }

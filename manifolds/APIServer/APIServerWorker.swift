@@ -32,7 +32,8 @@ package struct APIServerWorker: Worker {
             registry: .all,
             peerAcceptor: peerAcceptor,
             limits: options.limits.sessions,
-            servesMetrics: options.metricsListen == nil
+            servesMetrics: options.metricsListen == nil,
+            admitsEmptyControllers: options.admitsEmptyControllers
         )
         var servers: [HTTPServer] = []
         @discardableResult

@@ -34,6 +34,8 @@ package struct RaftOptions: Sendable, Hashable {
     package var handoverTimeout: Duration
     /// The limit for `LeaseState.bytes`, which Raft only reports.
     package var stateLimitBytes = LeaseLimits.defaultStateBytes
+    /// See `NodeOptions.servesAlone`.
+    package var servesAlone = true
 
     package init(
         electionTimeout: Duration = .milliseconds(400),

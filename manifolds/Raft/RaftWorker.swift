@@ -282,7 +282,7 @@ extension RaftOptions {
     /// `snapshotDelayPercent` raises the thresholds for the first snapshot. It depends on the id, so that up to five
     /// controllers with consecutive ids take their snapshots at different times.
     fileprivate func node(_ id: ServerID) -> NodeOptions {
-        NodeOptions(
+        var options = NodeOptions(
             core: RaftCoreOptions(
                 electionTimeout: Milliseconds(clamping: self.electionTimeout.wholeMilliseconds),
                 heartbeatInterval: Milliseconds(clamping: self.heartbeat.wholeMilliseconds),
@@ -296,5 +296,7 @@ extension RaftOptions {
             trailingBytes: self.trailingBytes,
             transferTimeout: Milliseconds(clamping: self.handoverTimeout.wholeMilliseconds)
         )
+        options.servesAlone = self.servesAlone
+        return options
     }
 }

@@ -205,7 +205,14 @@ extension LeaseClient {
             if status.address == address { return connection }
             others.append(connection)
         }
-        return try await self.connector.connect(to: address)
+        do { return try await self.connector.connect(to: address) } catch let error as LeaseClientError
+            where error.code == .unreachable && !others.isEmpty
+        {
+            throw LeaseClientError(
+                .unreachable,
+                "this needs the controller \(address), but the configured addresses lead to others. If you forward a port, forward that controller's instead (\(error.message))"
+            )
+        }
     }
 
     /// Opens a separate connection to the leader. Close it when you no longer need it.

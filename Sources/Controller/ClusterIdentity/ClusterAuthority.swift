@@ -121,12 +121,18 @@ package struct ClusterBootstrap: Sendable {
     /// The name of the administrator's account.
     package static let administrator = "user-admin"
 
-    package init(controllers: [ClusterController], model: String? = nil, now: Date = Date()) throws {
+    /// With a `secret`, the cluster gets its authority and administrators, and `administratorToken` is empty.
+    package init(
+        controllers: [ClusterController],
+        model: String? = nil,
+        secret: ClusterSecret? = nil,
+        now: Date = Date()
+    ) throws {
         let clusterID = UUID().uuidString.lowercased()
         let model = model ?? UUID().uuidString.lowercased()
-        let token = Account.randomToken()
-        let authority = try ClusterAuthority(clusterID: clusterID, now: now)
-        let accounts = [Account(name: Self.administrator, tokenHash: Account.hash(of: token))]
+        let token = secret == nil ? Account.randomToken() : ""
+        let secret = try secret ?? ClusterSecret(administratorToken: token, now: now)
+        let authority = try ClusterAuthority(clusterID: clusterID, pem: secret.authority)
         self.clusterID = clusterID
         self.model = model
         self.administratorToken = token
@@ -137,7 +143,7 @@ package struct ClusterBootstrap: Sendable {
                 controllerID: controller.id,
                 model: model,
                 controllers: controllers,
-                accounts: accounts
+                accounts: secret.accounts
             )
             try cluster.validate()
             return (cluster, try authority.issue(to: controller, now: now))

@@ -130,6 +130,11 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
         return String(decoding: try encoder.encode(self), as: UTF8.self) + "\n"
     }
 
+    /// Checks the controllers of a new cluster, whose ids begin with 1.
+    package static func validate(_ controllers: [ClusterController]) throws(IdentityError) {
+        try Self(clusterID: "", controllerID: 1, model: "", controllers: controllers, accounts: []).validate()
+    }
+
     /// Checks the description. For example, a new cluster must have one, three or five controllers with different ids and
     /// addresses.
     package func validate() throws(IdentityError) {

@@ -64,14 +64,17 @@ package struct ControllerIdentity: Sendable {
                 "the peer's certificate belongs to cluster \(name.clusterID), but this is \(self.clusterID)"
             )
         }
-        guard (try? Certificate.all(in: self.certificates.current.authority).contains(where: parsed.isSigned)) == true
-        else {
+        guard self.trustsIssuer(of: parsed) else {
             throw IdentityError(.foreign, "the authority of the peer's certificate is no longer trusted")
         }
         guard !self.members.current.excludes(name.controllerID) else {
             throw IdentityError(.foreign, Refusal.removed(name.controllerID))
         }
         return name.controllerID
+    }
+
+    func trustsIssuer(of certificate: Certificate) -> Bool {
+        (try? Certificate.all(in: self.certificates.current.authority).contains(where: certificate.isSigned)) == true
     }
 }
 

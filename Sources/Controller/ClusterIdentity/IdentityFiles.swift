@@ -209,7 +209,7 @@ package func writePrivate(_ text: String, to path: String) throws {
 }
 
 /// Waits until the contents of a file or directory are on the disk.
-private func synchronize(_ path: String) throws {
+package func synchronize(_ path: String) throws {
     let descriptor = open(path, O_RDONLY | O_CLOEXEC)
     defer { close(descriptor) }
     guard fsync(descriptor) == 0 else { throw CocoaError(.fileWriteUnknown) }

@@ -152,6 +152,8 @@ package enum Refusal {
         "controller \(id) must not run: it is not a member of the cluster any more. Disable its unit, and delete its data"
     }
 
+    package static func isRemoval(_ message: String) -> Bool { message.contains("must not run: it is not a member") }
+
     package static func outdated(_ id: UInt64) -> String {
         "controller \(id) must not run: its disk is an old copy, which lacks votes and leases. Run 'holdfast cluster replace \(id)'. "
             + "A damaged or missing starts.json has the same effect"

@@ -86,16 +86,7 @@ package struct Bootstrap: Sendable {
                     + "remove it with all its leases"
             )
         }
-        let lastToken = FencingToken(max(self.tokensAbove, Self.microsecondsSince1970))
-        let restored = try self.backup.map { try self.restore($0, tokensAbove: lastToken) }
-        var state = restored?.state ?? LeaseState(lastToken: lastToken)
-        // The base comes from the clock. An earlier cluster would need 1,024 log entries per microsecond for its cursors to reach it.
-        state.beginCluster(cursorBase: Self.microsecondsSince1970 * 1_024, salt: .random(in: .min ... .max))
-        let snapshot = state.encodedSnapshot()
-        let cluster = try ClusterBootstrap(controllers: self.controllers, model: restored?.model)
-        for (description, certificate) in cluster.controllers {
-            try self.writeController(description, certificate, cluster.authority, snapshot)
-        }
+        let (cluster, lastToken) = try self.writeControllers(secret: nil)
         try self.makeDirectory(self.authorityDirectory)
         try writePrivate(cluster.authority.certificate, to: "\(self.authorityDirectory)/ca.pem")
         try writePrivate(cluster.authority.privateKey, to: "\(self.authorityDirectory)/ca.key")
@@ -114,6 +105,54 @@ package struct Bootstrap: Sendable {
             model: cluster.model
         )
         try writePrivate(client.fileText(), to: self.clientFile)
+    }
+
+    /// Writes only the directories of the controllers.
+    @discardableResult
+    func writeControllers(secret: ClusterSecret?) throws -> (cluster: ClusterBootstrap, lastToken: FencingToken) {
+        let lastToken = FencingToken(max(self.tokensAbove, Self.microsecondsSince1970))
+        let restored = try self.backup.map { try self.restore($0, tokensAbove: lastToken) }
+        var state = restored?.state ?? LeaseState(lastToken: lastToken)
+        // The base comes from the clock. An earlier cluster would need 1,024 log entries per microsecond for its cursors to reach it.
+        state.beginCluster(cursorBase: Self.microsecondsSince1970 * 1_024, salt: .random(in: .min ... .max))
+        let snapshot = state.encodedSnapshot()
+        let cluster = try ClusterBootstrap(controllers: self.controllers, model: restored?.model, secret: secret)
+        for (description, certificate) in cluster.controllers {
+            try self.writeController(description, certificate, cluster.authority, snapshot)
+        }
+        return (cluster, lastToken)
+    }
+
+    /// Writes `secret.json` and `client.json` for controllers that found their cluster themselves. Returns false if they already exist.
+    package func writeSecret() throws -> Bool {
+        try ClusterDescription.validate(self.controllers)
+        let (file, addresses) = ("\(self.directory)/secret.json", self.controllers.map(\.address))
+        guard !FileManager.default.fileExists(atPath: self.clientFile) else {
+            guard (try? ClusterSecret(path: file)) != nil,
+                (try? ClientConfiguration.load(path: self.clientFile))?.controllers == addresses
+            else {
+                throw ConfigurationError("\(self.directory) already contains another cluster: choose another directory")
+            }
+            return false
+        }
+        guard !FileManager.default.fileExists(atPath: file) else {
+            throw ConfigurationError(
+                "\(file) already exists: choose another directory, or delete it if no cluster uses it"
+            )
+        }
+        let token = Account.randomToken()
+        let secret = try ClusterSecret(administratorToken: token)
+        let client = ClientConfiguration(
+            controllers: addresses,
+            caCertificate: secret.authority.certificate,
+            account: ClusterBootstrap.administrator,
+            token: token,
+            model: ""
+        )
+        try self.makeDirectory(self.directory)
+        try writePrivate(secret.text(), to: file)
+        try writePrivate(client.fileText(), to: self.clientFile)
+        return true
     }
 
     private func restore(_ path: String, tokensAbove: FencingToken) throws -> (state: LeaseState, model: String) {

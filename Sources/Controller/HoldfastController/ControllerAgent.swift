@@ -98,6 +98,7 @@ extension ControllerAgent {
         api.hasPublicMetrics = configuration.hasPublicMetrics
         api.monitoredLeases = { settings.current.monitoredLeases }
         api.accountsFile = "\(configuration.dataDirectory)/accounts.json"
+        api.admitsEmptyControllers = configuration.clusterSecret != nil
         api.socket = PassedDescriptor.all.first?.descriptor
         var raft = RaftOptions(
             electionTimeout: .milliseconds(configuration.raft.electionTimeoutMilliseconds),
@@ -108,6 +109,7 @@ extension ControllerAgent {
             batchBytes: configuration.batchBytes,
             appendDelay: .milliseconds(configuration.faultInjectionAppendMilliseconds)
         )
+        raft.servesAlone = configuration.controllers.count <= 1
         raft.stateLimitBytes = api.limits.stateBytes
         return Graph {
             Manifold.dataDirectory(path: configuration.dataDirectory)

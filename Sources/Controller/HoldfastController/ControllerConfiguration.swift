@@ -1,5 +1,6 @@
 package import DependencyEngine
 package import EngineAgent
+import FoundationEssentials
 package import HoldfastAPIServerManifold
 package import HoldfastClusterIdentity
 import HoldfastRPCServer
@@ -26,8 +27,12 @@ package struct ControllerConfiguration: AgentSettings {
     }
 
     private var data = PathSetting("")
-    var listen = HostAndPort(host: "", port: 0)
-    var peerListen: HostAndPort?
+    private var givenListen: HostAndPort?
+    private var givenPeerListen: HostAndPort?
+    private var addresses: [String] = []
+    private var address: String?
+    var clusterSecret: PathSetting?
+    var restoreFrom: PathSetting?
     var metricsListen: HostAndPort?
     var hasPublicMetrics = false
     var monitoredLeases: [MonitoredLease] = []
@@ -48,9 +53,13 @@ package struct ControllerConfiguration: AgentSettings {
     var requiresPlugins = false
 
     private enum CodingKeys: String, CodingKey, CaseIterable {
-        case listen, limits, raft
+        case limits, raft, address
+        case addresses = "controllers"
+        case clusterSecret = "cluster-secret"
+        case restoreFrom = "restore-from"
+        case givenListen = "listen"
         case data = "data-directory"
-        case peerListen = "peer-listen"
+        case givenPeerListen = "peer-listen"
         case metricsListen = "metrics-listen"
         case hasPublicMetrics = "metrics-public"
         case monitoredLeases = "monitored-leases"
@@ -86,7 +95,39 @@ package struct ControllerConfiguration: AgentSettings {
         )
     }
 
+    /// Reads and checks the settings as `holdfastd run` does. Without a file, they come only from the environment.
+    package static func current(path: String?) throws(ConfigurationError) -> Self {
+        try LoadedSettings<Self>(agent: Self.agent, path: path).value
+    }
+
     var dataDirectory: String { self.data.path }
+    package var identityFiles: IdentityFiles { IdentityFiles(directory: "\(self.dataDirectory)/identity") }
+
+    /// The list for an `Enrolment`. The ids are only positions in it.
+    var controllers: [ClusterController] {
+        zip(1..., self.addresses).map { ClusterController(id: $0, addresses: $1[...]) }
+    }
+
+    /// This controller's entry in `controllers`. Nil if none or several match.
+    var ownEntry: ClusterController? {
+        let name = Self.hostName.prefix { $0 != "." }
+        let matches = self.controllers.filter { entry in
+            self.address.map { $0 == entry.address }
+                ?? (entry.address.prefix { !".:".contains($0) }.lowercased() == name)
+        }
+        return matches.count == 1 ? matches[0] : nil
+    }
+
+    private static let hostName = ProcessInfo.processInfo.hostName.lowercased()
+
+    var listen: HostAndPort {
+        self.givenListen ?? Self.allInterfaces(self.ownEntry?.address) ?? HostAndPort(host: "", port: 0)
+    }
+    var peerListen: HostAndPort? { self.givenPeerListen ?? Self.allInterfaces(self.ownEntry?.peerAddress) }
+
+    private static func allInterfaces(_ address: String?) -> HostAndPort? {
+        address.flatMap { try? HostAndPort(host: "::", port: HostAndPort($0).port) }
+    }
 
     package var tls: TLSSettings {
         var tls = TLSSettings()
@@ -98,9 +139,11 @@ package struct ControllerConfiguration: AgentSettings {
 
     /// Throws if this release cannot read the data directory, or if the settings for TLS cannot be applied to it.
     package func checkIdentity() throws {
-        let files = IdentityFiles(directory: "\(self.dataDirectory)/identity")
-        try files.checkVersion()
-        try self.tls.check(for: files)
+        try self.identityFiles.checkVersion()
+        try self.tls.check(for: self.identityFiles)
+        if let file = self.clusterSecret, FirstData(directory: self.dataDirectory).isMissing {
+            _ = try ClusterSecret(path: file.path)
+        }
     }
 
     package var apiLimits: APILimits {
@@ -117,6 +160,22 @@ package struct ControllerConfiguration: AgentSettings {
             if !condition { throw ConfigurationError(problem) }
         }
         try require(!self.data.path.isEmpty, #""data-directory" is missing: add it"#)
+        try require(
+            self.addresses.isEmpty == (self.clusterSecret == nil),
+            #"specify both "controllers" and "cluster-secret", or neither"#
+        )
+        if self.addresses.isEmpty {
+            try require(
+                self.address == nil && self.restoreFrom == nil,
+                #""address" and "restore-from" need "controllers": add it"#
+            )
+        } else {
+            try ClusterDescription.validate(self.controllers)
+            try require(
+                self.ownEntry != nil,
+                #"cannot tell which of the "controllers" is \#(self.address ?? Self.hostName): set "address" to this controller's HOST:PORT in that list"#
+            )
+        }
         try require(!self.listen.host.isEmpty, #""listen" is missing: add it"#)
         let monitored = Set(self.monitoredLeases.map { [$0.lease, $0.namespace, $0.model] })
         try require(

@@ -1,22 +1,23 @@
 import DependencyEngine
 import EngineAgent
 import Glibc
+import HoldfastAPIServerManifold
+import HoldfastClusterIdentity
 import HoldfastLeases
 import HoldfastResources
 import HoldfastSystemd
 import HoldfastUtilities
 import Logging
-import NIOCore
-import NIOPosix
 
 /// Runs a controller with the configuration at `path`, and then ends the process.
-package func runController(configurationPath path: String) async -> Never {
+package func runController(configurationPath path: String?) async -> Never {
     ControllerProcess.keepMemory()
     // New files are readable only by the user that runs the controller, because they contain secrets and leases.
     umask(0o077)
     let process = AgentProcess(name: ControllerConfiguration.agent, messageIDs: JournalEvents.messageIDs)
     await process.run {
         let settings: LoadedSettings<ControllerConfiguration> = try process.start(version: programVersion, path: path)
+        try await EmptyController.enrolIfNeeded(settings.value, logger: process.logger)
         // The worker `data-directory` waits for a directory that is not mounted yet, and then locks it.
         let directory = settings.value.dataDirectory
         do { try DataDirectory(path: directory).checkVersion() } catch { throw ConfigurationError("\(error)") }
@@ -74,10 +75,11 @@ private struct ControllerProcess: Supervised {
 
     func reload() async throws -> String { try await self.agent.reload(in: self.process) }
 
-    /// Waits for the API server and Raft. Raft does not have to run or to have a leader, because a restart would not help with that.
-    func respond() async {
-        for loop in MultiThreadedEventLoopGroup.singleton.makeIterator() { try? await loop.submit {}.get() }
-        await self.control.engine.currentValue(of: .raft)?.ping()
+    func respond() async { await waitForEventLoops(and: self.control.engine.currentValue(of: .raft)) }
+
+    func plannedEnd(after error: EngineError) -> String? {
+        guard case .fatal(_, let cause as IdentityError) = error, Refusal.isRemoval(cause.message) else { return nil }
+        return cause.message
     }
 
     /// A fatal error of a controller needs an operator, unless it has a status of its own.

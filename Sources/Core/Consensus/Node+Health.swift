@@ -50,8 +50,12 @@ struct HealthState {
 extension Node {
     /// Whether the node can serve, and has applied all entries that were committed when it found its leader.
     package var isCaughtUp: Bool {
-        self.health.canServe && (self.core.role == .leader || self.healthState.hasAppliedLeaderCommit)
+        self.health.canServe && self.hasEnoughVoters
+            && (self.core.role == .leader || self.healthState.hasAppliedLeaderCommit)
     }
+
+    /// See `NodeOptions.servesAlone`.
+    var hasEnoughVoters: Bool { self.options.servesAlone || self.configuration.servers.count(where: \.isVoter) > 1 }
 
     /// Updates `health`, and makes a leader with a stalled disk resign. Call this after each event.
     mutating func checkHealth(now: Milliseconds) {

@@ -181,7 +181,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
             leader: self.core.role == .leader ? self.server.id : self.core.leader,
             commitIndex: self.core.commitIndex,
             appliedIndex: self.appliedIndex,
-            isServing: !self.isHalted && self.leadership.map { self.appliedIndex >= $0.electedAt } ?? false
+            isServing: !self.isHalted && self.hasEnoughVoters
+                && self.leadership.map { self.appliedIndex >= $0.electedAt } ?? false
         )
     }
 

@@ -170,7 +170,7 @@ struct RotateAuthority: ClusterCommand {
         try self.output.print(certificates: answers)
         Terminal.printError(
             self.finish
-                ? "done: the files in authority/ from 'holdfastd bootstrap' are outdated now"
+                ? "done: the files in authority/ from 'holdfastd bootstrap' are outdated now. If the controllers have a \"cluster-secret\", replace that file with the output of 'holdfastd secret show', or they cannot replace a lost volume"
                 : "next, copy the new \"ca-certificate\" to all clients, and run this command again with --finish"
         )
         return ExitStatus.success

@@ -360,7 +360,9 @@ private func checkNewDirectory(_ path: String) throws {
         rmdir(path)
         return
     }
-    guard names.isEmpty else { throw CommandError("\(path) is not empty: choose a new directory") }
+    guard names.allSatisfy({ $0 == "lost+found" }) else {
+        throw CommandError("\(path) is not empty: choose a new directory")
+    }
     try checkWritable(path + "/")
 }
 

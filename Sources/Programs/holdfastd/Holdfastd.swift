@@ -19,7 +19,8 @@ struct Holdfastd: AsyncParsableCommand {
         discussion: "The guides in /usr/share/doc/holdfast/docs/cluster describe the units, settings and alerts.",
         version: programVersion,
         subcommands: [
-            RunCommand.self, CheckCommand.self, BootstrapCommand.self, RestoreCommand.self, AdoptCommand.self,
+            RunCommand.self, CheckCommand.self, HealthCommand.self, SecretCommand.self, BootstrapCommand.self,
+            RestoreCommand.self, AdoptCommand.self,
             SalvageCommand.self, ManifoldsCommand.self, PluginStampCommand.self,
         ]
     )
@@ -35,14 +36,17 @@ struct Holdfastd: AsyncParsableCommand {
     }
 }
 
+let configurationHelp: ArgumentHelp =
+    "The controller's configuration, a JSON file. (default: only the variables HOLDFASTD_…)"
+
 struct RunCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "run",
         abstract: "Run a controller until SIGTERM or SIGINT."
     )
 
-    @Option(help: "The controller's configuration, a JSON file.")
-    var config: String
+    @Option(help: configurationHelp)
+    var config: String?
 
     @concurrent
     func run() async throws {
@@ -58,8 +62,8 @@ struct CheckCommand: AsyncParsableCommand {
             "Exit status: 0 if everything is valid, 78 otherwise. This loads the plugins without starting their workers, so run it as the controller's user."
     )
 
-    @Option(help: "The controller's configuration, a JSON file.")
-    var config: String
+    @Option(help: configurationHelp)
+    var config: String?
 
     @Flag(help: "Also verify the data directory, without changing it. The controller must be stopped.")
     var data = false
@@ -74,6 +78,23 @@ struct CheckCommand: AsyncParsableCommand {
             if self.data { print(try settings.value.checkData()) }
             return try await ControllerAgent(settings: settings, logger: logger)
         }
+    }
+}
+
+struct HealthCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "health",
+        abstract: "Check whether the controller on this host is ready. This needs no account.",
+        discussion: "Exit status: 0 if the path /ready answers with 200, and 1 otherwise."
+    )
+
+    @Option(help: configurationHelp)
+    var config: String?
+
+    @concurrent func run() async throws {
+        let problem = try await ControllerConfiguration.current(path: self.config).readinessProblem()
+        print(problem ?? "ready")
+        if problem != nil { throw ExitCode.failure }
     }
 }
 
@@ -147,12 +168,12 @@ struct SalvageCommand: ParsableCommand {
     @Argument(help: "The backup to write. It must not exist yet.")
     var file: String
 
-    @Option(help: "The configuration of the stopped controller, a JSON file.")
-    var config: String
+    @Option(help: configurationHelp)
+    var config: String?
 
     func run() throws {
         umask(0o077)
-        do { print(try ControllerConfiguration.load(path: self.config).value.salvageData(to: self.file)) } catch {
+        do { print(try ControllerConfiguration.current(path: self.config).salvageData(to: self.file)) } catch {
             Terminal.printError("\(error)")
             throw ExitCode(1)
         }
@@ -169,11 +190,11 @@ struct AdoptCommand: ParsableCommand {
             """
     )
 
-    @Option(help: "The controller's configuration, a JSON file.")
-    var config: String
+    @Option(help: configurationHelp)
+    var config: String?
 
     func run() throws {
-        do { try ControllerConfiguration.load(path: self.config).value.adoptDataDirectory() } catch {
+        do { try ControllerConfiguration.current(path: self.config).adoptDataDirectory() } catch {
             Terminal.printError("\(error)")
             throw ExitCode(1)
         }

@@ -48,6 +48,7 @@ __attribute__((constructor)) static void before_main(void) {
     pid_t agent = fork();
     if (agent > 0) run_init(agent, &all);
     take_over("LISTEN_PID");
+    unsetenv("LISTEN_PIDFDID");
     take_over("WATCHDOG_PID");
     sigprocmask(SIG_SETMASK, &previous, NULL);
 }

@@ -124,7 +124,10 @@ package struct AgentProcess: Sendable {
             guard await !self.sink.finishOutput(clock: EngineClock.real) else { return }
             self.logger.warning("the last output of programs is lost, because nobody reads it")
         } finish: { error in
-            if let error {
+            if let reason = error.flatMap(agent.plannedEnd) {
+                self.logger.notice("stopped: \(reason)", metadata: ["event": "agent-stopped"])
+                ServiceNotifier().notify(.status(reason))
+            } else if let error {
                 self.report(error)
             } else {
                 self.logger.notice("stopped", metadata: ["event": "agent-stopped"])

@@ -20,6 +20,9 @@ package protocol Supervised: Sendable {
     /// Returns when the program's own threads have responded. The watchdog ends the process if this takes too long.
     func respond() async
 
+    /// Returns a message if an operator has intended this end of the engine, which is then not logged as a failure.
+    func plannedEnd(after error: EngineError) -> String?
+
     /// Returns the exit status after the engine has ended.
     func exitStatus(after error: EngineError?) -> Int32
 }
@@ -27,4 +30,6 @@ package protocol Supervised: Sendable {
 extension Supervised {
     /// Returns immediately, so the watchdog checks only the engine's threads.
     package func respond() async {}
+
+    package func plannedEnd(after error: EngineError) -> String? { nil }
 }

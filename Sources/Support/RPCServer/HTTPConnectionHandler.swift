@@ -174,6 +174,11 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         case .detach(let protocolName, let attach):
             self.upgrade(head, certificate, to: protocolName, context: context, attach: attach)
         case .respond(let response): self.write(response, to: head, keepAlive: isReusable)
+        case .respondLater(let makeResponse):
+            self.state = .handling
+            makeResponse(context.eventLoop).hop(to: context.eventLoop).assumeIsolated().whenSuccess {
+                self.write($0, to: head, keepAlive: isReusable)
+            }
         // If there are too many connections, reject clients, but not controllers. Only controllers have certificates.
         case _ where self.server.loggedInCount >= limit && !self.limiter.isLoggedIn && certificate == nil:
             self.server.warn(

@@ -70,7 +70,7 @@ package final class HTTPServer: Sendable {
             high: limits.writeBufferHigh
         )
         do {
-            let bootstrap = ServerBootstrap(group: group)
+            var bootstrap = ServerBootstrap(group: group)
                 .pausingAfterFailedAccepts(logger: logger)
                 .serverChannelOption(.backlog, value: 1_024)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -89,6 +89,14 @@ package final class HTTPServer: Sendable {
                 ? try await HostResolver.shared.addresses(of: host, on: group.any(), takesTurn: false).get().first : nil
             // Debian resolves a machine's own name to this loopback address, whereas other hosts resolve it to a real one.
             if address == "127.0.1.1", address != host { address = "0.0.0.0" }
+            if address == "::", Self.hasIPv6 {
+                bootstrap = bootstrap.serverChannelOption(
+                    ChannelOptions.Types.SocketOption(level: .ipv6, name: .ipv6_v6only),
+                    value: 0
+                )
+            } else if address == "::" {
+                address = "0.0.0.0"
+            }
             let copy = socket.map { fcntl($0, F_DUPFD_CLOEXEC, 0) }
             if copy == -1 { throw IOError(errnoCode: errno, reason: "cannot copy the socket") }
             let listener = try await
@@ -98,6 +106,11 @@ package final class HTTPServer: Sendable {
         } catch {
             throw HTTPServerError(binding: host, port: port, cause: error)
         }
+    }
+
+    private static var hasIPv6: Bool {
+        let probe = Glibc.socket(AF_INET6, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        return probe >= 0 ? Glibc.close(probe) == 0 : errno != EAFNOSUPPORT
     }
 
     /// Each connection keeps its receive buffer. By default, this buffer grows to 64 KiB after one large request.

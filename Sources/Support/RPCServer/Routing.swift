@@ -40,6 +40,8 @@ package enum RouteDecision: Sendable {
     )
     /// Send an ordinary HTTP response.
     case respond(HTTPResponse)
+    /// Send the response when the future succeeds. It must not fail.
+    case respondLater(@Sendable (any EventLoop) -> EventLoopFuture<HTTPResponse>)
 }
 
 /// An HTTP response.

@@ -226,4 +226,19 @@ extension MemberChangeFailure? {
         cluster.settle()
         #expect(cluster.controllers[2].node.status.leader == nil && cluster.sent.allSatisfy { $0.to != 0 })
     }
+
+    @Test("a founder serves only when others vote too")
+    func founder() throws {
+        let cluster = try NodeTestCluster(1) { $0.servesAlone = false }
+        cluster.advance(3_000)
+        for id in 2...3 {
+            let status = cluster.controllers[0].node.status
+            #expect(status.role == .leader && !status.isServing)
+            #expect(cluster.change(self.add(id), on: 1) == nil)
+            try cluster.start(id)
+            cluster.advance(3_000)
+        }
+        let status = cluster.controllers[0].node.status
+        #expect(status.isServing && cluster.voters(on: 1) == [1, 2, 3])
+    }
 }

@@ -38,6 +38,7 @@ extension TestCluster {
     fileprivate func remove(_ id: UInt64) async throws {
         try await self.succeed("cluster", "remove", "\(id)")
         #expect(try await self.waitForEnd(id) == EX_CONFIG && self.log(id).contains("not a member"))
+        #expect(!self.log(id).contains("agent-failed"))
     }
 
     fileprivate func waitForVoters(_ ids: [Int64]) async throws {

@@ -18,15 +18,7 @@ extension Facade {
         typedMethods: [
             .task(API.addMember) { call, request async throws(RPCFailure) in
                 let new = ClusterController(id: 1, addresses: request.address[...])
-                // Fail now if the controller could not get its files later.
-                _ = try call.files(of: new, among: Members(controllers: [new], lastID: 1))
-                let addresses = [new.address, new.peerAddress]
-                for other in call.services.identity.controllers where other.id != request.id {
-                    guard addresses.contains(other.address) || addresses.contains(other.peerAddress) else { continue }
-                    throw .refused(
-                        "controller \(other.id) already has this address: remove it first, or choose another address"
-                    )
-                }
+                try call.services.checkNewMember(new, replacing: request.id)
                 guard request.check != true else { return AddedMember() }
                 try await call.changeMembers("add a controller at \(new.address)") {
                     raft async throws(AdministrationError) in
@@ -81,11 +73,9 @@ extension Facade {
                 else {
                     throw .refused("the controller of this token was removed: run 'holdfast cluster add' again")
                 }
-                var files = try call.files(of: new, among: members)
+                var files = try call.services.files(of: new, among: members)
                 try await call.changeAccount("use the join token") { _ in (account.name, nil) }
-                // Without this file, the new controller would accept revoked tokens until it has received the log.
-                let accounts = try? JSONEncoder().encode(call.services.accounts.current.table)
-                files["data/accounts.json"] = accounts.map { String(decoding: $0, as: UTF8.self) }
+                call.services.addAccounts(to: &files)
                 return MemberFiles(id: new.id, files: files)
             }
         ]
@@ -138,13 +128,71 @@ extension FacadeCall {
         _ change: (any RaftAdministration) async throws(AdministrationError) -> Void
     ) async throws(RPCFailure) {
         _ = try await self.currentAccounts()
-        guard let raft = self.services.raft.current, raft.status.role == .leader,
-            let administration = raft.administration
-        else {
-            throw .notLeader(self.services.raft.current?.status.leader)
-        }
-        func record(_ outcome: String) {
+        try await self.services.changeMembers(change) { outcome in
             self.services.audit.record(.membersRequested, self.client, "requested to \(action): \(outcome)")
+        }
+    }
+}
+
+extension APIServices {
+    /// Adds an empty controller in place of its former self, and returns its files. If they are lost, it asks again and gets another id.
+    func admit(_ request: Enrolment.Request) async throws(RPCFailure) -> [String: String] {
+        let new = ClusterController(
+            id: 1,
+            address: request.controller.address,
+            peerAddress: request.controller.peerAddress
+        )
+        func currentID() -> UInt64? { self.identity.controllers.last { $0.address == new.address }?.id }
+        guard request.cluster == self.identity.clusterID, request.replacedID == currentID(),
+            request.replacedID != self.identity.id
+        else { throw .tryAgain("the members have changed", retryAfter: nil) }
+        try self.checkNewMember(new, replacing: request.replacedID)
+        try await self.changeMembers { raft async throws(AdministrationError) in
+            if let id = request.replacedID { try await raft.remove(id, isConfirmed: false) }
+            try await raft.add(address: new.address, peerAddress: new.peerAddress)
+        } record: { outcome in
+            let action = request.replacedID.map { "replace controller \($0)" } ?? "join"
+            self.audit.record(
+                .membersRequested,
+                account: nil,
+                isLimited: true,
+                "the empty controller \(new.address) requested to \(action): \(outcome)"
+            )
+        }
+        let members = self.identity.members.current
+        guard let added = members.controllers.last(where: { $0.address == new.address }), added.id != request.replacedID
+        else {
+            throw .tryAgain("the members have changed", retryAfter: nil)
+        }
+        var files = try self.files(of: added, among: members)
+        self.addAccounts(to: &files)
+        return files
+    }
+
+    /// Throws if a controller could not be added, or could not get its files afterwards.
+    fileprivate func checkNewMember(_ new: ClusterController, replacing id: UInt64?) throws(RPCFailure) {
+        _ = try self.files(of: new, among: Members(controllers: [new], lastID: 1))
+        let addresses = [new.address, new.peerAddress]
+        for other in self.identity.controllers where other.id != id {
+            guard addresses.contains(other.address) || addresses.contains(other.peerAddress) else { continue }
+            throw .refused(
+                "controller \(other.id) already has this address: remove it first, or choose another address"
+            )
+        }
+    }
+
+    /// Without the accounts, a new controller would accept revoked tokens until it has received the log.
+    fileprivate func addAccounts(to files: inout [String: String]) {
+        let accounts = try? JSONEncoder().encode(self.accounts.current.table)
+        files["data/accounts.json"] = accounts.map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    fileprivate func changeMembers(
+        _ change: (any RaftAdministration) async throws(AdministrationError) -> Void,
+        record: (_ outcome: String) -> Void
+    ) async throws(RPCFailure) {
+        guard let raft = self.raft.current, raft.status.role == .leader, let administration = raft.administration else {
+            throw .notLeader(self.raft.current?.status.leader)
         }
         do {
             try await change(administration)
@@ -167,7 +215,7 @@ extension FacadeCall {
 
     /// Creates the files of a new controller, by their paths in its directory.
     fileprivate func files(of new: ClusterController, among members: Members) throws(RPCFailure) -> [String: String] {
-        let identity = self.services.identity
+        let identity = self.identity
         var cluster = identity.cluster
         (cluster.controllerID, cluster.controllers, cluster.lastID) = (new.id, members.controllers, members.lastID)
         guard

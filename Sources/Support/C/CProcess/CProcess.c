@@ -23,6 +23,9 @@
 __attribute__((constructor(101))) static void correct_process_ids(void) {
     const char *outer = getenv("SYSTEMD_EXEC_PID");
     if (getpid() != 1 || !outer) return;
+    /* Since systemd 259, this variable identifies that outer process too. */
+    const char *listener = getenv("LISTEN_PID");
+    if (listener && strcmp(listener, outer) == 0) unsetenv("LISTEN_PIDFDID");
     static const char *const names[] = {"WATCHDOG_PID", "LISTEN_PID", "SYSTEMD_EXEC_PID"};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         const char *value = getenv(names[i]);

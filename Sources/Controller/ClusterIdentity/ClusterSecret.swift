@@ -1,0 +1,86 @@
+package import FoundationEssentials
+package import NIOSSL
+
+/// What an empty controller needs to found or join a cluster. It contains no leases, and stays valid until the authority is replaced.
+package struct ClusterSecret: Sendable, Codable {
+    package static let largestFile = 64 << 10
+    /// The certificate of an empty controller has this in place of a cluster's id, so no member takes it for a peer.
+    private static let noCluster = "none"
+
+    private let certificate: String
+    private let key: String
+    /// The administrators of a new cluster.
+    package let accounts: [Account]
+
+    private enum CodingKeys: String, CodingKey {
+        case certificate = "ca-certificate"
+        case key = "ca-key"
+        case accounts
+    }
+
+    private init(authority: CertificateAndKey, accounts: [Account]) {
+        (self.certificate, self.key, self.accounts) = (authority.certificate, authority.privateKey, accounts)
+    }
+
+    /// Creates a secret with a new authority.
+    package init(administratorToken token: String, now: Date = Date()) throws {
+        self.init(
+            authority: try ClusterAuthority(clusterID: UUID().uuidString.lowercased(), now: now).pem,
+            accounts: [Account(name: ClusterBootstrap.administrator, tokenHash: Account.hash(of: token))]
+        )
+    }
+
+    /// Reads the current secret from the files of a member.
+    package init(of files: IdentityFiles) throws {
+        let cluster = try files.readDescription()
+        self.init(authority: try files.signer(of: cluster).pem, accounts: cluster.accounts)
+    }
+
+    package init(path: String) throws(IdentityError) {
+        guard let data = try? Data(contentsOf: URL(filePath: path), options: .mappedIfSafe) else {
+            throw IdentityError(.inaccessible, "cannot read \(path): check \"cluster-secret\" and the permissions")
+        }
+        guard data.count <= Self.largestFile, let secret = try? JSONDecoder().decode(Self.self, from: data),
+            (try? Certificate(pem: secret.certificate).belongs(to: PrivateKey(pem: secret.key))) == true
+        else {
+            throw IdentityError(
+                .malformed,
+                "\(path) is not a cluster's secret: use secret.json from 'holdfastd secret create'"
+            )
+        }
+        self = secret
+    }
+
+    package var authority: CertificateAndKey { CertificateAndKey(certificate: self.certificate, privateKey: self.key) }
+
+    package func text() throws -> String {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
+        return String(decoding: try encoder.encode(self), as: UTF8.self) + "\n"
+    }
+
+    /// Returns an identity with which an empty controller can prove that it has this secret.
+    package func temporaryIdentity(of controller: ClusterController, now: Date) throws -> ControllerIdentity {
+        try ControllerIdentity(
+            cluster: ClusterDescription(
+                clusterID: Self.noCluster,
+                controllerID: controller.id,
+                model: "",
+                controllers: [controller],
+                accounts: []
+            ),
+            authority: self.certificate,
+            controller: ClusterAuthority(clusterID: Self.noCluster, pem: self.authority).issue(
+                to: controller,
+                now: now
+            ),
+            now: now
+        )
+    }
+
+    /// Whether a certificate belongs to a temporary identity from an authority that `identity` still trusts.
+    package static func isProved(by certificate: NIOSSLCertificate, to identity: ControllerIdentity) -> Bool {
+        guard let parsed = try? Certificate(der: certificate.toDERBytes()) else { return false }
+        return (try? ControllerURI(of: parsed))?.clusterID == Self.noCluster && identity.trustsIssuer(of: parsed)
+    }
+}

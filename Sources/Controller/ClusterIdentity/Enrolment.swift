@@ -1,0 +1,102 @@
+/// How a controller without data becomes a member of a cluster. It asks the others, and then founds, joins or waits.
+///
+/// The calls use the port for controllers. Both sides prove with their certificates that they have the `ClusterSecret`.
+package enum Enrolment {
+    package static let path = "/enrolment"
+
+    package enum Method: String, Sendable {
+        /// Returns an `Answer`.
+        case describe = "Describe"
+        /// Takes a `Request`, and returns the contents of the new controller's files, by their paths.
+        case admit = "Admit"
+    }
+
+    /// What a controller says about itself.
+    package struct Answer: Codable, Sendable, Hashable {
+        package enum State: Codable, Sendable, Hashable {
+            case empty
+            /// The controller may be about to store its first data.
+            case enrolling
+            /// `leadingTerm` is nil unless it is the leader.
+            case member(cluster: String, leadingTerm: UInt64?)
+        }
+
+        /// The responder's own address. Stale DNS can lead two names to the same controller.
+        package let address: String
+        package let state: State
+        /// The members that a member knows, or else the list in the settings.
+        package let controllers: [ClusterController]
+
+        package init(address: String, state: State, controllers: [ClusterController]) {
+            (self.address, self.state, self.controllers) = (address, state, controllers)
+        }
+    }
+
+    package struct Request: Codable, Sendable, Hashable {
+        package let cluster: String
+        package let controller: ClusterController
+        /// The former member at this address. A delayed request thus cannot remove the member that a later one has added.
+        package let replacedID: UInt64?
+    }
+
+    package enum Step: Sendable, Hashable {
+        case found
+        case join(leader: String, Request)
+        case wait(reason: String)
+    }
+
+    /// Decides what an empty controller does next.
+    ///
+    /// - Parameters:
+    ///   - list: the controllers in the settings, including `own`.
+    ///   - answers: by the address that was asked.
+    ///   - problems: why other addresses have not answered.
+    package static func step(
+        of own: ClusterController,
+        in list: [ClusterController],
+        answers: [String: Answer],
+        problems: [String: String]
+    ) -> Step {
+        var clusters: Set<String> = []
+        var leader: (term: UInt64, answer: Answer)?
+        for (address, answer) in answers where answer.address == address {
+            guard case .member(let cluster, let term) = answer.state else { continue }
+            guard address != own.address else {
+                return .wait(reason: "another controller runs at \(address): stop it, or correct \"address\"")
+            }
+            clusters.insert(cluster)
+            if let term, term >= leader?.term ?? 0 { leader = (term, answer) }
+        }
+        guard clusters.count <= 1 else {
+            return .wait(reason: "the other controllers belong to different clusters: delete the data of the old one")
+        }
+        if let cluster = clusters.first {
+            guard let leader = leader?.answer else {
+                return .wait(
+                    reason:
+                        "the cluster has no leader: start a majority of its controllers. If their data is lost, restore a backup"
+                )
+            }
+            let former = leader.controllers.first { $0.address == own.address }
+            return .join(leader: leader.address, Request(cluster: cluster, controller: own, replacedID: former?.id))
+        }
+        let obstacles = list.filter { $0 != own }.compactMap { other -> String? in
+            guard let answer = answers[other.address] else {
+                return problems[other.address] ?? "\(other.address) is silent"
+            }
+            guard answer.address == other.address else {
+                return "\(other.address) leads to \(answer.address): check DNS"
+            }
+            guard answer.controllers == list else {
+                return "\(other.address) has another list of \"controllers\": give all the same list, in the same order"
+            }
+            return answer.state == .empty ? nil : "\(other.address) is founding or joining a cluster"
+        }
+        guard obstacles.isEmpty else {
+            return .wait(
+                reason: "no cluster answers, and a new one needs all controllers. \(obstacles.joined(separator: "; "))"
+            )
+        }
+        return own == list[0] ? .found : .wait(reason: "\(list[0].address) has not founded the cluster yet")
+    }
+}

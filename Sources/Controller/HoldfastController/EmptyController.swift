@@ -1,0 +1,193 @@
+import DependencyEngine
+import EngineAgent
+import FoundationEssentials
+import Glibc
+import HoldfastAPIServerManifold
+import HoldfastClusterIdentity
+import HoldfastJSON
+import HoldfastRPC
+import HoldfastRPCServer
+import HoldfastSystemd
+import HoldfastUtilities
+import Logging
+import NIOCore
+import NIOHTTP1
+import NIOPosix
+
+/// Carries out the steps of an `Enrolment` before the controller's workers start. Meanwhile, it answers other empty controllers and probes.
+struct EmptyController: Sendable {
+    private static let pause = Duration.milliseconds(500)
+    private static let callTimeout = Duration.seconds(4)
+
+    private let settings: ControllerConfiguration
+    private let own: ClusterController
+    private let secret: ClusterSecret
+    private let identity: ControllerIdentity
+    private let logger: Logger
+    private let notifier = ServiceNotifier()
+    private let state = Locked(Enrolment.Answer.State.empty)
+    private let reason = Locked("it is asking the other controllers")
+
+    /// Returns when the data directory has data. Does nothing without a secret in the settings.
+    static func enrolIfNeeded(_ settings: ControllerConfiguration, logger: Logger) async throws {
+        guard let file = settings.clusterSecret?.path, let own = settings.ownEntry else { return }
+        let data = FirstData(directory: settings.dataDirectory)
+        mkdir(data.directory, 0o700)
+        guard access(data.directory, W_OK) == 0 else {
+            throw ConfigurationError("cannot write to \(data.directory): create it, and give it to user \(geteuid())")
+        }
+        try await ProcessLock.acquire(directory: data.directory)
+        try await NIOThreadPool.singleton.runIfActive { try data.finish() }
+        guard data.isMissing else { return }
+        let secret: ClusterSecret
+        do { secret = try ClusterSecret(path: file) } catch { throw ConfigurationError("\(error)") }
+        let identity = try secret.temporaryIdentity(of: own, now: Date())
+        try await Self(settings: settings, own: own, secret: secret, identity: identity, logger: logger).fill(data)
+    }
+
+    private func fill(_ data: FirstData) async throws {
+        var servers = [try await self.listen(on: self.settings.listen, socket: PassedDescriptor.all.first?.descriptor)]
+        for case let address? in [self.settings.peerListen, self.settings.metricsListen] {
+            servers.append(try await self.listen(on: address))
+        }
+        // The other controllers may be started only after `systemctl start` has returned.
+        self.notifier.notify(.ready)
+        var known = self.settings.controllers
+        while let reason = try await self.attempt(toFill: data, asking: &known) {
+            self.state.withLock { $0 = .empty }
+            if self.reason.withLock({ exchange(&$0, with: reason) }) != reason {
+                self.logger.warning("this controller has no data, and waits: \(reason)")
+                self.notifier.notify(.status("waiting: \(reason)"))
+            }
+            try await EngineClock.real.sleep(for: Self.pause)
+        }
+        for server in servers { await server.close(grace: .zero) }
+    }
+
+    /// Returns nil after a success, and otherwise the reason to wait.
+    private func attempt(toFill data: FirstData, asking known: inout [ClusterController]) async throws -> String? {
+        let (asked, list) = (known, self.settings.controllers)
+        let (answers, problems) = await self.ask(asked)
+        // After the cluster has grown, its leader can be missing from this controller's list.
+        var seen: Set<String> = []
+        known = (list + answers.filter { $0 == $1.address }.values.flatMap(\.members)).filter {
+            seen.insert($0.address).inserted
+        }
+        switch Enrolment.step(of: self.own, in: list, answers: answers, problems: problems) {
+        case .wait(let reason): return reason
+        case .found:
+            self.state.withLock { $0 = .enrolling }
+            try await NIOThreadPool.singleton.runIfActive { try data.write(self.writeNewCluster) }
+            self.logger.notice("founded a new cluster\(self.settings.restoreFrom.map { " from \($0)" } ?? "")")
+        case .join(let address, let request):
+            self.state.withLock { $0 = .enrolling }
+            let files: [String: String]
+            do {
+                files = try await self.call(
+                    .admit,
+                    JSONValue(encoding: request),
+                    at: asked.first { $0.address == address } ?? self.own
+                )
+            } catch { return "the leader \(address) has not admitted it: \(error)" }
+            try await NIOThreadPool.singleton.runIfActive { try data.write { try Self.write(files, to: $0) } }
+            self.logger.notice("joined the cluster\(request.replacedID.map { " in place of controller \($0)" } ?? "")")
+        }
+        return nil
+    }
+
+    private func writeNewCluster(to folder: String) throws -> String {
+        var bootstrap = Bootstrap(directory: folder, controllers: [self.own])
+        bootstrap.backup = self.settings.restoreFrom?.path
+        try bootstrap.writeControllers(secret: self.secret)
+        return "\(folder)/\(self.own.id)/data"
+    }
+
+    private static func write(_ files: [String: String], to folder: String) throws -> String {
+        try FileManager.default.createDirectory(atPath: "\(folder)/data/identity", withIntermediateDirectories: true)
+        for (path, text) in files where !path.contains("..") { try writePrivate(text, to: "\(folder)/\(path)") }
+        return "\(folder)/data"
+    }
+
+    // MARK: The network
+
+    private func ask(_ controllers: [ClusterController]) async -> (
+        answers: [String: Enrolment.Answer], problems: [String: String]
+    ) {
+        let results = Locked((answers: [String: Enrolment.Answer](), problems: [String: String]()))
+        await withDiscardingTaskGroup { group in
+            for controller in controllers {
+                group.addTask {
+                    do {
+                        let answer: Enrolment.Answer = try await self.call(.describe, [:], at: controller)
+                        results.withLock { $0.answers[controller.address] = answer }
+                    } catch {
+                        let problem =
+                            (error as? RPCConnectError)?.code == .notTrusted
+                            ? "\(controller.address) has another secret or a wrong clock: 'holdfastd secret show' prints the secret of a member"
+                            : "\(error)"
+                        results.withLock { $0.problems[controller.address] = problem }
+                    }
+                }
+            }
+        }
+        return results.withLock { $0 }
+    }
+
+    private func call<Response: Decodable>(
+        _ method: Enrolment.Method,
+        _ parameters: JSONValue,
+        at controller: ClusterController
+    )
+        async throws -> Response
+    {
+        self.notifier.notify(.watchdog)
+        let address = try HostAndPort(controller.peerAddress ?? controller.address)
+        let client = try await RPCClient.connect(
+            host: address.host,
+            port: address.port,
+            path: Enrolment.path,
+            tls: self.identity.peerTLS,
+            group: MultiThreadedEventLoopGroup.singleton,
+            timeout: Self.callTimeout
+        )
+        // An admission needs two commits.
+        let timeout = Self.callTimeout * (method == .admit ? 3 : 1)
+        return try await client.call(
+            facade: "Enrolment",
+            version: 1,
+            method: method.rawValue,
+            params: parameters,
+            timeout: timeout
+        ).decoded()
+    }
+
+    private func listen(on address: HostAndPort, socket: Int32? = nil) async throws -> HTTPServer {
+        let handler = EnrolmentHandler {
+            .init(address: self.own.address, state: self.state.withLock { $0 }, controllers: self.settings.controllers)
+        }
+        // Clients that trust only the operator's certificate must get an answer that sends them to another controller.
+        _ = try? self.identity.certificates.apply(self.settings.tls, now: Date())
+        return try await HTTPServer.bind(
+            host: address.host,
+            port: address.port,
+            socket: socket,
+            group: MultiThreadedEventLoopGroup.singleton,
+            tls: { self.identity.clientPortTLS },
+            limits: self.settings.apiLimits.server,
+            logger: self.logger
+        ) { request in
+            switch request.path {
+            case Enrolment.path: handler.route(request, as: self.identity)
+            case "/live": .respond(HTTPResponse(.ok, "alive"))
+            default:
+                .respond(
+                    HTTPResponse(.serviceUnavailable, "this controller has no data yet: \(self.reason.withLock { $0 })")
+                )
+            }
+        }
+    }
+}
+
+extension Enrolment.Answer {
+    fileprivate var members: [ClusterController] { if case .member = self.state { self.controllers } else { [] } }
+}

@@ -1,0 +1,55 @@
+import ArgumentParser
+import FoundationEssentials
+import Glibc
+import HoldfastClusterIdentity
+import HoldfastCommandLineSupport
+import HoldfastController
+
+struct SecretCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "secret",
+        abstract: "Create or show the secret with which controllers found and join a cluster by themselves.",
+        subcommands: [Create.self, Show.self]
+    )
+
+    struct Create: ParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Write secret.json for all controllers, and client.json for the administrator.",
+            discussion: "Each of these files gives full control of the cluster. A repeated call changes nothing."
+        )
+
+        @Option(help: "The directory to write to.")
+        var directory: String
+
+        @Argument(help: ArgumentHelp("The addresses of the controllers, for client.json.", valueName: "HOST:PORT"))
+        var addresses: [String]
+
+        func run() throws {
+            umask(0o077)
+            let bootstrap = Bootstrap(
+                directory: URL(filePath: self.directory).standardizedFileURL.path,
+                controllers: zip(1..., self.addresses).map { ClusterController(id: $0, addresses: $1[...]) }
+            )
+            if try !bootstrap.writeSecret() {
+                Terminal.printError("unchanged: \(self.directory) already contains the secret")
+            }
+            print("export HOLDFAST_CONFIG=\(bootstrap.clientFile)")
+        }
+    }
+
+    struct Show: ParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Print the current secret from the data of a controller.",
+            discussion: "Use this after a rotation of the authority, or for a cluster from 'holdfastd bootstrap'."
+        )
+
+        @Option(help: configurationHelp)
+        var config: String?
+
+        func run() throws {
+            Terminal.write(
+                try ClusterSecret(of: ControllerConfiguration.current(path: self.config).identityFiles).text()
+            )
+        }
+    }
+}
