@@ -101,7 +101,7 @@ struct APIRouter: Sendable {
                 return .respond(
                     HTTPResponse(
                         .forbidden,
-                        "this controller admits no others: set its \"controllers\" and \"cluster-secret\""
+                        "this controller admits no others: list them in its setting \"controllers\""
                     )
                 )
             }

@@ -92,6 +92,10 @@ struct RaftAdministrator: RaftAdministration {
         try await self.change(.remove(ServerID(id), isConfirmed: isConfirmed))
     }
 
+    func isReachable(_ id: UInt64) async -> Bool {
+        await self.ask(otherwise: false) { shell, done in done(shell.node.isReachable(ServerID(id), now: shell.now)) }
+    }
+
     private func change(_ kind: MemberChange.Kind) async throws(AdministrationError) {
         let members = self.identity.members.current
         let addresses = Dictionary(

@@ -10,7 +10,7 @@ package struct ClusterSecret: Sendable, Codable {
     private let certificate: String
     private let key: String
     /// The administrators of a new cluster.
-    package let accounts: [Account]
+    package var accounts: [Account]
 
     private enum CodingKeys: String, CodingKey {
         case certificate = "ca-certificate"

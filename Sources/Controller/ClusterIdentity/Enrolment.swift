@@ -74,7 +74,7 @@ package enum Enrolment {
             guard let leader = leader?.answer else {
                 return .wait(
                     reason:
-                        "the cluster has no leader: start a majority of its controllers. If their data is lost, restore a backup"
+                        "the cluster has no leader: start a majority of its controllers. If their data is lost, see 'Restore a backup' in containers.md"
                 )
             }
             let former = leader.controllers.first { $0.address == own.address }

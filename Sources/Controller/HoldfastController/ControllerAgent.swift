@@ -98,7 +98,8 @@ extension ControllerAgent {
         api.hasPublicMetrics = configuration.hasPublicMetrics
         api.monitoredLeases = { settings.current.monitoredLeases }
         api.accountsFile = "\(configuration.dataDirectory)/accounts.json"
-        api.admitsEmptyControllers = configuration.clusterSecret != nil
+        // A controller that lists only itself would found another cluster after the loss of its data.
+        api.admitsEmptyControllers = configuration.controllers.count > 1
         api.socket = PassedDescriptor.all.first?.descriptor
         var raft = RaftOptions(
             electionTimeout: .milliseconds(configuration.raft.electionTimeoutMilliseconds),

@@ -101,7 +101,7 @@ package struct ControllerConfiguration: AgentSettings {
     }
 
     var dataDirectory: String { self.data.path }
-    package var identityFiles: IdentityFiles { IdentityFiles(directory: "\(self.dataDirectory)/identity") }
+    var identityFiles: IdentityFiles { IdentityFiles(directory: "\(self.dataDirectory)/identity") }
 
     /// The list for an `Enrolment`. The ids are only positions in it.
     var controllers: [ClusterController] {

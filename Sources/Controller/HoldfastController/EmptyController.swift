@@ -32,9 +32,14 @@ struct EmptyController: Sendable {
     static func enrolIfNeeded(_ settings: ControllerConfiguration, logger: Logger) async throws {
         guard let file = settings.clusterSecret?.path, let own = settings.ownEntry else { return }
         let data = FirstData(directory: settings.dataDirectory)
+        guard data.isMissing || data.isUnfinished else { return }
         mkdir(data.directory, 0o700)
         guard access(data.directory, W_OK) == 0 else {
-            throw ConfigurationError("cannot write to \(data.directory): create it, and give it to user \(geteuid())")
+            // systemd tries again after this error, because the volume may only be late.
+            throw IdentityError(
+                .inaccessible,
+                "cannot write to \(data.directory): mount it, and give it to user \(geteuid())"
+            )
         }
         try await ProcessLock.acquire(directory: data.directory)
         try await NIOThreadPool.singleton.runIfActive { try data.finish() }

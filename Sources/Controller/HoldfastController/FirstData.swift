@@ -21,6 +21,8 @@ struct FirstData {
         }
     }
 
+    var isUnfinished: Bool { access(self.complete, F_OK) == 0 }
+
     /// - Parameter body: writes files below the folder that it gets, and returns the subfolder with the new data.
     func write(_ body: (String) throws -> String) throws {
         try? FileManager.default.removeItem(atPath: self.scratch)

@@ -134,6 +134,8 @@ package protocol RaftAdministration: Sendable {
     ///
     /// - Parameter isConfirmed: whether to remove a working controller even if only two remain.
     func remove(_ id: UInt64, isConfirmed: Bool) async throws(AdministrationError)
+    /// Whether a controller has sent a message within the last election time-out.
+    func isReachable(_ id: UInt64) async -> Bool
     /// Tries to make another controller the leader, and returns when the attempt has ended. With `nil`, the leader chooses one.
     func transferLeadership(to id: UInt64?) async throws(AdministrationError)
     /// Encodes this controller's state. Returns `nil` if it cannot do so at the moment.

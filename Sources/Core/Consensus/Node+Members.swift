@@ -153,7 +153,7 @@ extension Node {
     }
 
     /// Whether `server` is this node, or has sent a message within the last election timeout.
-    func isReachable(_ server: ServerID, now: Milliseconds) -> Bool {
+    package func isReachable(_ server: ServerID, now: Milliseconds) -> Bool {
         server == self.server.id || self.contacts[server].map { $0 + self.electionTimeout > now } ?? false
     }
 

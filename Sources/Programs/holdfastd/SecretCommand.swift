@@ -14,6 +14,7 @@ struct SecretCommand: ParsableCommand {
 
     struct Create: ParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "create",
             abstract: "Write secret.json for all controllers, and client.json for the administrator.",
             discussion: "Each of these files gives full control of the cluster. A repeated call changes nothing."
         )
@@ -39,6 +40,7 @@ struct SecretCommand: ParsableCommand {
 
     struct Show: ParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "show",
             abstract: "Print the current secret from the data of a controller.",
             discussion: "Use this after a rotation of the authority, or for a cluster from 'holdfastd bootstrap'."
         )
@@ -48,7 +50,7 @@ struct SecretCommand: ParsableCommand {
 
         func run() throws {
             Terminal.write(
-                try ClusterSecret(of: ControllerConfiguration.current(path: self.config).identityFiles).text()
+                try ControllerConfiguration.current(path: self.config).currentSecret().text()
             )
         }
     }

@@ -146,9 +146,14 @@ extension APIServices {
         guard request.cluster == self.identity.clusterID, request.replacedID == currentID(),
             request.replacedID != self.identity.id
         else { throw .tryAgain("the members have changed", retryAfter: nil) }
-        try self.checkNewMember(new, replacing: request.replacedID)
+        try self.checkNewMember(new, replacing: request.replacedID, startsAtOnce: true)
         try await self.changeMembers { raft async throws(AdministrationError) in
-            if let id = request.replacedID { try await raft.remove(id, isConfirmed: false) }
+            if let id = request.replacedID {
+                guard await !raft.isReachable(id) else {
+                    throw .tryAgain("controller \(id) still answers at this address")
+                }
+                try await raft.remove(id, isConfirmed: false)
+            }
             try await raft.add(address: new.address, peerAddress: new.peerAddress)
         } record: { outcome in
             let action = request.replacedID.map { "replace controller \($0)" } ?? "join"
@@ -164,14 +169,16 @@ extension APIServices {
         else {
             throw .tryAgain("the members have changed", retryAfter: nil)
         }
-        var files = try self.files(of: added, among: members)
+        var files = try self.files(of: added, among: members, startsAtOnce: true)
         self.addAccounts(to: &files)
         return files
     }
 
     /// Throws if a controller could not be added, or could not get its files afterwards.
-    fileprivate func checkNewMember(_ new: ClusterController, replacing id: UInt64?) throws(RPCFailure) {
-        _ = try self.files(of: new, among: Members(controllers: [new], lastID: 1))
+    fileprivate func checkNewMember(_ new: ClusterController, replacing id: UInt64?, startsAtOnce: Bool = false)
+        throws(RPCFailure)
+    {
+        _ = try self.files(of: new, among: Members(controllers: [new], lastID: 1), startsAtOnce: startsAtOnce)
         let addresses = [new.address, new.peerAddress]
         for other in self.identity.controllers where other.id != id {
             guard addresses.contains(other.address) || addresses.contains(other.peerAddress) else { continue }
@@ -214,7 +221,9 @@ extension APIServices {
     }
 
     /// Creates the files of a new controller, by their paths in its directory.
-    fileprivate func files(of new: ClusterController, among members: Members) throws(RPCFailure) -> [String: String] {
+    fileprivate func files(of new: ClusterController, among members: Members, startsAtOnce: Bool = false)
+        throws(RPCFailure) -> [String: String]
+    {
         let identity = self.identity
         var cluster = identity.cluster
         (cluster.controllerID, cluster.controllers, cluster.lastID) = (new.id, members.controllers, members.lastID)
@@ -226,7 +235,11 @@ extension APIServices {
         var files = ["data/joining": ""]
         do {
             files["holdfastd.json"] = try new.configuration()
-            for (path, text) in try identity.certificates.identityFiles(for: cluster, now: Date()) {
+            for (path, text) in try identity.certificates.identityFiles(
+                for: cluster,
+                startsAtOnce: startsAtOnce,
+                now: Date()
+            ) {
                 files["data/\(path)"] = text
             }
         } catch {
