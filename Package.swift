@@ -294,7 +294,7 @@ let package = Package(
         library("Sources/Controller/ClusterIdentity", [nioSSL, openSSL]),
         library(
             "Sources/Controller/PeerLink",
-            ["HoldfastClusterIdentity", "HoldfastJSON", "HoldfastRPC", logging, nioCore, nioPosix, nioSSL]
+            ["HoldfastClusterIdentity", "HoldfastJSON", "HoldfastRPC", logging, nioCore, nioHTTP1, nioPosix, nioSSL]
         ),
         library(
             "Sources/Controller/HoldfastResources",

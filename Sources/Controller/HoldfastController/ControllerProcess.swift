@@ -77,8 +77,8 @@ private struct ControllerProcess: Supervised {
 
     func respond() async { await waitForEventLoops(and: self.control.engine.currentValue(of: .raft)) }
 
-    func plannedEnd(after error: EngineError) -> String? {
-        guard case .fatal(_, let cause as IdentityError) = error, Refusal.isRemoval(cause.message) else { return nil }
+    func plannedEnd(after error: EngineError?) -> String? {
+        guard case .fatal(_, let cause as IdentityError)? = error, Refusal.isRemoval(cause.message) else { return nil }
         return cause.message
     }
 

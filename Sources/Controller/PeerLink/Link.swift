@@ -3,6 +3,7 @@ import HoldfastRPC
 import HoldfastUtilities
 import Logging
 import NIOCore
+import NIOHTTP1
 
 /// The link to one other controller. It manages the connection, the queued messages and the attempts to connect.
 /// Thread-safe.
@@ -91,7 +92,11 @@ final class Link: Sendable {
                 {
                     self.receivers.stoppedPeer.withLock { $0 }(self.controller.id)
                 }
-                self.ended(nil, "cannot connect to another controller: \(error)")
+                self.ended(
+                    nil,
+                    "cannot connect to another controller: \(error)",
+                    isRefused: (error as? RPCConnectError)?.code == .refused(.forbidden)
+                )
             }
     }
 
@@ -132,12 +137,12 @@ final class Link: Sendable {
     }
 
     /// Handles the end of a connection, or a failed attempt to connect. `channel` can be `nil` after a failed attempt.
-    func ended(_ channel: (any Channel)?, _ reason: String) {
+    func ended(_ channel: (any Channel)?, _ reason: String, isRefused: Bool = false) {
         if let refusal = Refusal.find(in: reason, of: self.hello.sender) { self.starts?.refuse(refusal) }
         let (dropped, level) = self.state.withLock { state -> ([OutgoingMessage], Logger.Level?) in
             // Ignore this if the link already uses another connection, or if the same failure has been handled before.
             guard state.channel.map({ $0 === channel }) ?? state.isConnecting else { return ([], nil) }
-            let isRelevant = state.channel != nil || self.hasLargerID
+            let isRelevant = state.channel != nil || self.hasLargerID || isRefused
             let isNew = reason != state.loggedFailure
             state.probes = state.channel != nil ? 3 : max(state.probes - 1, 0)
             state.channel = nil

@@ -109,7 +109,7 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
             guard path != nil else {
                 throw CommandError(
                     folder.map {
-                        "the stack in \($0) is not running for this user: start it there with '\(Program.name)'"
+                        "the stack in \($0) is not running for this user: start it there with '\(Program.name)'. If it runs, use the agent's user and its --socket"
                     }
                         ?? "there is no stack in this folder or above, and the service is not running or needs root: change the folder, or use --socket"
                 )

@@ -174,7 +174,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
             }
             if access(Program.pluginDirectory ?? "", F_OK) != 0 {
                 throw ConfigurationError(
-                    "this folder has no \(ProgramFiles.stackName): create it with a line such as 'web: ./server', or use --file"
+                    "this folder has no \(ProgramFiles.stackName): create it with a line such as 'web: ./server', or name another file, as in --file Procfile"
                 )
             }
         }

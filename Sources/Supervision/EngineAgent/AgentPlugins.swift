@@ -121,7 +121,13 @@ package struct AgentPlugins: Sendable {
                         contents.declaredEssential.append(worker)
                     }
                 }
-                let programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.directory.path)
+                var programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.directory.path)
+                // `run migrate` has nothing left to do after that job.
+                if let index = programs.firstIndex(where: { $0.declaration.job && self.stack?.selection == [$0.name] })
+                {
+                    programs[index].declaration.endsStack = true
+                }
+                contents.warnings += ProgramFiles.likelyMistakes(in: programs)
                 contents.programNames += programs.map(\.name)
                 contents.versions[name] = Version(checksum: file.checksum, programs: programs)
             } catch { contents.reject(name, error) }

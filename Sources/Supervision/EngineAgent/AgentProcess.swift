@@ -124,7 +124,7 @@ package struct AgentProcess: Sendable {
             guard await !self.sink.finishOutput(clock: EngineClock.real) else { return }
             self.logger.warning("the last output of programs is lost, because nobody reads it")
         } finish: { error in
-            if let reason = error.flatMap(agent.plannedEnd) {
+            if let reason = agent.plannedEnd(after: error) {
                 self.logger.notice("stopped: \(reason)", metadata: ["event": "agent-stopped"])
                 ServiceNotifier().notify(.status(reason))
             } else if let error {

@@ -84,6 +84,10 @@ struct GraphAgent<Program: Agent>: Supervised {
         )
     }
 
+    func plannedEnd(after error: EngineError?) -> String? {
+        self.control.plugins?.stack?.exitStatus.withLock { $0 }.map { "the stack has ended with status \($0)" }
+    }
+
     func exitStatus(after error: EngineError?) -> Int32 { self.control.plugins?.exitStatus ?? error?.exitStatus ?? 0 }
 
     func reload() async throws -> String {

@@ -21,7 +21,7 @@ package protocol Supervised: Sendable {
     func respond() async
 
     /// Returns a message if an operator has intended this end of the engine, which is then not logged as a failure.
-    func plannedEnd(after error: EngineError) -> String?
+    func plannedEnd(after error: EngineError?) -> String?
 
     /// Returns the exit status after the engine has ended.
     func exitStatus(after error: EngineError?) -> Int32
@@ -31,5 +31,5 @@ extension Supervised {
     /// Returns immediately, so the watchdog checks only the engine's threads.
     package func respond() async {}
 
-    package func plannedEnd(after error: EngineError) -> String? { nil }
+    package func plannedEnd(after error: EngineError?) -> String? { nil }
 }

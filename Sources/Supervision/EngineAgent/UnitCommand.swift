@@ -61,6 +61,11 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
                 "warning: the service cannot read \(path): install the program in /usr/local/bin, and the settings in /etc"
             )
         }
+        if Program.runsStack, self.user == nil, !self.userUnit {
+            Terminal.printError(
+                "this unit has a temporary user and a sandbox. If programs have the key \"user\", add --user root --no-sandbox"
+            )
+        }
         // With `User=root` and a filter for system calls, systemd 257 removes CAP_SETUID. Root is the default anyway.
         var settings =
             self.userUnit || self.sandbox == .keepingPrivileges

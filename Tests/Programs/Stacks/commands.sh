@@ -45,6 +45,10 @@ migrate: {command: exit 1, job: true}
 tests: {command: 'true', needs: migrate, ends-stack: true}
 END
 exits 1 holdfast-agent run tests
+exits 1 holdfast-agent run migrate 2>log
+tail -n 1 log | grep 'status 1'
+echo 'release: {command: migrate, environment: {PATH: "bin:$PATH"}}' >>holdfast.yaml
+[ $(holdfast-agent check 2>&1 | grep -c -e 'not expand' -e 'command repeats') = 2 ]
 
 # A stopped stack hides the one above it, whatever the name of its file.
 mkdir inner; cd inner

@@ -54,7 +54,9 @@ enum ProgramFiles {
             throw ConfigurationError("\(path):\(error.line): \(error.text)")
         }
         guard let members = document.root.isNull ? JSONObject() : document.root.object else {
-            throw ConfigurationError("\(path):1: write the name of each program as a key, as in 'web: ./server'")
+            throw ConfigurationError(
+                "\(path):1: write the name of each program with a colon and a space, as in 'web: ./server'"
+            )
         }
         // Keys that begin with x- are for anchors, as in Compose files.
         let programs = members.filter { !$0.key.hasPrefix("x-") }
@@ -67,6 +69,25 @@ enum ProgramFiles {
                 short["command"] = member.value
                 return SettingsSources(untyped: member.value.object ?? short)
             }
+        }
+    }
+
+    /// Warnings about valid declarations that other supervisors would treat differently.
+    static func likelyMistakes(in programs: [ProgramEntry]) -> [String] {
+        programs.flatMap { entry in
+            var mistakes = entry.declaration.environment.filter { $1.contains("$\($0)") || $1.contains("${") }.keys
+                .sorted().map {
+                    entry.error(
+                        .environment,
+                        "does not expand the variable in \($0): set it in the line of \"command\""
+                    )
+                }
+            if entry.name == "release", !entry.declaration.job {
+                mistakes.append(
+                    entry.error(.job, "is not set, so the command repeats: write 'release: {command: ..., job: true}'")
+                )
+            }
+            return mistakes.map(\.description)
         }
     }
 

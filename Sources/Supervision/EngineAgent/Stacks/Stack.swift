@@ -80,7 +80,7 @@ struct ProgramSet {
             guard self.workers.contains(name) else {
                 throw entry.error(
                     key,
-                    "contains the unknown worker \(name): use \(self.workers.sorted().abbreviated(to: 40))"
+                    "contains the unknown worker \(name): declare it, or correct the name. There are only \(self.workers.sorted().abbreviated(to: 40))"
                 )
             }
             if self.inputs(of: [name]).contains(entry.name) {
