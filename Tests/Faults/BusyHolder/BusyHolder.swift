@@ -10,10 +10,10 @@ import NIOPosix
 ///     BusyHolder lease|session|election|leadership
 @main struct BusyHolder {
     static func main() async throws {
-        let duration = Duration.seconds(Settings.seconds)
+        let duration = Duration.seconds(Scenario.seconds)
         let client = try LeaseClient(.loadFromEnvironment())
         let election = { @Sendable (lease: Lease) in Election(lease, client: client, as: Contender(for: duration)) }
-        if !Settings.load.isEmpty {
+        if !Scenario.load.isEmpty {
             for loop in MultiThreadedEventLoopGroup.singleton.makeIterator() { loop.execute { sleep(3_600) } }
         }
         switch CommandLine.arguments[1] {
@@ -34,7 +34,7 @@ import NIOPosix
     /// Calls `hold` for each lease in its own task, and again after each tenure.
     private static func forEachLease(_ hold: @escaping @Sendable (Lease) async throws -> Void) async throws {
         try await withThrowingDiscardingTaskGroup { group in
-            for name in Settings.leases {
+            for name in Scenario.leases {
                 group.addTask {
                     while true {
                         try await untilStarted()
@@ -58,7 +58,7 @@ import NIOPosix
 
     private static func runEngine(_ election: @escaping @Sendable (Lease) -> Election) async throws {
         let engine = Engine()
-        for name in Settings.leases {
+        for name in Scenario.leases {
             let leadership = Resource<HeldLease>(name)
             try await engine.install([
                 .leadership(leadership) { election(Lease(name)) },
@@ -73,9 +73,9 @@ import NIOPosix
         async let _: Void = engine.run()
         while true {
             while !isStopped { try await Task.sleep(for: .milliseconds(100)) }
-            for name in Settings.leases { try await engine.park(name) }
+            for name in Scenario.leases { try await engine.park(name) }
             try await untilStarted()
-            for name in Settings.leases { try await engine.resume(name) }
+            for name in Scenario.leases { try await engine.resume(name) }
         }
     }
 }

@@ -2,7 +2,7 @@ import Glibc
 
 // The Swift side of Tests/Faults/holder_programs.py, which describes the files and the variables.
 
-enum Settings {
+enum Scenario {
     static let seconds = Int(Self.variable("LEASE_SECONDS")) ?? 15
     static let leases = (0..<(Int(Self.variable("LEASE_COUNT")) ?? 1)).map { "\(Self.variable("LEASE_PREFIX"))\($0)" }
     /// With `computing` or `blocking`, the work occupies all of Swift's threads.
@@ -12,7 +12,7 @@ enum Settings {
 }
 
 private let steps = open("steps", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
-private let pause = Duration.milliseconds(Settings.leases.count > 100 ? 1_000 : 100)
+private let pause = Duration.milliseconds(Scenario.leases.count > 100 ? 1_000 : 100)
 
 var isStopped: Bool { access("stop", F_OK) == 0 }
 
@@ -25,13 +25,13 @@ func untilStarted() async throws {
 /// Records steps until the current task is cancelled, or the file `stop` exists.
 func work(_ lease: String, token: UInt64) async {
     await withDiscardingTaskGroup { group in
-        for _ in 0..<(Settings.load.isEmpty ? 1 : sysconf(Int32(_SC_NPROCESSORS_ONLN))) {
+        for _ in 0..<(Scenario.load.isEmpty ? 1 : sysconf(Int32(_SC_NPROCESSORS_ONLN))) {
             // A preference of nil would keep the executor of an engine's worker.
             group.addTask(executorPreference: globalConcurrentExecutor) {
                 while case let start = seconds(), !Task.isCancelled, !isStopped {
                     let line = "\(lease) \(token) \(start)\n"
                     write(steps, line, line.utf8.count)
-                    switch Settings.load {
+                    switch Scenario.load {
                     case "computing": while seconds() < start + 0.02 {}
                     case "blocking": usleep(20_000)
                     default: try? await Task.sleep(for: pause)

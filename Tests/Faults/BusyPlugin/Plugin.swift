@@ -7,13 +7,13 @@ enum Plugin: EnginePlugin {
         Manifold("busy", needs: .leases) { leases in
             ClosureWorker { context in
                 try await context.untilStopped {
-                    let name = Settings.leases[0]
+                    let name = Scenario.leases[0]
                     while true {
                         try await untilStarted()
                         try? await leases.withLease(
                             name,
                             holder: "plugin",
-                            for: .seconds(Settings.seconds),
+                            for: .seconds(Scenario.seconds),
                             waiting: nil
                         ) { await work(name, token: $0) }
                     }
