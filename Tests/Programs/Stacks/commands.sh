@@ -46,7 +46,7 @@ tests: {command: 'true', needs: migrate, ends-stack: true}
 END
 exits 1 holdfast-agent run tests
 exits 1 holdfast-agent run migrate 2>log
-tail -n 1 log | grep 'status 1'
+grep 'status 1 event=agent-stopped' log
 echo 'release: {command: migrate, environment: {PATH: "bin:$PATH"}}' >>holdfast.yaml
 [ $(holdfast-agent check 2>&1 | grep -c -e 'not expand' -e 'command repeats') = 2 ]
 
