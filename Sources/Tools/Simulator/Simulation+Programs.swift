@@ -64,8 +64,8 @@ final class SimulatedProgram {
     var hasSeenGrant = false
     /// When the program was cancelled or killed, or when it lost the lease.
     var endedAt: UInt64?
-    /// The tenure that the program uses, when it was last extended, and until when it is safe, in virtual time.
-    var tenure: (token: UInt64, extendedAt: UInt64, safeUntil: UInt64)?
+    /// The tenure that the program uses, when its latest grant was requested, and until when it is safe, in virtual time.
+    var tenure: (token: UInt64, requestedAt: UInt64, safeUntil: UInt64)?
 
     init(
         index: Int,
@@ -242,7 +242,10 @@ extension Simulation {
                 program.waitNumber += 1
                 self.schedulePing(program)
             case .hold(let token, let safeUntil, let version):
-                try self.use(token, until: program.virtualTime(safeUntil), program)
+                // The safe time begins with the request, so a freeze before the answer also uses it up.
+                let requestedAt =
+                    if case .answered(let attempt, _) = event { program.virtualTime(attempt.sent) } else { self.now }
+                try self.use(token, requestedAt: requestedAt, until: program.virtualTime(safeUntil), program)
                 if program.key.isSession { try self.extendSession(of: program, until: safeUntil, version: version) }
             case .lose:
                 try self.checkLoss(program)
@@ -368,7 +371,9 @@ extension Simulation {
     // MARK: Checks
 
     /// Lets a program use its lease. Throws if another program uses it too, or if the token was used before.
-    private func use(_ token: UInt64, until safeUntil: UInt64, _ program: SimulatedProgram) throws(Violation) {
+    private func use(_ token: UInt64, requestedAt: UInt64, until safeUntil: UInt64, _ program: SimulatedProgram)
+        throws(Violation)
+    {
         guard program.endedAt == nil, safeUntil > self.now else { return }
         if program.tenure == nil {
             self.report.totals[.programTenures] += 1
@@ -376,7 +381,7 @@ extension Simulation {
                 throw Violation("guarantee 1: \(program.holder) uses token \(token), which is not new")
             }
         }
-        program.tenure = (token, self.now, safeUntil)
+        program.tenure = (token, max(requestedAt, program.tenure?.requestedAt ?? 0), safeUntil)
         for other in self.programs
         where other !== program && other.tenure?.safeUntil ?? 0 > self.now && other.key == program.key {
             throw Violation("guarantee 1: \(program.holder) and \(other.holder) use a lease at the same time")
@@ -386,7 +391,7 @@ extension Simulation {
     /// Throws unless a program may lose its lease, because the lease is short, the program was frozen, or the cluster had faults.
     private func checkLoss(_ program: SimulatedProgram) throws(Violation) {
         guard let tenure = program.tenure, program.terms.duration >= .seconds(5),
-            tenure.extendedAt > max(self.healthyAt, program.frozenUntil)
+            tenure.requestedAt > max(self.healthyAt, program.frozenUntil)
         else { return }
         throw Violation("\(program.holder) lost its lease, although at most one controller did not answer")
     }
