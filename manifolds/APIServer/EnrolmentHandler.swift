@@ -10,7 +10,7 @@ import NIOHTTP1
 /// Answers the calls of an empty controller; see `Enrolment`.
 package struct EnrolmentHandler: RPCHandler {
     private let describe: @Sendable () -> Enrolment.Answer
-    /// Nil if this controller is empty too.
+    /// What a member needs to admit the caller. Nil if this controller has no data either.
     private var services: APIServices?
 
     package init(describe: @escaping @Sendable () -> Enrolment.Answer) { self.describe = describe }

@@ -2,7 +2,7 @@ public import DependencyEngine
 
 /// Waits until the engine's report meets a condition. Throws `EngineError.ended` if the engine ends first, or if the
 /// task is cancelled, for example at the time limit of the test. Throws `EngineError.timedOut` after `limit`, which is real time.
-/// The default is the `waitLimit` of `withEngine`.
+/// Without `limit`, the `waitLimit` of `withEngine` applies.
 ///
 /// The condition is checked at the beginning and after each event of the engine. So a state that lasts only a short
 /// time can be missed. Some values change without an event, such as the time since a manifold became ready. Such a

@@ -25,7 +25,7 @@ extension AgentPlugins {
         var missingParts: [String] = []
         /// All programs in the files, including rejected ones.
         var programNames: [String] = []
-        /// Those of them with the key `essential`.
+        /// The programs whose JSON file has the key `essential`, even if that file is rejected.
         var declaredEssential: [String] = []
 
         var graph: Graph { Self.graph(of: self.versions) }

@@ -13,7 +13,7 @@ package struct Descendant: CustomStringConvertible {
     package let isZombie: Bool
     /// Whether the descendant is the `CommandGuard` of a nested run.
     package let isGuard: Bool
-    /// Nil for a direct child.
+    /// The id of the parent process. Nil if this process is the parent.
     var parent: pid_t?
     /// Whether standard input is a pipe.
     var readsPipe = false

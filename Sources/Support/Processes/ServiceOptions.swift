@@ -2,7 +2,7 @@ package import HoldfastUtilities
 
 /// The description of a service that `lease run`, program files and `Program` share, with the rules for its values.
 package struct ServiceOptions: Sendable {
-    /// Nil after the name of an unknown signal.
+    /// The number of the stop signal. Nil if the user has named an unknown one.
     package var stopSignal: Int32?
     package var signalsAll: Bool
     package var address: String?

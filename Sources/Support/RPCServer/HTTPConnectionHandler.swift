@@ -47,7 +47,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
     }
     private var handler: (any RPCHandler)?
     private var context: ChannelHandlerContext?
-    /// When the connection is closed, unless a request arrives or a response has been sent before. Nil until the first request.
+    /// The time at which the server closes this connection if the client stays idle or does not read its response.
+    /// Nil until the first request.
     private var deadline: NIODeadline?
     private let opened = NIODeadline.now()
     private var isReadPostponed = false

@@ -1,7 +1,7 @@
 /// How a service competes for its lease. The options of `lease run` and the keys of program files both create this value.
 package struct ServiceLease: Sendable {
     package var duration: Duration
-    /// Nil means the default holder.
+    /// The name under which the service holds the lease. Nil means the default name.
     package var holder: String?
     package var priority = 0
     package var requestsHandover = false

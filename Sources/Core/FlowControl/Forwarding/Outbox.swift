@@ -367,7 +367,8 @@ package struct Outbox: Sendable {
 
     /// How long an operation has waited for the window of claims, while the leader answered others.
     ///
-    /// A silent leader is no overload, and a refusal would keep the client from trying another controller.
+    /// Time in which the leader answers nothing does not count. The outbox would otherwise report an overload,
+    /// and the client would stay here instead of trying another controller.
     private func timeBehindClaims(of entry: OpenCall.Entry, since added: Uptime) -> Duration {
         guard entry.rank == .claim, entry.phase == .waiting, let backlog = self.claimBacklog else { return .zero }
         return backlog.lastAnswer - max(added, backlog.firstAnswer)

@@ -9,7 +9,7 @@ struct YAMLDocument {
     }
 
     static let deepestLevel = 8
-    /// The limit after the expansion of aliases. Each value counts with its bytes, plus 16.
+    /// The largest size of a document in bytes, with its aliases expanded. Each value adds 16, so empty ones count too.
     static let largestSize = 2 << 20
 
     private(set) var root = JSONValue.null
