@@ -87,7 +87,7 @@ func hexadecimal(_ bytes: [UInt8]) -> String {
 
 /// The controllers and accounts of a cluster. Each controller has a copy in the file `cluster.json`.
 package struct ClusterDescription: Sendable, Hashable, Codable {
-    /// The version of the whole data directory. Releases before 0.7 wrote 1.
+    /// The version of the whole data directory.
     package static let currentVersion = 2
 
     package var version: Int

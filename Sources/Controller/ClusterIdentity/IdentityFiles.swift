@@ -82,14 +82,10 @@ package struct IdentityFiles: Sendable, Hashable {
                 .version,
             version != ClusterDescription.currentVersion
         else { return }
-        let remedy =
-            version == 1
-            ? "Release 0.6 or an earlier one wrote it. Take a backup with 0.6 ('holdfast backup FILE'), and create a new cluster "
-                + "from it with 'holdfastd restore FILE'. If the cluster is that of 'make run', delete it with 'make clean-run'"
-            : "Start the release that wrote it"
         throw IdentityError(
             .malformed,
-            "\(self.description) has version \(version), but this release supports only \(ClusterDescription.currentVersion). \(remedy)"
+            "\(self.description) has version \(version), but this release supports only \(ClusterDescription.currentVersion). "
+                + "Start the release that wrote it, and see CHANGELOG.md"
         )
     }
 

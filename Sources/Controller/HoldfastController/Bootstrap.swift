@@ -164,8 +164,11 @@ package struct Bootstrap: Sendable {
             )
         }
         let state: LeaseState
-        do { state = try LeaseState(decoding: Array(file.dropFirst(header.line.utf8.count)), isBackup: true) } catch {
-            throw ConfigurationError("\(path) cannot be restored (\(error)): use another backup")
+        do { state = try LeaseState(decoding: Array(file.dropFirst(header.line.utf8.count))) } catch {
+            let remedy =
+                error.code == .unknownVersion
+                ? "restore it with the release that wrote it, or the next one" : "use another backup"
+            throw ConfigurationError("\(path) cannot be restored (\(error)): \(remedy)")
         }
         // The clock is the only protection against the tokens that were issued after the backup.
         let isClockValid = Self.microsecondsSince1970 > max(state.lastToken.rawValue, header.seconds * 1_000_000)

@@ -95,10 +95,7 @@ enum PeerHelloError: Error, Hashable, CustomStringConvertible {
         case .noCommonVersion(let versions):
             "a hello with versions \(versions.lowerBound) to \(versions.upperBound) of the peer protocol, but this "
                 + "controller supports versions \(PeerHello.supportedVersions.lowerBound) to "
-                + "\(PeerHello.supportedVersions.upperBound): "
-                + (versions.upperBound < 4
-                    ? "that is release 0.6 or older; make a backup with it, and restore that with this release"
-                    : "upgrade the older of the two")
+                + "\(PeerHello.supportedVersions.upperBound): upgrade the older of the two"
         }
     }
 }

@@ -133,19 +133,12 @@ struct ByteReader {
     }
 
     /// Reads the beginning of encoded data: the bytes `magic`, which identify the format, and the version of the
-    /// format. Returns this version.
-    @discardableResult
-    mutating func header(
-        _ magic: StaticString,
-        versions: [UInt8],
-        _ field: StaticString
-    ) throws(LeaseCodecError) -> UInt8 {
+    /// format.
+    mutating func header(_ magic: StaticString, version: UInt8, _ field: StaticString) throws(LeaseCodecError) {
         for index in 0..<magic.utf8CodeUnitCount {
             guard try self.byte(field) == magic.utf8Start[index] else { throw self.error(.notRecognised, field) }
         }
-        let found = try self.byte(field)
-        guard versions.contains(found) else { throw self.error(.unknownVersion, field) }
-        return found
+        guard try self.byte(field) == version else { throw self.error(.unknownVersion, field) }
     }
 
     func finish(_ field: StaticString) throws(LeaseCodecError) {

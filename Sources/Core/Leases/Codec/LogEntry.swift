@@ -25,7 +25,7 @@ extension LeaseBatch {
     package init(decoding bytes: [UInt8]) throws(LeaseCodecError) {
         guard bytes.count <= Self.mostBytes else { throw LeaseCodecError(.tooLarge, field: "batch", offset: 0) }
         self = try ByteReader.read(bytes) { reader throws(LeaseCodecError) in
-            try reader.header("LB", versions: [FormatVersion.logEntry], "batch")
+            try reader.header("LB", version: FormatVersion.logEntry, "batch")
             let clock = GlobalTime(milliseconds: try reader.varint("clock"))
             let date = try reader.varint("date")
             let percent = Int(

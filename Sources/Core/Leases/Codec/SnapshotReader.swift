@@ -5,19 +5,16 @@ extension LeaseState {
     ///
     /// Throws an error if the data is damaged, or if `encodedSnapshot` cannot have written it. Encoding the decoded
     /// state again returns exactly the same bytes.
-    ///
-    /// - Parameter isBackup: whether to accept a snapshot of release 0.6 too. Use the result only for `restored`.
-    package init(decoding bytes: [UInt8], isBackup: Bool = false) throws(LeaseCodecError) {
-        let versions = [FormatVersion.leaseSnapshot] + (isBackup ? [AccountTable.snapshotVersionOfRelease06] : [])
+    package init(decoding bytes: [UInt8]) throws(LeaseCodecError) {
         let body = bytes.count - SnapshotReader.checksumBytes
         self = try ByteReader.read(bytes, to: body) { bytesReader throws(LeaseCodecError) in
             // Check the version before the checksum, so that an unknown version is not reported as damage.
-            let version = try bytesReader.header(Self.snapshotMagic, versions: versions, "snapshot")
+            try bytesReader.header(Self.snapshotMagic, version: FormatVersion.leaseSnapshot, "snapshot")
             let checksum = bytesReader.bytes.loadUnaligned(fromByteOffset: body, as: UInt64.self)
             guard Self.snapshotChecksum(of: bytes[..<body]) == UInt64(littleEndian: checksum) else {
                 throw LeaseCodecError(.damaged, field: "checksum", offset: body)
             }
-            var reader = SnapshotReader(bytes: bytesReader, version: version)
+            var reader = SnapshotReader(bytes: bytesReader)
             return try reader.state()
         }
     }
@@ -29,7 +26,6 @@ private struct SnapshotReader {
     static let checksumBytes = 8
 
     var bytes: ByteReader
-    let version: UInt8
     /// The slots of the sessions that contain leases. The key is the session's token.
     var sessions: [UInt64: Int] = [:]
     /// The pairs of namespace and model in the snapshot, as keys with an empty name. `isUsed` becomes true when a lease
@@ -48,13 +44,9 @@ private struct SnapshotReader {
         try self.bytes.require(self.groups.allSatisfy(\.isUsed), "groups")
         try self.readResults(&state)
         try self.readHistory(&state)
-        if self.version == AccountTable.snapshotVersionOfRelease06 {
-            state.accounts = try AccountTable(ofRelease06: &self.bytes)
-        } else {
-            try self.readAccounts(&state)
-            state.cursorBase = try self.bytes.varint("cursor base", atMost: 1 << 63)
-            state.salt = try self.bytes.word("salt")
-        }
+        try self.readAccounts(&state)
+        state.cursorBase = try self.bytes.varint("cursor base", atMost: 1 << 63)
+        state.salt = try self.bytes.word("salt")
         try self.bytes.finish("snapshot")
         return state
     }

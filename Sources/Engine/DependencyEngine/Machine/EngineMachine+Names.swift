@@ -96,8 +96,8 @@ extension EngineMachine {
         self.missingNamesCheckAt = isDone ? nil : self.now + .seconds(1)
     }
 
-    /// Whether the name is missing and was not checked yet. If the earlier check has reported no warning, the name is
-    /// checked again as soon as a manifold requires it.
+    /// Whether the engine must decide if it warns that no manifold has this name. It warns at most once for each name.
+    /// If it has decided against a warning, it decides again when the name becomes a required input.
     private func mustCheckName(_ id: ManifoldID) -> Bool {
         guard self.nodes[id].manifold == nil, self.nodes[id].isNeeded else { return false }
         guard let hasWarned = self.checkedNames[self.nodes[id].name] else { return true }

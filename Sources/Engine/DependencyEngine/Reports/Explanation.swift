@@ -32,9 +32,9 @@ public struct Explanation: Sendable, Hashable, Codable {
         case retryInMilliseconds = "retry-in-ms"
     }
 
-    /// The manifolds that are down for a reason of their own, each once. Those that this manifold requires come first.
+    /// The manifolds that keep this one from running, and that do not wait for another manifold themselves.
     ///
-    /// The list begins with this manifold itself if it waits for no other one.
+    /// Each appears once, and required inputs come first. If this manifold waits for no other one, it is the first entry.
     public var rootCauses: [Explanation] { self.causes().map(\.cause) }
 
     /// The first ten root causes as text, each with the shortest chain of dependents that leads to this manifold. Has no final newline.
