@@ -18,7 +18,8 @@ package struct APILimits: Sendable, Hashable {
     // These limits apply to each account, on each controller. Administrators have only those for memory and waits.
 
     package var accountConnections = 1_000
-    /// The rate for operations that are not due, or 0 for no limit.
+    /// How fast an account may send lease operations, or 0 for no limit. Revokes and the renewals that a holder needs
+    /// to keep its lease are exempt.
     package var accountBytesPerSecond = 0
     package var accountScanBytesPerSecond = 4 << 20
     package var accountMemoryBytes = 64 << 20

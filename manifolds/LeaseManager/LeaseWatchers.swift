@@ -13,7 +13,7 @@ final class LeaseWatchers: Sendable {
         var query: WatchQuery
         var completion: Completion
 
-        /// The key of the watch's tree. An empty namespace stands for all.
+        /// Selects the prefix tree that stores this watch. A watch of all namespaces has an empty namespace here.
         var group: LeaseKey { LeaseKey(namespace: self.query.namespace ?? "", model: self.query.model, name: "") }
 
         func wake(at cursor: WatchCursor?) {

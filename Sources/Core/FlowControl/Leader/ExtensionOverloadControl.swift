@@ -18,7 +18,7 @@ struct ExtensionOverloadControl: Sendable {
     /// interval lasts `ThroughputEstimate.observationInterval`, and a window lasts half as long.
     private struct Measurement: Sendable {
         var accepted = 0
-        /// An estimate that includes the extensions of rejected buckets, but not their repetitions.
+        /// The estimated number of extensions that clients have asked for, including rejected ones. Retries do not count.
         var requested = 0.0
         var proposed = 0
         /// How many extensions could have been proposed in this time.

@@ -4,7 +4,8 @@ import HoldfastLeases
 // The cluster's admission policy: these functions decide whether a new operation is accepted. An operation that would have to wait
 // too long is rejected immediately, because that costs less than rejecting it later.
 extension OperationScheduler {
-    /// However long the queue is, each account can queue this many claims, and as many other operations that rank as claims.
+    /// An account with fewer operations than this in the queue is not rejected for the backlog of other accounts.
+    /// Its claims are counted separately from its other operations.
     private static let guaranteedCount = 8
     /// Further copies of a due renewal or revoke rank as claims.
     private static let dueOperationsPerTenure = 4
