@@ -105,7 +105,7 @@ faults: build
 	Tests/Faults/standbys
 	Tests/Faults/disk-faults
 	Tests/Faults/history-faults
-	Tests/Faults/pods --rounds 100
+	seq 0 25 75 | xargs -n 1 -P 4 Tests/Faults/pods --rounds 25 --seed
 	Tests/Faults/rolling-restarts
 	Tests/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
 

@@ -33,7 +33,10 @@ extension Facade {
                     role: .user,
                     tokenHash: Account.hash(of: token)
                 )
-                do { try await call.changeAccount("add") { _ in (account.name, account) } } catch {
+                do {
+                    try await call.setRemoved(false, address: new.address)
+                    try await call.changeAccount("add") { _ in (account.name, account) }
+                } catch {
                     throw .refused(
                         "controller \(id) was added, but has no join token: run 'holdfast cluster replace \(id)'"
                     )
@@ -42,8 +45,19 @@ extension Facade {
             },
             .task(API.removeMember) { call, request async throws(RPCFailure) in
                 let id = request.id
-                try await call.changeMembers("remove controller \(id)") { raft async throws(AdministrationError) in
-                    try await raft.remove(id, isConfirmed: request.force == true)
+                // Record the address first, so that an empty controller cannot join between the two steps.
+                let address = call.services.identity.controllers.first { $0.id == id }?.address
+                if let address { try await call.setRemoved(true, address: address) }
+                do throws(RPCFailure) {
+                    try await call.changeMembers("remove controller \(id)") { raft async throws(AdministrationError) in
+                        try await raft.remove(id, isConfirmed: request.force == true)
+                    }
+                } catch {
+                    let isMember = call.services.identity.controllers.contains { $0.address == address }
+                    if let address, isMember, error.code == RPCFailure.refusedCode {
+                        try? await call.setRemoved(false, address: address)
+                    }
+                    throw error
                 }
                 // A join token of a removed controller has no use, even if its account remains.
                 _ = try? await call.changeAccount("remove") { _ in ("\(joinAccountPrefix)\(id)", nil) }
@@ -146,6 +160,9 @@ extension APIServices {
         guard request.cluster == self.identity.clusterID, request.replacedID == currentID(),
             request.replacedID != self.identity.id
         else { throw .tryAgain("the members have changed", retryAfter: nil) }
+        guard request.replacedID != nil || !self.accounts.current.isRemoved(address: new.address) else {
+            throw .refused("an administrator has removed it: stop it, or run 'holdfast cluster add \(new.address)'")
+        }
         try self.checkNewMember(new, replacing: request.replacedID, startsAtOnce: true)
         try await self.changeMembers { raft async throws(AdministrationError) in
             if let id = request.replacedID {
@@ -250,5 +267,9 @@ extension APIServices {
 }
 
 extension RPCFailure {
-    fileprivate static func refused(_ reason: String) -> RPCFailure { RPCFailure(code: "refused", message: reason) }
+    fileprivate static let refusedCode = "refused"
+
+    fileprivate static func refused(_ reason: String) -> RPCFailure {
+        RPCFailure(code: Self.refusedCode, message: reason)
+    }
 }

@@ -13,7 +13,8 @@ package enum Role: String, Sendable, CaseIterable, Codable {
 package enum StoredAccount: Sendable, Hashable, Codable {
     /// `models` are the numbers of the models that the account can use, beginning with its default model.
     case active(Role, tokenHash: String, models: [UInt64])
-    /// Hides an administrator with the same name in the `cluster.json` of any controller.
+    /// Hides an administrator with the same name in the `cluster.json` of any controller. Under a reserved name, it
+    /// records that an administrator has removed the controller at an address.
     case removedAdministrator
 }
 
