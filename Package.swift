@@ -577,7 +577,7 @@ if let folders = Context.environment["HOLDFAST_TESTS"]?.split(separator: " ") {
 // Each example is a package of its own. `make examples` adds their targets to this package instead, so that the dependencies are
 // compiled only once. Only the value `all` adds the example that needs further packages.
 if let examples = Context.environment["HOLDFAST_EXAMPLES"] {
-    func addExample(_ name: String, in folder: String, hasTests: Bool = true, _ dependencies: [Target.Dependency]) {
+    func addExample(_ name: String, in folder: String, _ dependencies: [Target.Dependency]) {
         package.targets.append(
             .executableTarget(
                 name: name,
@@ -586,7 +586,6 @@ if let examples = Context.environment["HOLDFAST_EXAMPLES"] {
                 packageAccess: false
             )
         )
-        guard hasTests else { return }
         package.targets.append(
             .testTarget(
                 name: "\(name)Tests",
@@ -598,7 +597,6 @@ if let examples = Context.environment["HOLDFAST_EXAMPLES"] {
     }
     addExample("LeaderWorker", in: "LeaderWorker", ["HoldfastClient", "HoldfastLeadership"])
     addExample("Quotes", in: "Tutorial", [nioCore, nioPosix])
-    addExample("Tides", in: "FirstSteps", hasTests: false, [])
     package.targets += [
         .target(
             name: "Greeter",
