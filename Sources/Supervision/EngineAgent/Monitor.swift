@@ -36,7 +36,7 @@ struct Monitor: Sendable {
         try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .pausingAfterFailedAccepts(logger: self.logger)
-            .bind(host: self.address.host, port: self.address.port) { channel in
+            .bind(to: SocketAddress(listeningOn: self.address.host, port: self.address.port)) { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let limit = channel.eventLoop.scheduleTask(in: Self.timeLimit) { channel.close(promise: nil) }
                     channel.closeFuture.whenComplete { _ in limit.cancel() }

@@ -100,7 +100,8 @@ package final class HTTPServer: Sendable {
             let copy = socket.map { fcntl($0, F_DUPFD_CLOEXEC, 0) }
             if copy == -1 { throw IOError(errnoCode: errno, reason: "cannot copy the socket") }
             let listener = try await
-                (copy.map { bootstrap.withBoundSocket($0) } ?? bootstrap.bind(host: address ?? host, port: port)).get()
+                (copy.map { bootstrap.withBoundSocket($0) }
+                ?? bootstrap.bind(to: SocketAddress(listeningOn: address ?? host, port: port))).get()
             guard let localAddress = listener.localAddress else { throw ChannelError.alreadyClosed }
             return HTTPServer(context: context, listener: listener, localAddress: localAddress)
         } catch {
