@@ -33,10 +33,7 @@ extension Facade {
                     role: .user,
                     tokenHash: Account.hash(of: token)
                 )
-                do {
-                    try await call.setRemoved(false, address: new.address)
-                    try await call.changeAccount("add") { _ in (account.name, account) }
-                } catch {
+                do { try await call.changeAccount("add") { _ in (account.name, account) } } catch {
                     throw .refused(
                         "controller \(id) was added, but has no join token: run 'holdfast cluster replace \(id)'"
                     )
@@ -45,19 +42,8 @@ extension Facade {
             },
             .task(API.removeMember) { call, request async throws(RPCFailure) in
                 let id = request.id
-                // Record the address first, so that an empty controller cannot join between the two steps.
-                let address = call.services.identity.controllers.first { $0.id == id }?.address
-                if let address { try await call.setRemoved(true, address: address) }
-                do throws(RPCFailure) {
-                    try await call.changeMembers("remove controller \(id)") { raft async throws(AdministrationError) in
-                        try await raft.remove(id, isConfirmed: request.force == true)
-                    }
-                } catch {
-                    let isMember = call.services.identity.controllers.contains { $0.address == address }
-                    if let address, isMember, error.code == RPCFailure.refusedCode {
-                        try? await call.setRemoved(false, address: address)
-                    }
-                    throw error
+                try await call.changeMembers("remove controller \(id)") { raft async throws(AdministrationError) in
+                    try await raft.remove(id, isConfirmed: request.force == true)
                 }
                 // A join token of a removed controller has no use, even if its account remains.
                 _ = try? await call.changeAccount("remove") { _ in ("\(joinAccountPrefix)\(id)", nil) }
@@ -160,9 +146,6 @@ extension APIServices {
         guard request.cluster == self.identity.clusterID, request.replacedID == currentID(),
             request.replacedID != self.identity.id
         else { throw .tryAgain("the members have changed", retryAfter: nil) }
-        guard request.replacedID != nil || !self.accounts.current.isRemoved(address: new.address) else {
-            throw .refused("an administrator has removed it: stop it, or run 'holdfast cluster add \(new.address)'")
-        }
         try self.checkNewMember(new, replacing: request.replacedID, startsAtOnce: true)
         try await self.changeMembers { raft async throws(AdministrationError) in
             if let id = request.replacedID {
@@ -267,9 +250,5 @@ extension APIServices {
 }
 
 extension RPCFailure {
-    fileprivate static let refusedCode = "refused"
-
-    fileprivate static func refused(_ reason: String) -> RPCFailure {
-        RPCFailure(code: Self.refusedCode, message: reason)
-    }
+    fileprivate static func refused(_ reason: String) -> RPCFailure { RPCFailure(code: "refused", message: reason) }
 }
