@@ -132,14 +132,8 @@ extension FacadeCall {
                     message: "there are \(LeaseLimits.accounts) accounts and models: remove some"
                 )
             }
-            let operation = LeaseOperation(id: .random(), notAfter: .zero, command: command)
-            let outcome = await withCheckedContinuation { continuation in
-                self.services.perform(
-                    LeaseCall(operations: [operation], timeout: .seconds(5)) { continuation.resume(returning: $1[0]) }
-                )
-            }
             let action = "requested to \(change.action)"
-            switch outcome {
+            switch await self.services.apply(command) {
             case .applied(.notHeld, _): continue
             case .applied(.accountChanged, _):
                 self.services.audit.record(.accountChanged, self.client, "\(action): applied")
@@ -216,5 +210,17 @@ extension Accounts {
             throw .notValid("\"token\" must be 64 random hexadecimal digits")
         }
         return Account.hash(of: token)
+    }
+}
+
+extension APIServices {
+    /// Replicates a change of the accounts or models.
+    func apply(_ command: LeaseCommand) async -> OperationOutcome {
+        let operation = LeaseOperation(id: .random(), notAfter: .zero, command: command)
+        return await withCheckedContinuation { continuation in
+            self.perform(
+                LeaseCall(operations: [operation], timeout: .seconds(5)) { continuation.resume(returning: $1[0]) }
+            )
+        }
     }
 }

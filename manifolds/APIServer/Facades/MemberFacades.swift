@@ -42,9 +42,15 @@ extension Facade {
             },
             .task(API.removeMember) { call, request async throws(RPCFailure) in
                 let id = request.id
+                _ = try await call.currentAccounts()
+                // Record the address first, so that a crash cannot leave a removal without its record.
+                let address = call.services.identity.controllers.first { $0.id == id }?.address
+                if let address { try await call.recordRemoval(at: address) }
                 try await call.changeMembers("remove controller \(id)") { raft async throws(AdministrationError) in
                     try await raft.remove(id, isConfirmed: request.force == true)
                 }
+                // An empty controller at this address may have deleted the record in the meantime.
+                if let address { try? await call.recordRemoval(at: address) }
                 // A join token of a removed controller has no use, even if its account remains.
                 _ = try? await call.changeAccount("remove") { _ in ("\(joinAccountPrefix)\(id)", nil) }
                 return NoFields()
@@ -147,6 +153,7 @@ extension APIServices {
             request.replacedID != self.identity.id
         else { throw .tryAgain("the members have changed", retryAfter: nil) }
         try self.checkNewMember(new, replacing: request.replacedID, startsAtOnce: true)
+        try await self.prepareAdmission(request)
         try await self.changeMembers { raft async throws(AdministrationError) in
             if let id = request.replacedID {
                 guard await !raft.isReachable(id) else {
@@ -250,5 +257,5 @@ extension APIServices {
 }
 
 extension RPCFailure {
-    fileprivate static func refused(_ reason: String) -> RPCFailure { RPCFailure(code: "refused", message: reason) }
+    static func refused(_ reason: String) -> RPCFailure { RPCFailure(code: "refused", message: reason) }
 }
