@@ -148,7 +148,7 @@ extension ClusterView {
                 detail: controller.linkFailure,
                 remedy: isConnected
                     ? "Check that it has the same version as this controller, and that its worker overview runs."
-                    : "On its host, run 'systemctl status holdfastd@\(controller.id)'. If it runs, check the network and the clock of the host.",
+                    : "On its host, run 'systemctl status holdfastd@\(controller.id)', or check its container. If it runs, check the network and the clock of the host.",
                 since: controller.lastHeard
             )
         ]

@@ -1,6 +1,7 @@
 import DependencyEngine
 import EngineAgent
 import FoundationEssentials
+import Glibc
 import HoldfastClient
 package import HoldfastClusterIdentity
 import HoldfastLeases
@@ -156,18 +157,19 @@ package struct Bootstrap: Sendable {
     }
 
     private func restore(_ path: String, tokensAbove: FencingToken) throws -> (state: LeaseState, model: String) {
-        guard let file = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped), file.count <= 1 << 30,
-            let header = BackupHeader(file)
-        else {
+        guard let file = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped) else {
+            throw ConfigurationError("\(path) cannot be read: check the path, and let user \(geteuid()) read the file")
+        }
+        guard file.count <= 1 << 30, let header = BackupHeader(file) else {
             throw ConfigurationError(
-                "\(path) cannot be read, or is not a backup: name a file that 'holdfast backup' has written"
+                "\(path) is not a backup: name a file that 'holdfast backup' has written"
             )
         }
         let state: LeaseState
         do { state = try LeaseState(decoding: Array(file.dropFirst(header.line.utf8.count))) } catch {
             let remedy =
                 error.code == .unknownVersion
-                ? "restore it with the release that wrote it, or the next one" : "use another backup"
+                ? "restore it with the release that wrote it, and then upgrade" : "use another backup"
             throw ConfigurationError("\(path) cannot be restored (\(error)): \(remedy)")
         }
         // The clock is the only protection against the tokens that were issued after the backup.

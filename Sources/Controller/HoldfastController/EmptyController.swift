@@ -32,7 +32,14 @@ struct EmptyController: Sendable {
     static func enrolIfNeeded(_ settings: ControllerConfiguration, logger: Logger) async throws {
         guard let file = settings.clusterSecret?.path, let own = settings.ownEntry else { return }
         let data = FirstData(directory: settings.dataDirectory)
-        guard data.isMissing || data.isUnfinished else { return }
+        guard data.isMissing || data.isUnfinished else {
+            if settings.restoreFrom != nil {
+                logger.warning(
+                    "ignoring \"restore-from\", because this controller has data: remove the setting, or delete all volumes"
+                )
+            }
+            return
+        }
         mkdir(data.directory, 0o700)
         guard access(data.directory, W_OK) == 0 else {
             // systemd tries again after this error, because the volume may only be late.
@@ -83,7 +90,9 @@ struct EmptyController: Sendable {
         case .found:
             self.state.withLock { $0 = .enrolling }
             try await NIOThreadPool.singleton.runIfActive { try data.write(self.writeNewCluster) }
-            self.logger.notice("founded a new cluster\(self.settings.restoreFrom.map { " from \($0)" } ?? "")")
+            self.logger.notice(
+                "founded a new cluster\(self.settings.restoreFrom.map { " from \($0)" } ?? " without leases")"
+            )
         case .join(let address, let request):
             self.state.withLock { $0 = .enrolling }
             let files: [String: String]

@@ -76,7 +76,8 @@ struct RecoverCommand: ClusterCommand {
                 the newest state is that of \(newest.connection.address), up to entry \(newest.index). What may be lost: the missing \
                 controllers can have granted and extended leases, and changed pins and accounts, after that entry. So a lease may \
                 have a holder that this state does not know, and a revoked token may work again.
-                Next, stop all holders and all controllers. Then restore \(self.file) as 'holdfastd restore --help' describes
+                Next, stop all holders and all controllers. Then restore \(self.file) as 'holdfastd restore --help' describes.
+                For controllers with a "cluster-secret", see 'Restore a backup' in containers.md
                 """
             )
             try await newest.save(to: self.file, self.output)

@@ -46,7 +46,8 @@ struct NewControllerOptions: ParsableArguments {
         let id = answer.id ?? 0
         Terminal.printError(
             "added controller \(id). On its host, run 'holdfast cluster join - --directory /var/lib/holdfast/\(id)' and paste this "
-                + "token. Keep it secret: it works once, and gives full control of the cluster"
+                + "token. Keep it secret: it works once, and gives full control of the cluster. "
+                + "An empty controller with a \"cluster-secret\" needs no token: it joins by itself, under another id"
         )
         try self.output.print(.members(["id": .number(id), "join-token": .string(text)]), text: text)
     }
