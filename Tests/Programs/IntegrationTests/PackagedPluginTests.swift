@@ -122,12 +122,11 @@ import Testing
             echo '{"command": ["sh", "/plugins/job.sh"], "directory": "../current"}' >/plugins/job.program.json
             systemctl restart holdfastd@1
             logged '0027 900 /one'
+            # As under systemd, the permissions of the working directory do not matter.
+            chmod 777 /two
             ln -sfn two /current
             await holdfast engine bounce job
             logged '0027 900 /two'
-            chmod 777 /two
-            holdfast engine bounce job
-            why job 'writable by all users'
             """#
         )
     }
