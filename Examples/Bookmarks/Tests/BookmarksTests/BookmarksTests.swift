@@ -93,7 +93,7 @@ private struct Fixture {
         try await withEngine(first.graph) { engine in
             try await engine.ready(["client"])
             let second = try Fixture(port: UInt16(first.port.current))
-            try await withEngine(second.graph) { engine in
+            try await withEngine(second.graph, failing: ["http"]) { engine in
                 try await until(engine) { $0["http"]?.state == .backingOff }
                 let why = try await engine.why("client").text
                 #expect(why.contains("http: backing-off") && why.contains("in use"), "\(why)")
