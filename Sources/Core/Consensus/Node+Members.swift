@@ -115,7 +115,10 @@ extension Node {
             !new.servers[$0].isVoter && self.isUpToDate(new.servers[$0].id, now: now)
         }
         guard ready.count >= (new.voters.count == 1 ? 2 : 1), self.prepareChange(now: now) else { return }
-        new.servers[ready[0]].isVoter = true
+        // A standby that has just failed still counts as reachable. As the second voter, it would stop the cluster.
+        func lastContact(_ index: Int) -> Milliseconds { self.contacts[new.servers[index].id] ?? 0 }
+        guard let chosen = ready.max(by: { lastContact($0) < lastContact($1) }) else { return }
+        new.servers[chosen].isVoter = true
         _ = self.submit(new, now: now)
     }
 

@@ -67,6 +67,19 @@ extension MemberChangeFailure? {
         }
     }
 
+    @Test("a standby that has just failed does not become the second voter")
+    func growingWithFailure() throws {
+        let cluster = try NodeTestCluster(1)
+        _ = cluster.elect()
+        for id in 2...3 { #expect(cluster.change(self.add(id), on: 1) == nil) }
+        try cluster.start(2)
+        cluster.advance(1_000)
+        cluster.isCut = { $0 == 2 || $1 == 2 }
+        try cluster.start(3)
+        cluster.advance(5_000)
+        #expect(cluster.controllers[0].node.status.isServing && cluster.voters(on: 1).contains(3))
+    }
+
     @Test("removals that could lose the majority are refused, and the id of a removed controller is not used again")
     func removing() throws {
         let cluster = try NodeTestCluster(3)
