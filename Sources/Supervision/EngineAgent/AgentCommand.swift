@@ -16,6 +16,8 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: Program.name,
+            abstract: Program.runsStack
+                ? "Run programs in the order of their dependencies, and keep them running." : "",
             version: Program.version,
             subcommands: [
                 Run.self, AgentStatusCommand<Address>.self, StartCommand<Address>.self, StopCommand<Address>.self,
