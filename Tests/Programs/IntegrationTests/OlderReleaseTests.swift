@@ -12,7 +12,7 @@ import Testing
         )
         let result = try await run(
             program("holdfastd"),
-            ["restore", file, "--directory", target, "--controller", "1=localhost:17070"]
+            ["restore", file, "--yes", "--directory", target, "--controller", "1=localhost:17070"]
         )
         #expect(result.status != 0 && result.errors.contains("the release that wrote it"), "\(result.errors)")
         #expect(!FileManager.default.fileExists(atPath: "\(target)/1"))
