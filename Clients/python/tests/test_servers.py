@@ -42,13 +42,15 @@ def start(prefix):
 def serve(client, cleanup, tmp_path):
     """A function that writes `website.py` and starts a command next to it and to the module `holders`."""
 
-    def start(command, code):
+    def start(command, code, stderr=None):
         (tmp_path / "holders.py").write_text(HOLDERS)
         (tmp_path / "website.py").write_text(textwrap.dedent(code))
         # uWSGI uses the system's Python.
         packages = f"{Path(holdfast.__file__).parents[1]}:{sysconfig.get_path('purelib')}"
         environment = os.environ | {"PYTHONUNBUFFERED": "1", "PYTHONPATH": packages}
-        server = subprocess.Popen(command.split(), cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True)
+        server = subprocess.Popen(
+            command.split(), cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=stderr, text=True
+        )
         cleanup.callback(cleanup.enter_context(server).kill)
         cleanup.callback(server.wait, 60)
         cleanup.callback(server.terminate)
@@ -184,9 +186,13 @@ def test_a_celery_worker_stops_its_holders_when_it_ends(client, serve, name, poo
 @pytest.mark.parametrize("options", ["--enable-threads", "--threads 2", "--enable-threads --lazy-apps"])
 def test_a_uwsgi_worker_stops_its_holders_when_it_ends(client, serve, tmp_path, name, options):
     when = "" if "lazy" in options else "uwsgi.post_fork_hook = lambda: "
-    server = serve(f"{UWSGI} {options}", f"{WSGI}\nimport holders, uwsgi\n{when}holders.start('{name}')")
+    server = serve(
+        f"{UWSGI} {options}", f"{WSGI}\nimport holders, uwsgi\n{when}holders.start('{name}')", subprocess.PIPE
+    )
     assert server.stdout.readline() == "started\n"
     subprocess.run(CURL, cwd=tmp_path, check=True)
+    # curl returns before the worker has finished and logged the request. Until then, uWSGI skips the exit handlers.
+    assert any("GET /" in line for line in server.stderr)
     server.terminate()
     assert server.stdout.read() == "told\n"
     assert list(client.list(name)) == [f"{name}continues", f"{name}open"]
