@@ -24,8 +24,10 @@ extension FacadeCall {
 }
 
 extension APIServices {
-    /// Throws if an administrator has removed this empty controller. If it replaces a member, deletes that member's
-    /// join token and any record of its address, so that it can ask again after a crash in the middle of the replacement.
+    /// Throws if an administrator has removed this empty controller.
+    ///
+    /// Before a replacement, deletes the old member's join token and any record of a removal at its address. That record
+    /// would keep the controller out if the leader crashed between removing the old member and adding the new one.
     func prepareAdmission(_ request: Enrolment.Request) async throws(RPCFailure) {
         func table() throws(RPCFailure) -> AccountTable {
             guard let raft = self.raft.current else { throw .notLeader(nil) }

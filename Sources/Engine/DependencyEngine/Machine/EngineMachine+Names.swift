@@ -96,8 +96,8 @@ extension EngineMachine {
         self.missingNamesCheckAt = isDone ? nil : self.now + .seconds(1)
     }
 
-    /// Whether the engine must decide if it warns that no manifold has this name. It warns at most once for each name.
-    /// If it has decided against a warning, it decides again when the name becomes a required input.
+    /// Whether this name has no manifold, and may need a warning. Each name gets at most one warning.
+    /// A name that got none is checked again when a manifold requires it.
     private func mustCheckName(_ id: ManifoldID) -> Bool {
         guard self.nodes[id].manifold == nil, self.nodes[id].isNeeded else { return false }
         guard let hasWarned = self.checkedNames[self.nodes[id].name] else { return true }
