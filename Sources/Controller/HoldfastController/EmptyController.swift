@@ -35,7 +35,7 @@ struct EmptyController: Sendable {
         guard data.isMissing || data.isUnfinished else {
             if settings.restoreFrom != nil {
                 logger.warning(
-                    "ignoring \"restore-from\", because this controller has data: remove the setting, or delete all volumes"
+                    "ignoring \"restore-from\", because this controller has data: remove the setting, or see containers.md"
                 )
             }
             return
