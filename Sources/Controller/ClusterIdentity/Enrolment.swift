@@ -94,7 +94,8 @@ package enum Enrolment {
         }
         guard obstacles.isEmpty else {
             return .wait(
-                reason: "no cluster answers, and a new one needs all controllers. \(obstacles.joined(separator: "; "))"
+                reason:
+                    "\(obstacles.joined(separator: "; ")) (it has found no cluster, and a founding needs all controllers)"
             )
         }
         return own == list[0] ? .found : .wait(reason: "\(list[0].address) has not founded the cluster yet")

@@ -159,7 +159,10 @@ package struct ControllerConfiguration: AgentSettings {
         func require(_ condition: Bool, _ problem: String) throws {
             if !condition { throw ConfigurationError(problem) }
         }
-        try require(!self.data.path.isEmpty, #""data-directory" is missing: add it"#)
+        try require(
+            !self.data.path.isEmpty,
+            #""data-directory" is missing: add it to the file that you pass with --config, or set HOLDFASTD_DATA_DIRECTORY"#
+        )
         try require(
             self.addresses.isEmpty == (self.clusterSecret == nil),
             #"specify both "controllers" and "cluster-secret", or neither"#

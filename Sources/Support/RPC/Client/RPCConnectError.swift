@@ -77,7 +77,9 @@ package struct RPCConnectError: Error, Sendable, CustomStringConvertible {
             self.isPortClosed = true
         case let error as IOError where error.errnoCode == ECONNRESET || error.errnoCode == EPIPE:
             self.init(.protocolViolation, "\(address) closed the connection", cause: cause)
-        case is IOError: self.init(.unreachable, "cannot reach \(address): \(cause)", cause: cause)
+        case let error as IOError:
+            let reason = String(cString: strerror(error.errnoCode))
+            self.init(.unreachable, "cannot reach \(address): \(reason)", cause: cause)
         default: self.init(.protocolViolation, "\(address): \(cause)", cause: cause)
         }
     }
