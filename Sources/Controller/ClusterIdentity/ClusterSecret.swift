@@ -53,6 +53,11 @@ package struct ClusterSecret: Sendable, Codable {
 
     package var authority: CertificateAndKey { CertificateAndKey(certificate: self.certificate, privateKey: self.key) }
 
+    /// Whether both secrets have the same authority. Their administrators can differ.
+    package func hasAuthority(of other: Self) -> Bool {
+        (try? Certificate(pem: self.certificate).belongs(to: PrivateKey(pem: other.key))) == true
+    }
+
     package func text() throws -> String {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]

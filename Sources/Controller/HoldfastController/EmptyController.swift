@@ -29,7 +29,8 @@ struct EmptyController: Sendable {
     private let reason = Locked("it is asking the other controllers")
 
     /// Returns when the data directory has data. Does nothing without a secret in the settings.
-    static func enrolIfNeeded(_ settings: ControllerConfiguration, logger: Logger) async throws {
+    static func enrolIfNeeded(_ loaded: LoadedSettings<ControllerConfiguration>, logger: Logger) async throws {
+        let settings = loaded.value
         guard let file = settings.clusterSecret?.path, let own = settings.ownEntry else { return }
         let data = FirstData(directory: settings.dataDirectory)
         guard data.isMissing || data.isUnfinished else {
@@ -38,8 +39,17 @@ struct EmptyController: Sendable {
                     "ignoring \"restore-from\", because this controller has data: remove the setting, or see containers.md"
                 )
             }
+            if let given = try? ClusterSecret(path: file),
+                (try? ClusterSecret(of: settings.identityFiles))?.hasAuthority(of: given) == false
+            {
+                logger.warning(
+                    "\(file) has another authority than this controller, which may thus be unable to join again after losing its data: see 'Renew the secret' in containers.md"
+                )
+            }
             return
         }
+        // A cluster that is founded without its backup would grant leases that the backup records as held.
+        try loaded.rejectMisspelling(of: "restore-from")
         mkdir(data.directory, 0o700)
         guard access(data.directory, W_OK) == 0 else {
             // systemd tries again after this error, because the volume may only be late.
