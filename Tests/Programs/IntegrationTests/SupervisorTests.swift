@@ -6,7 +6,7 @@ import Testing
         "a stack behaves as its script describes",
         arguments: [
             "example", "commands", "output", "container", "keys", "journal", "leases",
-            "interrupted-job",
+            "interrupted-job", "one-address-family",
         ]
     )
     func script(name: String) async throws {
