@@ -41,7 +41,7 @@ WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin
 
 NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
 	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-consumer test-release test-packages \
-	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs test-tools test-daemons test-holders test-sanitized test-optimized test-compiler-messages
+	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs bench-hung-service test-tools test-daemons test-holders test-sanitized test-optimized test-compiler-messages
 
 .PHONY: setup clean-run lint format test-engine $(NEED_SETUP)
 
@@ -227,6 +227,10 @@ bench-peers: setup
 bench-programs: build
 	Benchmarks/Scripts/bench-programs .build/release
 	Benchmarks/Scripts/bench-agent .build/release
+
+# Measures the time in which a floating address leaves a service that hangs, and compares it with keepalived. Needs root.
+bench-hung-service: build
+	Benchmarks/Scripts/bench-hung-service .build/release
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.
 screenshots: build
