@@ -54,7 +54,7 @@ package struct ClusterSecret: Sendable, Codable {
     package var authority: CertificateAndKey { CertificateAndKey(certificate: self.certificate, privateKey: self.key) }
 
     /// Whether both secrets have the same authority. Their administrators can differ.
-    package func hasAuthority(of other: Self) -> Bool {
+    package func hasSameAuthority(as other: Self) -> Bool {
         (try? Certificate(pem: self.certificate).belongs(to: PrivateKey(pem: other.key))) == true
     }
 

@@ -95,7 +95,7 @@ package enum Enrolment {
         guard obstacles.isEmpty else {
             return .wait(
                 reason:
-                    "\(obstacles.joined(separator: "; ")) (it has found no cluster, and a founding needs all controllers)"
+                    "\(obstacles.joined(separator: "; ")) (no cluster answers, and a new one needs all controllers)"
             )
         }
         return own == list[0] ? .found : .wait(reason: "\(list[0].address) has not founded the cluster yet")

@@ -159,10 +159,8 @@ package struct ControllerConfiguration: AgentSettings {
         func require(_ condition: Bool, _ problem: String) throws {
             if !condition { throw ConfigurationError(problem) }
         }
-        try require(
-            !self.data.path.isEmpty,
-            #""data-directory" is missing: add it to the file that you pass with --config, or set HOLDFASTD_DATA_DIRECTORY"#
-        )
+        let remedy = "add it, or use the same --config and variables as the controller"
+        try require(!self.data.path.isEmpty, #""data-directory" is missing: \#(remedy)"#)
         try require(
             self.addresses.isEmpty == (self.clusterSecret == nil),
             #"specify both "controllers" and "cluster-secret", or neither"#
@@ -179,7 +177,7 @@ package struct ControllerConfiguration: AgentSettings {
                 #"cannot tell which of the "controllers" is \#(self.address ?? Self.hostName): set "address" to this controller's HOST:PORT in that list"#
             )
         }
-        try require(!self.listen.host.isEmpty, #""listen" is missing: add it"#)
+        try require(!self.listen.host.isEmpty, #""listen" is missing: \#(remedy)"#)
         let monitored = Set(self.monitoredLeases.map { [$0.lease, $0.namespace, $0.model] })
         try require(
             min(monitored.count, 100) == self.monitoredLeases.count

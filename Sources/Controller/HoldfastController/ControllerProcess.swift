@@ -17,7 +17,7 @@ package func runController(configurationPath path: String?) async -> Never {
     let process = AgentProcess(name: ControllerConfiguration.agent, messageIDs: JournalEvents.messageIDs)
     await process.run {
         let settings: LoadedSettings<ControllerConfiguration> = try process.start(version: programVersion, path: path)
-        try await EmptyController.enrolIfNeeded(settings, logger: process.logger)
+        try await EmptyController.enrolIfNeeded(settings.value, logger: process.logger)
         // The worker `data-directory` waits for a directory that is not mounted yet, and then locks it.
         let directory = settings.value.dataDirectory
         do { try DataDirectory(path: directory).checkVersion() } catch { throw ConfigurationError("\(error)") }

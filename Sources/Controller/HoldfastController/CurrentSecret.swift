@@ -5,6 +5,9 @@ import HoldfastLeases
 extension ControllerConfiguration {
     /// Reads the cluster's secret from the data directory. A founding with it does not bring back a token that was revoked so far.
     package func currentSecret() throws -> ClusterSecret {
+        guard !FirstData(directory: self.dataDirectory).isMissing else {
+            throw IdentityError(.missing, "\(self.dataDirectory) has no data: run this on a member of the cluster")
+        }
         var secret = try ClusterSecret(of: self.identityFiles)
         guard let data = FileManager.default.contents(atPath: "\(self.dataDirectory)/accounts.json") else {
             return secret
@@ -18,5 +21,14 @@ extension ControllerConfiguration {
             }
         }
         return secret
+    }
+
+    /// Returns the problem and its remedy if the file is not a secret with this controller's authority.
+    func problem(withSecretAt path: String) -> String? {
+        // The controller's workers report damage to its own files.
+        guard let current = try? ClusterSecret(of: self.identityFiles) else { return nil }
+        let remedy = "see 'Renew the secret' in containers.md"
+        guard let given = try? ClusterSecret(path: path) else { return "\(path) is unreadable or invalid; \(remedy)" }
+        return given.hasSameAuthority(as: current) ? nil : "\(path) does not match its authority; \(remedy)"
     }
 }

@@ -29,27 +29,21 @@ struct EmptyController: Sendable {
     private let reason = Locked("it is asking the other controllers")
 
     /// Returns when the data directory has data. Does nothing without a secret in the settings.
-    static func enrolIfNeeded(_ loaded: LoadedSettings<ControllerConfiguration>, logger: Logger) async throws {
-        let settings = loaded.value
+    static func enrolIfNeeded(_ settings: ControllerConfiguration, logger: Logger) async throws {
         guard let file = settings.clusterSecret?.path, let own = settings.ownEntry else { return }
         let data = FirstData(directory: settings.dataDirectory)
         guard data.isMissing || data.isUnfinished else {
             if settings.restoreFrom != nil {
                 logger.warning(
-                    "ignoring \"restore-from\", because this controller has data: remove the setting, or see containers.md"
+                    "ignoring \"restore-from\", because this controller has data: remove the setting, or see 'Restore a backup' in containers.md"
                 )
             }
-            if let given = try? ClusterSecret(path: file),
-                (try? ClusterSecret(of: settings.identityFiles))?.hasAuthority(of: given) == false
-            {
-                logger.warning(
-                    "\(file) has another authority than this controller, which may thus be unable to join again after losing its data: see 'Renew the secret' in containers.md"
-                )
+            if let problem = settings.problem(withSecretAt: file) {
+                logger.warning("if this controller loses its data, it may be unable to join again: \(problem)")
             }
             return
         }
-        // A cluster that is founded without its backup would grant leases that the backup records as held.
-        try loaded.rejectMisspelling(of: "restore-from")
+        if settings.restoreFrom == nil { try Self.rejectMisspeltRestore() }
         mkdir(data.directory, 0o700)
         guard access(data.directory, W_OK) == 0 else {
             // systemd tries again after this error, because the volume may only be late.
@@ -65,6 +59,15 @@ struct EmptyController: Sendable {
         do { secret = try ClusterSecret(path: file) } catch { throw ConfigurationError("\(error)") }
         let identity = try secret.temporaryIdentity(of: own, now: Date())
         try await Self(settings: settings, own: own, secret: secret, identity: identity, logger: logger).fill(data)
+    }
+
+    /// Unknown variables usually cause only a warning. That would be too late here, because the cluster would be founded without its backup.
+    private static func rejectMisspeltRestore() throws(ConfigurationError) {
+        let correct = "HOLDFASTD_RESTORE_FROM"
+        for name in AgentProcess.initialEnvironment.keys.sorted()
+        where name != correct && name.prefixMatch(of: /HOLDFASTD?_(RESTOR|[A-Z]+_FROM$)/) != nil {
+            throw ConfigurationError("the variable \(name) matches no setting: rename it to \(correct), or remove it")
+        }
     }
 
     private func fill(_ data: FirstData) async throws {

@@ -164,25 +164,12 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
             }
     }
 
-    /// The variables that have the agent's prefix but no effect. The names do not include the prefix.
-    private var unknownVariables: [String] {
-        Set(self.sources.variables.keys).subtracting(self.byKey.keys.map(\.variableName)).sorted()
-    }
-
-    /// A warning for each unknown variable.
+    /// A warning for each variable that has the agent's prefix but no effect.
     var warnings: [String] {
-        self.unknownVariables.map {
+        let used = Set(self.byKey.keys.map(\.variableName))
+        return self.sources.variables.keys.sorted().filter { !used.contains($0) }.map {
             "the variable \(self.sources.prefix)\($0) matches no setting: 'check --show' lists the settings"
         }
-    }
-
-    /// Throws if an unknown variable resembles the one for `key`. Use this where a warning would come too late.
-    package func rejectMisspelling(of key: String) throws(ConfigurationError) {
-        let (name, prefix) = ([key].variableName, self.sources.prefix)
-        guard let similar = EngineMachine.mostSimilar(to: name, in: self.unknownVariables) else { return }
-        throw ConfigurationError(
-            "the variable \(prefix)\(similar) matches no setting: rename it to \(prefix)\(name), or remove it"
-        )
     }
 
     /// Each key with its value and its source. Secrets and the values of credentials are hidden.
