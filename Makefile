@@ -228,7 +228,8 @@ bench-programs: build
 	Benchmarks/Scripts/bench-programs .build/release
 	Benchmarks/Scripts/bench-agent .build/release
 
-# Measures the time in which a floating address leaves a service that hangs, and compares it with keepalived. Needs root.
+# Measures how long a floating address takes to move away from a hung service, with Holdfast and with keepalived.
+# Needs root, and installs the packages nginx and keepalived.
 bench-hung-service: build
 	Benchmarks/Scripts/bench-hung-service .build/release
 
