@@ -25,7 +25,7 @@ extension ControllerConfiguration {
 
     /// Returns the problem and its remedy if the file is not a secret with this controller's authority.
     func problem(withSecretAt path: String) -> String? {
-        // The controller's workers report damage to its own files.
+        // If the data directory is damaged, there is nothing to compare. The workers report that damage when they start.
         guard let current = try? ClusterSecret(of: self.identityFiles) else { return nil }
         let remedy = "see 'Renew the secret' in containers.md"
         guard let given = try? ClusterSecret(path: path) else { return "\(path) is unreadable or invalid; \(remedy)" }

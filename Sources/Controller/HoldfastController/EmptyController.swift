@@ -61,7 +61,9 @@ struct EmptyController: Sendable {
         try await Self(settings: settings, own: own, secret: secret, identity: identity, logger: logger).fill(data)
     }
 
-    /// Unknown variables usually cause only a warning. That would be too late here, because the cluster would be founded without its backup.
+    /// Throws if a variable looks like a misspelling of `HOLDFASTD_RESTORE_FROM`.
+    ///
+    /// The usual warning about unknown variables is not enough, because the cluster would be founded without its backup.
     private static func rejectMisspeltRestore() throws(ConfigurationError) {
         let correct = "HOLDFASTD_RESTORE_FROM"
         for name in AgentProcess.initialEnvironment.keys.sorted()
