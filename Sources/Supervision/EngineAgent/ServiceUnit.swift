@@ -49,6 +49,8 @@ struct ServiceUnit {
         RestartPreventExitStatus=CONFIG
         # Only the agent receives SIGTERM. It stops its workers in order, and asks for the time that they need.
         KillMode=mixed
+        # With PrivatePIDs=yes, systemd 257 often does not wait between SIGTERM and SIGKILL. So if the agent is process 1, stop it here.
+        ExecStop=-+/bin/sh -c 'if grep -qsx "NSpid:.*[^0-9]1" /proc/$MAINPID/status; then kill $MAINPID; while [ -d /proc/$MAINPID ]; do sleep 0.1; done; fi'
         # Keep running if an external program runs out of memory.
         OOMPolicy=continue
         TimeoutStopSec=30

@@ -11,3 +11,10 @@ kill -ABRT $(show MainPID holdfast-agent)
 await '[ $(show NRestarts holdfast-agent) = 1 ] && systemctl is-active holdfast-agent'
 systemctl stop holdfast-agent
 [ $(show Result holdfast-agent) = success ]
+# systemd 257 decides at each start, by a race, whether it will wait for the agent at the stop. So try several times.
+program web 'trap "sleep 0.2; exit" TERM; sleep 999 & wait' '"essential": true'
+for _ in {1..10}; do
+    systemctl start holdfast-agent
+    systemctl stop holdfast-agent
+    [ $(show Result holdfast-agent) = success ]
+done
