@@ -12,9 +12,12 @@ await '[ $(show NRestarts holdfast-agent) = 1 ] && systemctl is-active holdfast-
 systemctl stop holdfast-agent
 [ $(show Result holdfast-agent) = success ]
 # systemd 257 decides at each start, by a race, whether it will wait for the agent at the stop. So try several times.
-program web 'trap "sleep 0.2; exit" TERM; sleep 999 & wait' '"essential": true'
+# See findings/systemd-257-private-pids-stop.sh.
+program web 'trap "sleep 0.2; touch /run/stopped; exit" TERM; touch /run/started; sleep 999 & wait' '"essential": true'
 for _ in {1..10}; do
     systemctl start holdfast-agent
+    await 'rm /run/started'
     systemctl stop holdfast-agent
+    rm /run/stopped
     [ $(show Result holdfast-agent) = success ]
 done
