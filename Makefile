@@ -149,7 +149,7 @@ test-cluster: build-tests
 test-processes: build-tests
 	for program in generate-manual holdfast-shop HoldfastSystemdProcess; do $(SWIFT_BUILD) --product $$program || exit 1; done
 	@# The scripts stop at each error, and their names contain no spaces.
-	shellcheck --shell bash --severity warning --exclude SC2046,SC2164 Tests/Programs/*/*.sh Packaging/holdfast-address
+	shellcheck --shell bash --severity warning --exclude SC2046,SC2164 Tests/Programs/*/*.sh
 	/usr/bin/python3 Tests/Programs/Stacks/schema.py .build/debug/holdfast-agent
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --manifest compose --ipv6 --rounds 2

@@ -19,4 +19,13 @@ extension ParsableCommand {
             subcommands = known.configuration.subcommands
         }
     }
+
+    /// Names the successor of an option that was removed. ArgumentParser would only report an unknown option.
+    package static func exitIfOptionWasRemoved() {
+        for word in CommandLine.arguments.prefix(while: { $0 != "--" }) where word.hasPrefix("--") {
+            guard let problem = RemovedNames.problem(with: word.prefix { $0 != "=" }) else { continue }
+            Terminal.printError(problem)
+            Glibc.exit(EX_USAGE)
+        }
+    }
 }

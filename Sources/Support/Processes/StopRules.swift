@@ -155,7 +155,7 @@ package struct StopRules {
     }
 
     /// When the processes must be killed, unless an event changes this. Nil if there is no such time.
-    package var killTime: Uptime? {
+    var killTime: Uptime? {
         let times: [Uptime?] = [self.deadlines?.kill, self.stopTimeEnd.map { max($0, self.extendedUntil) }]
         return times.compactMap(\.self).min()
     }

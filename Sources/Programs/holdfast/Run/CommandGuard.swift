@@ -24,7 +24,6 @@ struct CommandGuard {
         var leases: [RunStatus.Grant]
         var duration: Duration
         var statusFile: String?
-        var deadlineFile: String?
     }
 
     private let job: Job
@@ -39,9 +38,7 @@ struct CommandGuard {
         var socket = MessageSocket(descriptor)
         if let job = socket.receiveOne(Job.self) {
             var commandGuard = CommandGuard(job: job)
-            do { try commandGuard.run(&socket) } catch {
-                socket.send(GuardReport.ended(ProgramOutcome(error: "\(error)")))
-            }
+            commandGuard.run(&socket)
             Self.finish(job, &socket)
         }
         Notices.flush()
@@ -49,17 +46,10 @@ struct CommandGuard {
     }
 
     /// Returns when the last process of the command has ended.
-    private mutating func run(_ socket: inout MessageSocket) throws {
+    private mutating func run(_ socket: inout MessageSocket) {
         // The watchdog of `lease run` applies to the command.
         if getenv("WATCHDOG_PID").map({ atoi($0) }) == getppid() { unsetenv("WATCHDOG_PID") }
-        var deadlineFile: DeadlineFile?
-        if let path = self.job.deadlineFile, let deadlines = self.job.launch.deadlines, .sinceBoot() < deadlines.stop {
-            deadlineFile = try DeadlineFile(path: path, deadline: deadlines.kill)
-            setenv("HOLDFAST_DEADLINE_FILE", realpath(path, nil).map { String(cString: $0) } ?? path, 1)
-        }
         GuardedProgram.run(self.job.launch, supervisor: &socket) { program in
-            if deadlineFile?.isDeleted == true { program.handle(.stop) }
-            if let time = program.rules.killTime { deadlineFile?.update(time) }
             if let processes = program.searchResult { self.check(processes, of: program) }
         }
         self.extensions?.cancel()
@@ -113,7 +103,6 @@ struct CommandGuard {
     private static func finish(_ job: Job, _ socket: inout MessageSocket) {
         while let messages = socket.receive(GuardRequest.self) { for case .end in messages { return } }
         try? RunStatus(state: .killed, leases: job.leases).write(to: job.statusFile)
-        guard !DeadlineFile.exists(job.deadlineFile) else { return }
         let requests = job.leases.map {
             RevokeRequest($0.key, holder: $0.holder, instance: $0.instance, token: $0.token)
         }

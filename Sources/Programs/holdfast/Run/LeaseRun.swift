@@ -73,7 +73,7 @@ struct LeaseRun: ClusterCommand {
 
     @Option(
         help:
-            "The longest time from the stop signal until SIGKILL, for example 1m. (default: 10s with --probe, --address or --deadline-file, otherwise as long as the lease is held)",
+            "The longest time from the stop signal until SIGKILL, for example 1m. (default: 10s with --probe or --address, otherwise as long as the lease is held)",
         transform: DurationArgument.parse
     )
     var stopTimeout: DurationArgument?
@@ -110,38 +110,16 @@ struct LeaseRun: ClusterCommand {
     @Option(help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"))
     var statusFile: String?
 
-    @Option(
-        help: ArgumentHelp(
-            "Keep the command's deadline in this file. The lease is released early only if the command deletes it.",
-            valueName: "file"
-        )
-    )
-    var deadlineFile: String?
-
     @OptionGroup(visibility: .private) var output: OutputOptions
 
     /// The arguments after `--`, with their original bytes.
-    private var arguments: [[UInt8]] {
+    private var command: [[UInt8]] {
         CommandLine.arguments.indices.drop { CommandLine.arguments[$0] != "--" }.dropFirst().compactMap { index in
             CommandLine.unsafeArgv[index].map { Array(UnsafeRawBufferPointer(start: $0, count: strlen($0))) }
         }
     }
 
-    private var names: [String] { self.namesAndCommand.dropLast(self.arguments.count) }
-
-    /// The address and the device after `holdfast-address`. That command is another way to write `--address` and `--device`.
-    private var wrapperArguments: [String]? {
-        let words = self.arguments.prefix(3).map { String(decoding: $0, as: UTF8.self) }
-        return words.count == 3 && "/\(words[0])".hasSuffix("/holdfast-address") ? Array(words[1...]) : nil
-    }
-
-    private var command: [[UInt8]] {
-        guard self.wrapperArguments != nil else { return self.arguments }
-        return self.arguments.count > 3 ? Array(self.arguments[3...]) : ["sleep", "infinity"].map { Array($0.utf8) }
-    }
-
-    /// The guard removes an address itself, so `holdfast-address` gets no file.
-    private var usedDeadlineFile: String? { self.wrapperArguments == nil ? self.deadlineFile : nil }
+    private var names: [String] { self.namesAndCommand.dropLast(self.command.count) }
 
     private var stopTime: Duration? {
         self.stopTimeout?.duration
@@ -179,8 +157,8 @@ struct LeaseRun: ClusterCommand {
         ServiceOptions(
             stopSignal: signalNumber(named: self.stopSignal),
             signalsAll: self.signalAll,
-            address: self.wrapperArguments?[0] ?? self.address,
-            device: self.wrapperArguments?[1] ?? self.device,
+            address: self.address,
+            device: self.device,
             lease: self.terms
         )
     }
@@ -188,11 +166,16 @@ struct LeaseRun: ClusterCommand {
     private var stopSignalNumber: Int32 { signalNumber(named: self.stopSignal) ?? SIGTERM }
 
     /// A command with one of these options is a service, which should never end by itself.
-    private var isService: Bool { self.probe != nil || self.deadlineFile != nil || self.service.address != nil }
+    private var isService: Bool { self.probe != nil || self.address != nil }
 
     func validate() throws {
         func require(_ condition: Bool, _ message: String) throws { if !condition { throw ValidationError(message) } }
         try require(!self.command.isEmpty, "add a command after --")
+        if let name = String(decoding: self.command[0], as: UTF8.self).split(separator: "/").last,
+            let problem = RemovedNames.problem(with: name)
+        {
+            throw ValidationError(problem)
+        }
         try require((1...Self.mostLeases).contains(self.names.count), "name 1 to \(Self.mostLeases) leases")
         try require(Set(self.names).count == self.names.count, "name each lease only once")
         try require(self.slots == 1 || self.names.count == 1, "--slots works only with one name")
@@ -223,7 +206,6 @@ struct LeaseRun: ClusterCommand {
     }
 
     func execute() async throws -> Int32 {
-        try self.deadlineFile.map(checkWritable)
         try RunStatus(state: .waiting).write(to: self.statusFile)
         let termination = await self.outcome()
         Notices.flush()
@@ -384,8 +366,7 @@ struct LeaseRun: ClusterCommand {
             ),
             leases: status.leases,
             duration: contender.duration,
-            statusFile: self.statusFile,
-            deadlineFile: self.usedDeadlineFile
+            statusFile: self.statusFile
         )
         let terminal = TerminalState()
         let hasStarted = stage.withLock { stage in
@@ -425,7 +406,6 @@ struct LeaseRun: ClusterCommand {
         }
         terminal?.restore(includingModes: status.state != .released)
         self.report(status)
-        await self.waitForCleanUp(until: held.map(\.safeUntil).min() ?? .now)
         if status.state == .lost, case .running(isStopping: false) = lastStage {
             await held.releaseAfterLoss(within: contender.longestRelease)
         } else {
@@ -458,15 +438,6 @@ struct LeaseRun: ClusterCommand {
         Notices.print("stopping the command because of its probe")
         unit?.handle(.late)
         return problem
-    }
-
-    /// If the command has left its deadline file behind, waits until everything that it has set up has expired. Ignores a cancellation.
-    private func waitForCleanUp(until deadline: ContinuousClock.Instant) async {
-        guard DeadlineFile.exists(self.usedDeadlineFile), .now < deadline else { return }
-        Notices.print(
-            "keeping the lease for \(seconds(deadline - .now)), because the command has not deleted its deadline file"
-        )
-        _ = await Task { try await Task.sleep(until: deadline, clock: .continuous) }.result
     }
 
     /// Warns if the command still runs a second after the loss of a lease, because a process cannot be killed.
