@@ -48,7 +48,8 @@ extension Program {
 extension Graph {
     /// Lets the program plugins of an agent use the key `lease`, with the file that `ClientConfiguration.loadFromEnvironment()` reads.
     ///
-    /// The graph is empty if there is no such file for this user. Changes of the file apply within two seconds.
+    /// The graph is empty if there is no such file for this user. The agent installs it only while a program has a lease.
+    /// Changes of the file apply within two seconds.
     public static var programLeases: Graph {
         guard let path = ClientConfiguration.defaultPath, access(path, R_OK) == 0 || getenv("HOLDFAST_CONFIG") != nil
         else { return Graph() }

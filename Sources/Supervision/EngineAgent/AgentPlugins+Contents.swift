@@ -30,6 +30,10 @@ extension AgentPlugins {
 
         var graph: Graph { Self.graph(of: self.versions) }
 
+        var hasLeasedProgram: Bool {
+            self.versions.values.flatMap(\.programs).contains { $0.declaration.lease != nil }
+        }
+
         var essentialWorkers: [String] {
             let programs = self.versions.values.flatMap(\.programs)
             // A version that stays installed also keeps its value of `essential`.

@@ -5,6 +5,7 @@ import HoldfastCommandLineSupport
 import HoldfastSystemd
 import HoldfastUtilities
 package import Logging
+import ProcessWorkers
 
 /// An engine together with an agent's settings and plugins. The commands `run` and `check` use it, in `holdfastd` and in other agents.
 package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
@@ -75,7 +76,10 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         }
         programConsole.withLock { $0 }?.align(contents?.graph.names ?? [])
         for name in settings.secretVariables { unsetenv(name) }
-        let changes = try await engine.reload(own.adding { contents?.graph ?? Graph() }) {
+        // The connection to the cluster must not affect the health of an agent whose programs have no lease.
+        let unused = contents?.hasLeasedProgram == true ? nil : Resource<any ProgramLeases>.programLeases.name
+        let needed = Graph(own.manifolds.filter { $0.name != unused })
+        let changes = try await engine.reload(needed.adding { contents?.graph ?? Graph() }) {
             loaded.withLock { $0 = settings }
         }
         if let contents { self.control.plugins?.commit(contents) }
