@@ -65,7 +65,8 @@ class Cluster:
             ports = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(6)]
         self.ports, self.peer_ports = ports[:3], ports[3:]
         members = [f"--controller={n + 1}={host}:{ports[n]},{host}:{ports[n + 3]}" for n, host in enumerate(hosts)]
-        subprocess.run(["holdfastd", "bootstrap", "--directory", folder, *members, *options], check=True, capture_output=True)
+        # With fault injection, the cluster begins at a global time of days.
+        subprocess.run(["holdfastd", "bootstrap", "--directory", folder, "--fault-injection", *members, *options], check=True, capture_output=True)
         self.configuration = json.loads((folder / "client.json").read_text())
         if plugins is not None:
             (folder / "plugins").mkdir(0o755)

@@ -65,8 +65,14 @@ final class APIServices: Sendable {
     /// This controller's newest identity.
     var identity: ControllerIdentity { self.currentIdentity.value }
 
-    /// The global time according to this controller's replica. `nil` while Raft is not running.
-    var globalTime: GlobalTime? { self.raft.current?.globalTime }
+    /// Whether this controller can serve and has caught up with the leader, as far as it can tell without a call.
+    var isCaughtUp: Bool {
+        guard let status = self.raft.current?.status else { return false }
+        return status.isCaughtUp && (status.role != .leader || status.isServing) && self.health.canServe
+    }
+
+    /// The global time according to this controller's replica. `nil` while Raft is not running or has applied nothing.
+    var globalTime: GlobalTime? { self.raft.current.map(\.globalTime).flatMap { $0 == .zero ? nil : $0 } }
 
     /// The address of the leader, unless this controller leads or knows none.
     var otherLeader: String? {
@@ -157,15 +163,26 @@ extension APIServices {
         return raft.read { $0.frozen }
     }
 
-    /// Brings `accounts` up to date, and then calls `completion` on the event loop, with an error if that has failed.
-    func updateAccounts(on eventLoop: any EventLoop, _ completion: @escaping @Sendable (RPCFailure?) -> Void) {
+    /// Waits until the replica and `accounts` contain all changes that were complete before this call.
+    ///
+    /// - Parameter completion: called on the event loop. It receives `try again` if the replica is not up to date in time.
+    func updateReplica(
+        within timeout: Duration = .seconds(3),
+        on eventLoop: any EventLoop,
+        _ completion: @escaping @Sendable (RPCFailure?) -> Void
+    ) {
         Task(executorPreference: ReadExecutor.short) {
             do throws(RPCFailure) {
-                _ = try await self.read(timeout: .seconds(3)) { try await $0.check([], timeout: $1) }
-                if let table = self.raft.current?.read({ $0.accounts }) { self.accounts.update(table) }
+                _ = try await self.read(timeout: timeout) { try await $0.check([], timeout: $1) }
+                self.updateAccounts()
                 eventLoop.execute { completion(nil) }
             } catch { eventLoop.execute { completion(error) } }
         }
+    }
+
+    /// Passes the accounts of the local replica to `accounts`.
+    func updateAccounts() {
+        if let table = self.raft.current?.read({ $0.accounts }) { self.accounts.update(table) }
     }
 
     /// Passes the lease manager to `body`, which reads leases. If the lease manager is not running, waits for it.

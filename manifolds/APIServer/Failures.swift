@@ -30,6 +30,12 @@ extension RPCFailure {
         RPCFailure(code: Self.permissionDenied.code, message: "permission denied: \(reason)")
     }
 
+    static func timeLimitTooLate(now: GlobalTime) -> RPCFailure {
+        .notValid(
+            "\"not-after-ms\" must be at most \(LeaseLimits.notAfterHorizonMilliseconds) milliseconds after the global time \(now.milliseconds)"
+        )
+    }
+
     static let quotaCode = "quota limit exceeded"
 
     static func quotaExceeded(_ limit: Int, _ unit: String, setting: String) -> RPCFailure {
@@ -91,6 +97,12 @@ extension RPCFailure {
             ]
         )
     }
+
+    /// A method throws this instead of a refusal that newer log entries could change. The client never receives it: the
+    /// session brings the replica up to date, and then calls the method again. See `FacadeCall.replicaDelay`.
+    static let needsCurrentReplica = RPCFailure.tryAgain("this controller may be out of date", retryAfter: nil)
+
+    var isTemporary: Bool { self.code == "try again" }
 
     /// The error of calls that are ended because their connection is closing.
     static let cancelled = RPCFailure(code: "stopped", message: "the connection is closing")

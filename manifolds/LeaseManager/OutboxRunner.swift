@@ -76,8 +76,12 @@ final class OutboxRunner: Sendable {
 
     private func add(_ calls: [LeaseCall]) {
         let assessed = self.raft.current.map { raft in
-            let appliedIndex = raft.status.appliedIndex
-            return raft.read { state in calls.map { AssessedCall($0, by: state, appliedIndex: appliedIndex) } }
+            let status = raft.status
+            return raft.read { state in
+                calls.map {
+                    AssessedCall($0, by: state, appliedIndex: status.appliedIndex, isCaughtUp: status.isCaughtUp)
+                }
+            }
         }
         self.change { state, now in
             for call in calls where !call.operations.isEmpty { state.statistics.calls += 1 }

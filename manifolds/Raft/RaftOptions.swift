@@ -1,4 +1,4 @@
-import HoldfastLeases
+package import HoldfastLeases
 
 /// The settings of the Raft worker. Use the same values on all controllers.
 package struct RaftOptions: Sendable, Hashable {
@@ -36,6 +36,8 @@ package struct RaftOptions: Sendable, Hashable {
     package var stateLimitBytes = LeaseLimits.defaultStateBytes
     /// See `NodeOptions.servesAlone`.
     package var servesAlone = true
+    /// The global time at which a new cluster begins.
+    package var firstTime = GlobalTime.zero
 
     package init(
         electionTimeout: Duration = .milliseconds(400),

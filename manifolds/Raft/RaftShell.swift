@@ -31,6 +31,8 @@ final class RaftShell {
         var snapshots: NIOThreadPool
         var operations: any OperationHub
         var limits: Limits
+        /// See `RaftOptions.firstTime`.
+        var firstTime = GlobalTime.zero
         var meter: RaftMeter
         var consumer: any OperationConsumer
         var status: StatusFeed
@@ -95,7 +97,7 @@ final class RaftShell {
         parts.events.publish(
             LeaseEvents(index: node.machine.replica.cursorBase + node.status.appliedIndex, events: [], gap: false)
         )
-        self.proposer = Proposer(operationLimit: parts.limits.operations)
+        self.proposer = Proposer(operationLimit: parts.limits.operations, firstTime: parts.firstTime)
         self.node = node
         self.parts = parts
     }

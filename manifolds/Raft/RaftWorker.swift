@@ -225,6 +225,7 @@ package struct RaftWorker: ReportingWorker {
                     snapshots: self.threads.snapshots,
                     operations: self.operations,
                     limits: RaftShell.Limits(operations: self.options.batchOperations, bytes: self.options.batchBytes),
+                    firstTime: self.options.firstTime,
                     meter: self.meter,
                     consumer: self.mailbox,
                     status: self.status,

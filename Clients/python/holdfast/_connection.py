@@ -75,14 +75,6 @@ class Resolver(AbstractResolver):
         pass
 
 
-def item_result(result: JSON) -> JSON | HoldfastError:
-    if "error" not in result and result.get("reason") != "invalid":
-        return result
-    message = result.get("error", result)["message"]
-    # The estimate of the cluster's time is too high after an outage. This response has corrected it.
-    return TryAgainError(message) if message.startswith(('"not-after-ms"', "notAfter")) else RequestError(message)
-
-
 class Connection:
     """A connection to one controller. `ready` completes after the log-in, with None or an error."""
 
@@ -110,6 +102,15 @@ class Connection:
         time, received = self._global_time
         return time + round((now() - received + after) * 1000)
 
+    def item_result(self, item: JSON, result: JSON) -> JSON | HoldfastError:
+        """Converts the result of one item in the latest response."""
+        if "error" not in result and result.get("reason") != "invalid":
+            return result
+        message = result.get("error", result)["message"]
+        # The cluster's time stops during an outage, so its estimate can be too high. The response has corrected it.
+        has_wrong_limit = item.get("not-after-ms", 0) > self.global_time(60)
+        return TryAgainError(message) if has_wrong_limit else RequestError(message)
+
     async def call(self, method: str, parameters: JSON, timeout: float, facade: str = "Lease") -> JSON:
         """Calls a method of the API. After a plain `UnavailableError`, the outcome is unknown."""
         if not self.is_usable:
@@ -136,7 +137,7 @@ class Connection:
 
     async def call_for_item(self, method: str, item: JSON, timeout: float) -> JSON:
         response = await self.call(method, {"leases": [item]}, timeout)
-        if isinstance(result := item_result(response["results"][0]), HoldfastError):
+        if isinstance(result := self.item_result(item, response["results"][0]), HoldfastError):
             raise result
         return response | result
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from ._background import now, spawn
 from ._claims import ClaimQueue
-from ._connection import JSON, Connection, Controllers, item_result
+from ._connection import JSON, Connection, Controllers
 from ._errors import HoldfastError, RequestError, TryAgainError, UnavailableError
 from ._holding import Event
 
@@ -95,10 +95,10 @@ class Sender:
                 spawn(self._call(connection, group[start : start + ITEMS_PER_CALL]))
 
     async def _call(self, connection: Connection, batch: list[tuple[Operation, JSON]]) -> None:
-        first = batch[0][0]
+        first, items = batch[0][0], [item for _, item in batch]
         try:
-            response = await connection.call(first.method, {"leases": [item for _, item in batch]}, first.timeout)
-            results = [item_result(each) for each in response["results"]]
+            response = await connection.call(first.method, {"leases": items}, first.timeout)
+            results = list(map(connection.item_result, items, response["results"]))
             if any(each.get("outcome") in ("applied", "held") for each in response["results"]):
                 connection.last_success = now()
         except HoldfastError as error:

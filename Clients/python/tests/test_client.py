@@ -179,3 +179,13 @@ def test_a_failed_withdrawal_is_logged(cluster, client, network, name, caplog):
         network.set("silent")
         assert isinstance(waiting.exception(), holdfast.HoldfastError)
     wait_for("a warning", lambda: f"could not withdraw the claim of the lease {name}" in caplog.text)
+
+
+def test_a_claim_is_repeated_if_the_estimate_of_the_global_time_was_too_high(client, name):
+    client.status(name)
+    connection = client._state.controllers.current
+    time, received = connection._global_time
+    # The cluster's time has stood still for ten minutes.
+    connection._global_time = (time, received - 600)
+    with client.lease(name) as lease:
+        assert lease.is_safe

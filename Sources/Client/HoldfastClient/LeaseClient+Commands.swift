@@ -208,8 +208,13 @@ private struct PendingOperation {
     private var mayBeApplied = false
     /// Whether the client should repeat the operation, with the same id.
     private(set) var needsAnotherAttempt = true
+    /// Whether no earlier call has sent the operation. Otherwise, its caller may rely on the time limit of that call.
+    let isNew: Bool
 
-    init(_ request: any LeaseRequest) { self.request = request }
+    init(_ request: any LeaseRequest) {
+        self.request = request
+        self.isNew = !request.operation.isLimitChosen
+    }
 
     mutating func record(_ result: LeaseResult) {
         var result = result
@@ -299,6 +304,9 @@ extension LeaseClient {
             try await connection.updateGlobalTime(wait: wait)
         }
         let open = operations.indices.filter { operations[$0].needsAnotherAttempt }
+        for index in open where operations[index].isNew {
+            operations[index].request.operation.discardPassedLimit(now: self.connector.globalTime)
+        }
         let items = open.map {
             operations[$0].request.item(for: method, timeout: timeout, now: self.connector.globalTime)
         }

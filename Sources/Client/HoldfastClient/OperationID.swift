@@ -74,6 +74,13 @@ public struct OperationID: Sendable, CustomStringConvertible {
     /// The limit that was sent, in milliseconds of global time. `nil` if no limit was sent.
     var sentLimit: Int64? { self.limit.withLock { if case .chosen(let limit) = $0 { limit } else { nil } } }
 
+    /// Lets the next attempt choose a new limit if the current one has passed, and no attempt can have been applied.
+    /// A controller that is out of date reports a time that is too early.
+    func discardPassedLimit(now: GlobalTimeEstimate) {
+        guard let limit = self.sentLimit, limit < now.estimate() ?? 0, !self.mayBeInLog.withLock({ $0 }) else { return }
+        self.limit.withLock { $0 = .notChosen }
+    }
+
     /// Returns the time limit (`notAfter`) to send, as global time in milliseconds. Returns `nil` if the controller
     /// must choose the limit. The first call determines the result, and all later calls return the same one.
     func limit(timeout: Duration, now: GlobalTimeEstimate) -> Int64? {

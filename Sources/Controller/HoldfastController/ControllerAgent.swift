@@ -10,6 +10,7 @@ import HoldfastIdentityManifold
 import HoldfastLeaderFlagManifold
 import HoldfastLeaseManagerManifold
 import HoldfastLeaseTransportManifold
+import HoldfastLeases
 import HoldfastMetricsManifold
 import HoldfastOperationHubManifold
 import HoldfastOverviewManifold
@@ -112,6 +113,7 @@ extension ControllerAgent {
         )
         raft.servesAlone = configuration.controllers.count <= 1
         raft.stateLimitBytes = api.limits.stateBytes
+        if configuration.faultInjection { raft.firstTime = .startOfTests }
         return Graph {
             Manifold.dataDirectory(path: configuration.dataDirectory)
             Manifold.identity(last: lastIdentity, tls: { settings.current.tls })

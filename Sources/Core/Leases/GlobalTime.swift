@@ -10,6 +10,9 @@ package struct GlobalTime: Hashable, Comparable, Sendable {
     package init(milliseconds: UInt64) { self.milliseconds = milliseconds }
 
     package static let zero = GlobalTime(milliseconds: 0)
+    /// The time at which simulations and clusters with fault injection begin: 50 days, or more than 2³² milliseconds.
+    /// A replica that has applied nothing is then far behind, as it is in any cluster that has run for a while.
+    package static let startOfTests = GlobalTime(milliseconds: 50 * 86_400_000)
     package static let distantFuture = GlobalTime(milliseconds: .max)
 
     package static func < (left: GlobalTime, right: GlobalTime) -> Bool { left.milliseconds < right.milliseconds }
@@ -19,6 +22,9 @@ package struct GlobalTime: Hashable, Comparable, Sendable {
         let (sum, overflow) = self.milliseconds.addingReportingOverflow(milliseconds)
         return GlobalTime(milliseconds: overflow ? .max : sum)
     }
+
+    /// The latest `notAfter` that an operation may have at this time.
+    package var horizon: GlobalTime { self.advanced(byMilliseconds: LeaseLimits.notAfterHorizonMilliseconds) }
 
     /// Returns the number of milliseconds from this time to `later`. Returns 0 if `later` is not after this time.
     package func milliseconds(until later: GlobalTime) -> UInt64 {

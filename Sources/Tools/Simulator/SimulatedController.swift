@@ -18,6 +18,8 @@ final class SimulatedController {
         case toOutbox([IndexedOutcome])
         case toFollower(Int, LeaseResponse)
         case toClient(ClientOperation, OperationOutcome)
+        /// The outcome of the read that must bring the replica up to date before the operation is checked again.
+        case afterRead(ClientOperation, OperationOutcome)
     }
 
     let index: Int
@@ -118,7 +120,7 @@ struct SimulatedClient {
     var unresolved: LeaseOperation?
     var leases: [HeldLease] = []
     /// The latest global time that the client has received in a reply.
-    var globalTime = GlobalTime.zero
+    var globalTime = GlobalTime.startOfTests
     var operations: UInt64 = 0
     /// Identifies the latest wake-up that was scheduled. The client ignores wake-ups with lower numbers.
     var wake = 0

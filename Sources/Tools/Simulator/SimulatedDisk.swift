@@ -1,6 +1,7 @@
 import DequeModule
 package import HoldfastConsensus
 import HoldfastFlowControl
+import HoldfastLeases
 import HoldfastUtilities
 
 /// The disk of a simulated controller. Writes are queued until `sync` carries them out in order.
@@ -182,7 +183,7 @@ extension Simulation {
             )
         }
         controller.isFailing = false
-        controller.proposer = Proposer(operationLimit: self.batchLimit)
+        controller.proposer = Proposer(operationLimit: self.batchLimit, firstTime: .startOfTests)
         let longest = self.now >= self.healAt ? 100 : self.random.choose([150, 150, 800, 3000] as [UInt64])
         let restart = self.now + self.random.pick(5...longest)
         self.queue.schedule(.restart(controller.index, startCount: controller.startCount), at: restart)

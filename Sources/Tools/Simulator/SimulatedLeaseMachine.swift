@@ -66,7 +66,7 @@ extension SimulatedLeaseMachine {
         case .expirePinned: try self.unpinExpired(batch.clock)
         case .forgetVote, .reportEarly, .hastyClock, .carelessHolder, .ignoreSessionVersion, .hurriedNever,
             .laggingClock, .failingProposals, .omitInstance, .forgetRelease, .claimWholeDuration, .keepController,
-            .omitPings, .omitResolves, .omitConfirmations, .ignoreDamage:
+            .omitPings, .omitResolves, .omitConfirmations, .trustReplica, .ignoreDamage:
             break
         }
         return try self.state.apply(entry: batch.encoded())

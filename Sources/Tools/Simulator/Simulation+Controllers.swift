@@ -170,7 +170,7 @@ extension Simulation {
         controller.lastApplied = index
         try self.updatePrograms(controller)
         if let tag, let waiting = controller.proposer.applied(tag)?.submissions {
-            guard waiting.count == output.results.count else {
+            guard waiting.count(where: { $0.operation != nil }) == output.results.count else {
                 throw Violation("\(id) returned entry \(index) for proposal \(tag), which is another one")
             }
             waiting.reply(output.results, index: index)

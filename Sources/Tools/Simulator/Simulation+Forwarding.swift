@@ -12,25 +12,52 @@ extension Simulation {
         controller.outbox = Outbox(limits: self.outboxLimits, seed: self.random.next())
         controller.requests = PendingRequests(firstID: self.random.next())
         controller.operations = OperationQueue(limits: self.limits)
-        controller.proposer = Proposer(operationLimit: self.batchLimit)
+        controller.proposer = Proposer(operationLimit: self.batchLimit, firstTime: .startOfTests)
         controller.missingOutcomes = [:]
         (controller.deliveries, controller.nextDeadline) = (Locked([]), .max)
     }
 
+    /// Handles a request as the API server does. A time limit that seems invalid is checked again after a linearizable read.
     func request(_ controller: SimulatedController, _ sent: SimulatedController.ClientOperation) throws(Violation) {
+        let needsRead = self.seemsInvalid(sent.operation, to: controller)
+        if needsRead {
+            self.report.totals[.requestsToOutdatedControllers] += 1
+            guard self.options.sabotage != .trustReplica else {
+                throw Violation("\(controller.server.id) has refused a valid time limit")
+            }
+        }
         // The programs share one account, and the other clients three.
         let account = AccountID(sent.client < self.clients.count ? sent.client % 3 + 1 : 4)
         let timeout = Duration.milliseconds(self.random.pick(50...1_500) + 4 * self.slowness.commitTime)
         let call = LeaseCall(
-            operations: [sent.operation],
+            operations: needsRead ? [] : [sent.operation],
             account: account,
             caller: UInt64(sent.client),
             timeout: timeout
         ) {
             [deliveries = controller.deliveries] _, outcomes in
-            deliveries.withLock { $0.append(.toClient(sent, outcomes[0])) }
+            deliveries.withLock { $0.append(needsRead ? .afterRead(sent, outcomes[0]) : .toClient(sent, outcomes[0])) }
         }
         try self.add(call, to: controller)
+    }
+
+    /// Whether the replica is so far behind that it would refuse the time limit of an operation. All clients choose valid ones.
+    private func seemsInvalid(_ operation: LeaseOperation, to controller: SimulatedController) -> Bool {
+        (controller.node?.machine.state.globalTime).map { operation.notAfter > $0.horizon } ?? false
+    }
+
+    private func continueAfterRead(
+        _ sent: SimulatedController.ClientOperation,
+        _ outcome: OperationOutcome,
+        _ controller: SimulatedController
+    ) throws(Violation) {
+        guard case .applied(_, let index) = outcome, controller.node?.status.appliedIndex ?? 0 >= index else {
+            return self.answer(sent, .rejected(Rejection(.tryAgain)), controller)
+        }
+        guard !self.seemsInvalid(sent.operation, to: controller) else {
+            throw Violation("\(controller.server.id) has refused a valid time limit")
+        }
+        self.queue.schedule(.request(controller.index, sent), at: self.now)
     }
 
     /// Sends a burst of claims or extensions from one of two hostile accounts. Nobody reads the results.
@@ -53,8 +80,10 @@ extension Simulation {
     }
 
     private func add(_ call: LeaseCall, to controller: SimulatedController) throws(Violation) {
-        guard let index = controller.node?.status.appliedIndex,
-            let assessed = (controller.node?.machine.state).map({ AssessedCall(call, by: $0, appliedIndex: index) })
+        guard let index = controller.node?.status.appliedIndex, let isCaughtUp = controller.node?.isCaughtUp,
+            let assessed = (controller.node?.machine.state).map({
+                AssessedCall(call, by: $0, appliedIndex: index, isCaughtUp: isCaughtUp)
+            })
         else { return }
         controller.outbox.add(assessed, now: self.uptime)
         try self.forward(controller)
@@ -108,7 +137,7 @@ extension Simulation {
         self.sendOutbox(controller)
         try self.proposeQueued(controller)
         guard controller.isUp else { return }
-        while self.deliver(controller) {}
+        while try self.deliver(controller) {}
 
         let question = controller.requests.hasRequestsInFlight ? self.uptime + PendingRequests.checkInterval : nil
         for case let deadline? in [
@@ -151,7 +180,7 @@ extension Simulation {
     }
 
     /// Moves each outcome one step towards its client. Returns false if there was none.
-    private func deliver(_ controller: SimulatedController) -> Bool {
+    private func deliver(_ controller: SimulatedController) throws(Violation) -> Bool {
         controller.operations.takeReplies().flush()
         controller.requests.takeReplies().flush()
         for (call, outcomes) in controller.outbox.takeFinished(now: self.uptime) {
@@ -170,6 +199,7 @@ extension Simulation {
                 controller.missingOutcomes[response.id] = missing > 0 ? missing : nil
                 self.respond(response, from: controller, to: follower)
             case .toClient(let sent, let outcome): self.answer(sent, outcome, controller)
+            case .afterRead(let sent, let outcome): try self.continueAfterRead(sent, outcome, controller)
             }
         }
         return !deliveries.isEmpty

@@ -107,6 +107,9 @@ extension Simulation {
     /// The cluster has recovered from its faults at this time. The faults of programs continue.
     var healthyAt: UInt64 { self.healAt + 5_000 }
 
+    /// The `notAfter` of a new operation. A program has learnt the global time before, so its controller can be far behind.
+    var timeLimitOfPrograms: GlobalTime { max(self.leases.globalTime, .startOfTests).advanced(byMilliseconds: 10_000) }
+
     func startPrograms() {
         for number in 0..<2 { self.startProgram("program-\(number)", SimulatedProgram.longLease) }
         for _ in 0..<3 where self.options.sabotage != .omitInstance {
@@ -311,9 +314,7 @@ extension Simulation {
         let client = self.clients.count + program.index
         let id = OperationID(high: UInt64(client), low: UInt64(program.attempts.count))
         program.attempts.append(attempt)
-        guard controller != program.lostController,
-            let globalTime = self.controllers[controller].node?.machine.state.globalTime
-        else { return }
+        guard controller != program.lostController, self.controllers[controller].isUp else { return }
         let (key, holder) = (program.key, self.holder(of: program))
         let command: LeaseCommand
         var token: FencingToken?
@@ -353,7 +354,7 @@ extension Simulation {
         }
         let operation = LeaseOperation(
             id: id,
-            notAfter: globalTime.advanced(byMilliseconds: 10_000),
+            notAfter: self.timeLimitOfPrograms,
             command: command,
             token: token
         )

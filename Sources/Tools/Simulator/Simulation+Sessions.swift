@@ -118,7 +118,7 @@ extension Simulation {
         }
         session.unanswered[attempt.number] = attempt
         let (key, controller) = (attempt.key, self.randomMember())
-        guard let globalTime = self.controllers[controller].node?.machine.state.globalTime else {
+        guard self.controllers[controller].isUp else {
             return answer(.failed("unreachable", mayBeApplied: false), at: self.arrival())
         }
         // If a connection breaks, the client has no answer, and the operation can still arrive much later.
@@ -143,7 +143,7 @@ extension Simulation {
         let client = self.clients.count + program.index
         let operation = LeaseOperation(
             id: OperationID(high: UInt64(client), low: SimulatedSession.firstID + UInt64(attempt.number)),
-            notAfter: globalTime.advanced(byMilliseconds: 10_000),
+            notAfter: self.timeLimitOfPrograms,
             command: command,
             token: token
         )

@@ -86,6 +86,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case omitResolves = "omit-resolves"
     /// Sessions do not confirm their leases after a change of their version.
     case omitConfirmations = "omit-confirmations"
+    /// A controller refuses a time limit without first bringing its replica up to date.
+    case trustReplica = "trust-replica"
 }
 
 /// The error that a check throws when a guarantee is violated.
@@ -138,6 +140,7 @@ package struct SimulationTotals: Sendable, Hashable {
         case rejectedByQueue = "rejected by the queue"
         case delayedClaims = "claims that waited for a turn"
         case rejectedByOutbox = "rejected by the outbox"
+        case requestsToOutdatedControllers = "requests to outdated controllers"
         case delayedRenewals = "delayed renewals"
         case pipelinedEntries = "pipelined entries"
         case programTenures = "tenures of programs"

@@ -141,6 +141,26 @@ struct LeaseClientTests {
         for controller in controllers { await controller.stop() }
     }
 
+    @Test("a rejected operation gets a new time limit if an outdated controller has reported too early a time")
+    func limitOfOutdatedController() async throws {
+        let (leases, limits) = (FakeLeases(), Locked<[Int64]>([]))
+        let controller = try await FakeController.start { request, _ in
+            guard let limit = request.params["leases"]?.array?.first?["not-after-ms"]?.int else { return nil }
+            let isFirst = limits.withLock { limits in
+                limits.append(limit)
+                return limits.count == 1
+            }
+            let rejection: JSONValue = ["outcome": "never", "reason": "try-again", "retry-after-ms": 1]
+            return .success(isFirst ? ["results": [rejection], "global-time-ms": 9_000_000] : leases.answer(request))
+        }
+        let client = try self.client([controller.address])
+        client.connector.globalTime.update(1_000)
+        #expect(try await client.claim("db", holder: "a", for: .seconds(30), timeout: .long).outcome == .applied)
+        #expect(limits.withLock { $0.map { $0 > 9_000_000 } } == [false, true])
+        await client.close()
+        await controller.stop()
+    }
+
     @Test("the estimate of the global time advances, and is outdated 30 s after the last value")
     func globalTime() {
         let time = GlobalTimeEstimate()

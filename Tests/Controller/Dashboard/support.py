@@ -25,7 +25,7 @@ def eventually(condition, description):
 class Cluster(local_cluster.Cluster, contextlib.ExitStack):
     def __init__(self):
         contextlib.ExitStack.__init__(self)
-        super().__init__(pathlib.Path(self.enter_context(tempfile.TemporaryDirectory())), self, "--fault-injection", name="dashboard")
+        super().__init__(pathlib.Path(self.enter_context(tempfile.TemporaryDirectory())), self, name="dashboard")
         self.addresses, self.token = dict(enumerate(self.configuration["controllers"], 1)), self.configuration["token"]
         self.environment = os.environ | {"HOLDFAST_CONFIG": f"{self.folder}/client.json"}
         for id in self.addresses: self.wait_until_ready(id)

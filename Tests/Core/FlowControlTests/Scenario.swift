@@ -14,7 +14,7 @@ import Testing
 /// | `commit [N]` | The leader commits an entry with at most N operations. |
 /// | `answer unknown`, `answer REASON` | The leader fails all its operations. |
 /// | `leader ID`, `leader none` | The controller learns of a leader, or loses contact. |
-/// | `lag` | The controller's replica applies no more entries. |
+/// | `lag`, `catch-up` | The controller's replica applies no more entries, or all of them again. |
 /// | `disconnect` | All clients disconnect. |
 final class Scenario {
     private var limits = (outbox: Outbox.Limits(), queue: OperationLimits())
@@ -66,6 +66,7 @@ final class Scenario {
             self.queue.removeAll().reply(.rejected(Rejection(try #require(.init(rawValue: reason)))))
         case ("leader", _): self.route = number.map { .to(Leader(id: UInt64($0), address: "")) }
         case ("lag", _): self.staleReplica = self.leader
+        case ("catch-up", _): self.staleReplica = nil
         case ("disconnect", _): self.cancellation.cancel()
         default: Issue.record("unknown command \(words)")
         }

@@ -33,6 +33,17 @@ import Testing
         try await test.stop()
     }
 
+    @Test("a follower denies no claim while it has not caught up")
+    func notCaughtUp() async throws {
+        let test = try await self.withHeldLease()
+        var status = test.raft.status
+        status.isCaughtUp = false
+        test.raft.set(status)
+        _ = test.performing(claim("db", by: "b"))
+        #expect(test.transport.count == 1 && test.manager.statistics.heldLocally == 0)
+        try await test.stop()
+    }
+
     @Test("a follower denies no claim while its replica lacks a revoke that it has confirmed")
     func afterRevoke() async throws {
         let test = try await self.withHeldLease()

@@ -87,11 +87,19 @@ final class APIClient: Sendable {
         return self.role == .admin || self.owns(requested) ? requested : "\(self.tag.name)/\(requested)"
     }
 
-    /// Throws unless the client may perform all these operations of the `Lease` facade.
+    /// Throws unless the client's role permits all these operations of the `Lease` facade. No log entry can change the result.
+    func checkRole(for operations: [LeaseOperation]) throws(RPCFailure) {
+        if self.role != .admin { for operation in operations { try self.checkRole(for: operation) } }
+    }
+
+    /// Throws unless the local replica permits all these operations of the `Lease` facade. Call `checkRole` first.
     ///
     /// - Returns: the leases and pins that are now reserved. The caller must pass them to `AccountQuota.endReservation`.
     func authorize(_ operations: [LeaseOperation], raft: (any RaftService)?) throws(RPCFailure) -> Usage {
-        if self.role != .admin { for operation in operations { try self.authorize(operation) } }
+        // Quotas count by the holder's name, so the operator of one team must not use the names of another.
+        if self.role == .operator, !self.operatesCluster {
+            for operation in operations where operation.kind.requestsLease { try self.checkHolder(of: operation) }
+        }
         try self.checkRate(of: operations, raft: raft)
         guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return .zero }
         guard let raft else {
@@ -144,23 +152,25 @@ final class APIClient: Sendable {
         }
     }
 
-    private func authorize(_ operation: LeaseOperation) throws(RPCFailure) {
+    private func checkRole(for operation: LeaseOperation) throws(RPCFailure) {
         let namespace = operation.command.key?.namespace ?? ""
         let isReserved = [LeaseNamespace.singularController, LeaseNamespace.applicationLeadership].contains(namespace)
         guard !isReserved || self.role == .operator && !operation.kind.requestsLease else {
             throw .permissionDenied("the namespace \(namespace) is reserved for Juju's agents")
         }
-        // Quotas count by the holder's name, so the operator of one team must not use the names of another.
-        guard self.role == .user || !self.operatesCluster && operation.kind.requestsLease else { return }
+        guard self.role == .user else { return }
         switch operation.kind {
-        case .claim, .extend, .revoke:
-            guard let holder = operation.holder else {
-                throw .permissionDenied("name your own holder, because only operators can revoke other leases")
-            }
-            guard !self.owns(holder.text) else { return }
-            throw .permissionDenied("the holder must be \(self.tag.name), or begin with \(self.tag.name)/")
+        case .claim, .extend, .revoke: try self.checkHolder(of: operation)
         case .pin, .unpin, .account: throw .permissionDenied("this requires the role operator")
         case .resolve: return
         }
+    }
+
+    private func checkHolder(of operation: LeaseOperation) throws(RPCFailure) {
+        guard let holder = operation.holder else {
+            throw .permissionDenied("name your own holder, because only operators can revoke other leases")
+        }
+        guard !self.owns(holder.text) else { return }
+        throw .permissionDenied("the holder must be \(self.tag.name), or begin with \(self.tag.name)/")
     }
 }

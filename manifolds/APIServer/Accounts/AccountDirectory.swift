@@ -110,9 +110,17 @@ final class AccountDirectory: Sendable {
 
     /// Counts a log-in with wrong credentials, and returns its error. Correct log-ins do not count against the same limit, because
     /// anyone could then lock out all clients.
-    func loginFailed() -> RPCFailure {
-        self.state.withLock { $0.failedLogins.take(now: .sinceBoot()) }
-            ? .wrongCredentials : .tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds)
+    ///
+    /// - Parameter isCaughtUp: see `APIServices.isCaughtUp`. Otherwise, the credentials may be newer than this controller's accounts.
+    func loginFailed(isCaughtUp: Bool) -> RPCFailure {
+        guard self.state.withLock({ $0.failedLogins.take(now: .sinceBoot()) }) else {
+            return .tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds)
+        }
+        guard !isCaughtUp else { return .wrongCredentials }
+        return .tryAgain(
+            "this controller does not know the account or its token, but may be out of date",
+            retryAfter: nil
+        )
     }
 
     func connectionClosed(_ id: UInt64) {

@@ -11,8 +11,11 @@ struct Model: Sendable, Hashable {
     var number: UInt64
     var tokensAbove: UInt64 = 0
 
-    /// The model with which the cluster was created. Juju's clients expect this name.
-    static func first(uuid: String) -> Model { Model(name: "controller", uuid: uuid, number: 0) }
+    /// Juju's clients expect this name.
+    static let firstName = "controller"
+
+    /// The model with which the cluster was created.
+    static func first(uuid: String) -> Model { Model(name: Self.firstName, uuid: uuid, number: 0) }
 }
 
 /// The models that one client can use.

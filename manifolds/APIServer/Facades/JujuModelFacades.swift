@@ -71,12 +71,9 @@ extension FacadeCall {
 
     /// A result for each model in the parameter `entities`.
     fileprivate var requestedModels: JSONValue {
-        let tags =
-            self.parameters["entities"]?.array?.prefix(LeaseCallLimits.itemsPerCall).map { $0["tag"]?.string ?? "" }
-            ?? [self.model]
-        return .array(
-            tags.map { tag -> JSONValue in
-                guard let model = self.client.models.find(String(tag.trimmingPrefix("model-"))) else {
+        .array(
+            (self.parameters.modelsInEntities ?? [self.model]).map { name -> JSONValue in
+                guard let model = self.client.models.find(name) else {
                     return .object(RPCFailure.permissionDenied.asItem)
                 }
                 return ["result": self.info(model)]
@@ -91,5 +88,14 @@ extension FacadeCall {
             "controller-uuid": .string(self.services.identity.clusterID), "is-controller": .bool(model.number == 0),
             "life": "alive",
         ]
+    }
+}
+
+extension JSONValue {
+    /// The UUIDs of the models whose tags are in the parameter `entities`.
+    var modelsInEntities: [String]? {
+        self["entities"]?.array?.prefix(LeaseCallLimits.itemsPerCall).map {
+            String(($0["tag"]?.string ?? "").trimmingPrefix("model-"))
+        }
     }
 }

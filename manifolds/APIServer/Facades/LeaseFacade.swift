@@ -70,34 +70,22 @@ extension Facade.Method {
         return .callback { call, reply throws(RPCFailure) in
             let bulk = try BulkParameters(call.parameters)
             let globalTime = call.services.globalTime
+            var hasRejectedTimeLimit = false
             let (operations, invalid) = InvalidItems.decode(bulk.items) { value throws(RPCFailure) in
                 let item = try LeaseItem(value, knowing: known, models: call.client.models)
-                return LeaseOperation(
+                let operation = LeaseOperation(
                     id: (isQuery ? nil : try item.operationID()) ?? call.client.operationIDs.next(),
-                    notAfter: isQuery ? .zero : try item.notAfter(now: globalTime),
+                    notAfter: isQuery ? .zero : try item.notAfter(),
                     command: try command(item, call),
                     token: try item.fields.token()
                 )
+                // Without a global time, only the replicas check the limit.
+                guard let globalTime, operation.notAfter > globalTime.horizon else { return operation }
+                hasRejectedTimeLimit = true
+                throw .timeLimitTooLate(now: globalTime)
             }
-            do throws(RPCFailure) {
-                try call.perform(operations, invalid, timeout: bulk.timeout, reply)
-            } catch  where error.code == RPCFailure.quotaCode {
-                // The local replica may lack a recent revoke, so decide again when it is up to date.
-                Task(executorPreference: call.client.quota.shortExecutor) {
-                    let deadline = ContinuousClock.now + bulk.timeout
-                    do throws(RPCFailure) {
-                        _ = try await call.services.read(timeout: bulk.timeout) { try await $0.check([], timeout: $1) }
-                        try call.perform(operations, invalid, timeout: deadline - .now, reply)
-                    } catch {
-                        call.services.audit.record(
-                            error,
-                            call.client,
-                            method: operations[0].kind == .pin ? "Lease.Pin" : "Lease.Claim"
-                        )
-                        reply.fail(error)
-                    }
-                }
-            }
+            if hasRejectedTimeLimit, call.replicaDelay == nil { throw .needsCurrentReplica }
+            try call.perform(operations, invalid, timeout: bulk.timeout - (call.replicaDelay ?? .zero), reply)
         }
     }
 }
@@ -111,7 +99,11 @@ extension FacadeCall {
         _ reply: RPCReply
     ) throws(RPCFailure) {
         let (client, services) = (self.client, self.services)
-        let reserved = try client.authorize(operations, raft: services.raft.current)
+        try client.checkRole(for: operations)
+        let reserved: Usage
+        do { reserved = try client.authorize(operations, raft: services.raft.current) } catch {
+            throw self.replicaDelay == nil && !error.isTemporary ? .needsCurrentReplica : error
+        }
         let isAudited = operations.contains(where: AuditLog.includes)
         self.perform(operations, timeout: timeout) { operations, outcomes in
             client.quota.endReservation(reserved, after: outcomes)

@@ -168,19 +168,10 @@ struct LeaseItem: Sendable {
     }
 
     /// The global time after which the operation must not be applied. Zero if the client did not choose such a limit.
-    ///
-    /// - Parameter now: the global time, to check that the limit is not too far in the future. `nil` while Raft is not
-    ///   running. Then only the replicas check this.
-    func notAfter(now: GlobalTime?) throws(RPCFailure) -> GlobalTime {
+    func notAfter() throws(RPCFailure) -> GlobalTime {
         guard let notAfter = try self.globalTime("not-after-ms") else { return .zero }
         guard self.fields.raw("operation-id") != nil else {
             throw .notValid("\"not-after-ms\" is for operations with an \"operation-id\"")
-        }
-        let horizon = LeaseLimits.notAfterHorizonMilliseconds
-        if let now, notAfter > now.advanced(byMilliseconds: horizon) {
-            throw .notValid(
-                "\"not-after-ms\" must be at most \(horizon) milliseconds after the global time \(now.milliseconds)"
-            )
         }
         return notAfter
     }

@@ -60,18 +60,10 @@ final class APISession: RPCHandler {
             reply.fail(.notLoggedIn)
             return self.connection.close("the first request must be a log-in")
         }
-        let models = request.modelNames.filter { $0 != client.models.defaultUUID }
-        guard models.contains(where: { client.models.find($0) == nil }) else {
-            return self.start(request, naming: models, client, reply)
-        }
-        // This controller may not have applied a new grant yet.
-        self.services.updateAccounts(on: self.connection.eventLoop) { failure in
-            if let failure = self.client == nil ? .cancelled : failure { return reply.fail(failure) }
-            self.start(request, naming: models.filter { client.models.find($0) != nil }, client, reply)
-        }
+        self.start(request, client, replicaDelay: nil, reply)
     }
 
-    private func start(_ request: RPCRequest, naming models: Set<String>, _ client: APIClient, _ reply: RPCReply) {
+    private func start(_ request: RPCRequest, _ client: APIClient, replicaDelay: Duration?, _ reply: RPCReply) {
         do throws(RPCFailure) {
             let call = FacadeCall(
                 parameters: request.params,
@@ -80,9 +72,14 @@ final class APISession: RPCHandler {
                 cancellation: self.cancellation,
                 waitCancellation: self.waitCancellation,
                 eventLoop: self.connection.eventLoop,
-                pinged: { [state] in state.withLock { $0.pinged(now: .now()) } }
+                pinged: { [state] in state.withLock { $0.pinged(now: .now()) } },
+                replicaDelay: replicaDelay
             )
             let method = try self.registry.method(request, for: client)
+            let named = request.modelNames.filter { $0 != client.models.defaultUUID }
+            let models = named.filter { client.models.find($0) != nil }
+            // This controller may not have applied a new grant yet.
+            if models.count < named.count, replicaDelay == nil { throw .needsCurrentReplica }
             let kind = method.kind(of: request)
             var reply = reply
             if kind == .wait {
@@ -99,6 +96,12 @@ final class APISession: RPCHandler {
             case .callback(isWait: false, let start): try start(call, reply)
             case .callback(isWait: true, let start): self.wait(start, call, reply)
             case .task(_, let answer): self.run(answer, call, kind: kind, reply)
+            }
+        } catch  where error == .needsCurrentReplica {
+            let start = ContinuousClock.now
+            self.services.updateReplica(within: request.replicaTimeout, on: self.connection.eventLoop) { failure in
+                if let failure = self.client == nil ? .cancelled : failure { return reply.fail(failure) }
+                self.start(request, client, replicaDelay: .now - start, reply)
             }
         } catch {
             self.services.audit.record(error, client, method: "\(request.facade).\(request.method)")
@@ -194,6 +197,9 @@ final class APISession: RPCHandler {
             ($0.client, $0.isClosed, $0.limits.failedLoginDelay)
         }
         guard !isClosed else { return completion(.failure(.cancelled)) }
+        // Read this first, so that the accounts are at least as new.
+        let isCaughtUp = (isSecondCheck || client != nil) && self.services.isCaughtUp
+        if isSecondCheck { self.services.updateAccounts() }
         let tag = login.tag ?? self.services.accounts.current.tag(ofToken: login.token) ?? ""
         if let client, client.tag.description == tag, client.account?.tokenHash == Account.hash(of: login.token) {
             return completion(.success(client))
@@ -203,7 +209,9 @@ final class APISession: RPCHandler {
             if client != nil {
                 // An HTTP client uses this connection for another account. The connection belongs to the first one.
                 self.connection.close("")
-                if accounts.current.accounts(token: login.token).isEmpty { throw accounts.loginFailed() }
+                if accounts.current.accounts(token: login.token).isEmpty {
+                    throw accounts.loginFailed(isCaughtUp: isCaughtUp)
+                }
                 throw .tryAgain("use a new connection for other credentials", retryAfter: 0)
             }
             let end = { @Sendable (reason: String) in self.end(reason) }
@@ -218,21 +226,12 @@ final class APISession: RPCHandler {
                     end: end
                 )
             }
-            if case .failure(let error) = result, isSecondCheck || error != model.map(RPCFailure.unknownModel) {
-                throw error
-            }
+            if case .failure(let error) = result, isSecondCheck || error.isTemporary { throw error }
             guard case .success(let client?) = result else {
-                if isSecondCheck {
-                    let failure = accounts.loginFailed()
-                    guard failure == .wrongCredentials, !self.services.health.canServe else { throw failure }
-                    throw .tryAgain(
-                        "this controller does not know the account or its token, but may be out of date",
-                        retryAfter: nil
-                    )
-                }
+                if isSecondCheck { throw accounts.loginFailed(isCaughtUp: isCaughtUp) }
                 // This controller may not have applied a new account or model yet. Only a valid token can make it ask the leader.
                 if case .failure = result {
-                    return self.services.updateAccounts(on: self.connection.eventLoop) { failure in
+                    return self.services.updateReplica(on: self.connection.eventLoop) { failure in
                         if let failure {
                             completion(.failure(failure))
                         } else {
@@ -366,14 +365,24 @@ final class APISession: RPCHandler {
 }
 
 extension RPCRequest {
-    /// The models that a call of the facade `Lease` names.
+    /// The models to which the client needs access for this call.
     fileprivate var modelNames: Set<String> {
-        guard self.facade == "Lease" else { return [] }
-        return Set(
-            (self.params["leases"]?.array ?? [self.params]).prefix(LeaseCallLimits.itemsPerCall).compactMap {
-                $0["model"]?.string
+        let names: [String] =
+            switch self.facade {
+            case "Lease":
+                (self.params["leases"]?.array ?? [self.params, self.params["after"] ?? [:]])
+                    .prefix(LeaseCallLimits.itemsPerCall).compactMap { $0["model"]?.string }
+            case "ModelManager": self.params.modelsInEntities ?? []
+            case "Engine": [Model.firstName]
+            default: []
             }
-        )
+        return Set(names)
+    }
+
+    /// How long this call may wait for an up-to-date replica.
+    fileprivate var replicaTimeout: Duration {
+        let longest = LeaseCallLimits.defaultTimeoutMilliseconds
+        return .milliseconds(min(max(self.params["timeout-ms"]?.int ?? longest, 1), longest))
     }
 }
 

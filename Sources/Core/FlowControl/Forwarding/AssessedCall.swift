@@ -16,10 +16,12 @@ package struct AssessedCall: Sendable {
         self.assessments = call.operations.isEmpty ? [Assessment(nil)] : call.operations.map { Assessment($0) }
     }
 
-    package init(_ call: LeaseCall, by state: borrowing LeaseState, appliedIndex: UInt64) {
+    /// - Parameter isCaughtUp: see `Node.isCaughtUp`. A replica that has not caught up leaves it to the leader to deny claims.
+    package init(_ call: LeaseCall, by state: borrowing LeaseState, appliedIndex: UInt64, isCaughtUp: Bool = true) {
         self.call = call
         self.assessments = call.operations.isEmpty ? [Assessment(nil)] : call.operations.map { state.assess($0) }
         self.appliedIndex = appliedIndex
+        guard isCaughtUp else { return }
         // A client that has chosen `notAfter` may have sent the claim before, so only the leader can deny it.
         for (position, operation) in call.operations.enumerated() where operation.notAfter == .zero {
             guard case .claim(let key, let holder, _) = operation.command,

@@ -62,6 +62,11 @@ struct OpenCall: Sendable {
         self.request.operations.isEmpty ? nil : self.request.operations[position]
     }
 
+    /// Whether a result means that the operation has reached the log after its `notAfter`. Much later, that result is `forgotten`.
+    func isTooLate(_ position: Int, _ result: OperationResult?) -> Bool {
+        result == .expired || result == .resolved(.forgotten) && self.operation(position)?.kind != .resolve
+    }
+
     func ticket(_ position: Int) -> Ticket {
         Ticket(call: self.number, attempt: self.entries[position].attempts, position: position)
     }

@@ -253,12 +253,15 @@ package struct Outbox: Sendable {
         let (position, entry) = (ticket.position, call.entries[ticket.position])
         guard entry.isSent, ticket == call.ticket(position) else {
             // This answers an earlier attempt. Only a result is valid for all attempts.
-            if case .applied(let result, _) = outcome, result != .expired { self.settle(position, of: &call, outcome) }
+            if case .applied(let result, _) = outcome, !call.isTooLate(position, result) {
+                self.settle(position, of: &call, outcome)
+            }
             return
         }
         if entry.rank == .claim { self.adaptClaimWindow(to: outcome, sent: entry.sent, now: now) }
         switch outcome {
-        case .applied(.expired, _) where !entry.mayBeInLog && !entry.hasClientNotAfter && entry.attempts <= 6:
+        case .applied(let result, _)
+        where call.isTooLate(position, result) && !entry.mayBeInLog && !entry.hasClientNotAfter && entry.attempts <= 6:
             // The replica was so far behind that `notAfter` was too early. No attempt can be applied, so a later one is safe.
             call.request.operations[position].notAfter = .zero
             call.outcomes[position] = .rejected(Rejection(.deadlineExceeded))

@@ -21,12 +21,18 @@ package struct Proposer: Sendable {
     package var isDraining = false
 
     private let operationLimit: Int
+    private let firstTime: GlobalTime
     private var term: UInt64 = 0
     private var pipeline = Pipeline()
     private var lastTag: UInt64 = 0
 
-    /// - Parameter operationLimit: the maximum number of operations in one entry.
-    package init(operationLimit: Int) { self.operationLimit = operationLimit }
+    /// - Parameters:
+    ///   - operationLimit: the maximum number of operations in one entry.
+    ///   - firstTime: the global time at which a new cluster begins.
+    package init(operationLimit: Int, firstTime: GlobalTime = .zero) {
+        self.operationLimit = operationLimit
+        self.firstTime = firstTime
+    }
 
     /// Whether all proposed entries have a result.
     package var isIdle: Bool { self.pipeline.isEmpty }
@@ -44,7 +50,7 @@ package struct Proposer: Sendable {
         if !status.isServing {
             self.clock = nil
         } else if self.clock == nil || self.term != status.term {
-            self.clock = ClockBase(globalTime: globalTime, now: now)
+            self.clock = ClockBase(globalTime: globalTime == .zero ? self.firstTime : globalTime, now: now)
         }
         self.term = status.term
         let otherLeader = status.leader?.rawValue == status.id.rawValue ? nil : members.leader(status.leader)

@@ -106,7 +106,7 @@ extension LeaseState {
     )
 
     /// The latest `notAfter` that is allowed at the current global time. Operations with a later one are invalid.
-    var horizon: GlobalTime { self.globalTime.advanced(byMilliseconds: LeaseLimits.notAfterHorizonMilliseconds) }
+    var horizon: GlobalTime { self.globalTime.horizon }
 
     /// Whether the outcomes of operations with this `notAfter` are still stored. If this is true and the table contains
     /// no outcome for such an operation, the operation was not applied.

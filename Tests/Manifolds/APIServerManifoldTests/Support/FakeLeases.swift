@@ -27,6 +27,8 @@ final class FakeLeases: LeaseService {
         /// The result of `whenFree`: `true` if the lease is free, or `false` if it is still held at the deadline. With
         /// `nil`, `whenFree` never replies.
         var isFree: Bool? = true
+        /// Called in each `check`, which brings a real replica up to date.
+        var onCheck: @Sendable () -> Void = {}
         /// Whether `perform` completes its calls.
         var completes = true
     }
@@ -127,6 +129,7 @@ final class FakeLeases: LeaseService {
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?] {
         let script = self.state.withLock { $0.script }
         if let failure = script.failure { throw failure }
+        script.onCheck()
         return keys.map { script.records[$0] }
     }
 

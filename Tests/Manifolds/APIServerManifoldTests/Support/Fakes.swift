@@ -25,7 +25,7 @@ struct FakeRaftService: RaftService {
     func tickClock() {}
 
     static func leading(id: UInt64 = 1, globalTime: GlobalTime = .zero) -> FakeRaftService {
-        FakeRaftService(
+        var raft = FakeRaftService(
             status: RaftStatus(
                 id: id,
                 role: .leader,
@@ -37,6 +37,8 @@ struct FakeRaftService: RaftService {
             ),
             globalTime: globalTime
         )
+        raft.status.isCaughtUp = true
+        return raft
     }
 }
 

@@ -147,7 +147,7 @@ final class FakeRaft: RaftService {
 
 extension RaftStatus {
     static func of(_ id: UInt64, leader: UInt64?, term: UInt64, isServing: Bool) -> RaftStatus {
-        RaftStatus(
+        var status = RaftStatus(
             id: id,
             role: leader == id ? .leader : leader == nil ? .candidate : .follower,
             term: term,
@@ -156,5 +156,7 @@ extension RaftStatus {
             leader: leader.map { Leader(id: $0, address: "controller-\($0):17070") },
             isServing: leader == id && isServing
         )
+        status.isCaughtUp = leader != nil
+        return status
     }
 }
