@@ -1,3 +1,5 @@
+package import Logging
+
 /// Elects one leader among all programs that use the same lease. Thread-safe.
 ///
 /// ```swift
@@ -25,7 +27,7 @@ public struct Election: Sendable {
 
     /// Creates an election in which this program takes part as `contender`.
     ///
-    /// If a contender that requests hand-overs fails or is killed while it leads, the next one with its name has no priority for 15 s.
+    /// If a contender with a priority fails or is killed while it leads, the next one with its name has no priority for 15 s.
     /// That time doubles with each failure in a row.
     public init(_ lease: Lease, client: LeaseClient, as contender: Contender = Contender()) {
         self.lease = lease
@@ -45,49 +47,51 @@ public struct Election: Sendable {
         self.session = session
     }
 
-    /// Waits until this program holds the lease.
-    package func hold(after penalty: FailurePenalty, slots: Int = 1, onWait: @escaping @Sendable (WaitReason) -> Void)
-        async throws
-        -> HeldLease
-    {
-        try await penalty.hold(as: self.contender) { contender, waiting in
-            guard let session = self.session else {
-                return try await self.client.hold(
-                    self.lease,
-                    slots: slots,
-                    as: contender,
-                    waiting: waiting,
-                    onWait: onWait
-                )
-            }
-            guard slots == 1 else {
-                throw LeaseClientError(.notValid, "an election in a session has no slots: use a client")
-            }
-            return try await session.hold(
-                self.lease,
-                waiting: waiting,
-                priority: contender.priority,
-                value: contender.value,
-                onWait: onWait
+    /// Waits until this program holds the lease, or one of its slots. The caller must end the record.
+    ///
+    /// - Parameters:
+    ///   - timeToFail: see `FailureRecord.serviceStarted`.
+    ///   - logger: reports if the contender must wait without its priority.
+    package func beginTenure(
+        slots: Int = 1,
+        check: HostCheck? = nil,
+        timeToFail: Duration = .zero,
+        logger: Logger? = nil,
+        onWait: @escaping @Sendable (WaitReason) -> Void
+    ) async throws -> (held: HeldLease, record: FailureRecord?) {
+        let record = try await FailureRecord(of: self.lease, for: self.contender, client: self.client, onWait: onWait)
+        if let time = record?.penalty.end.timeLeft, time > .zero {
+            logger?.notice(
+                "waiting for the lease \(self.lease) without a priority for \(time.components.seconds + 1) s, because the last tenure of this holder has failed"
             )
         }
+        let candidacy = Candidacy(for: self.lease, as: self.contender, penalty: record?.penalty, check: check)
+        let held = try await candidacy.hold { contender, deadline in
+            [try await self.hold(slots: slots, as: contender, waiting: deadline?.timeLeft, onWait: onWait)]
+        }
+        record?.serviceStarted(timeToFail: timeToFail)
+        return (held[0], record)
     }
 
-    /// Waits until this program holds the lease, for work whose failure can end the process. The caller must end the record.
-    package func beginTenure(onWait: @escaping @Sendable (WaitReason) -> Void) async throws -> (
-        held: HeldLease, record: FailureRecord?
-    ) {
-        let record =
-            self.contender.requestsHandover
-            ? try await FailureRecord(
-                of: self.lease,
-                holder: self.contender.holder,
-                client: self.client,
-                onWait: onWait
-            ) : nil
-        let held = try await self.hold(after: record?.penalty ?? FailurePenalty(failures: 0), onWait: onWait)
-        record?.serviceStarted()
-        return (held, record)
+    private func hold(
+        slots: Int,
+        as contender: Contender,
+        waiting: Duration?,
+        onWait: @escaping @Sendable (WaitReason) -> Void
+    ) async throws -> HeldLease {
+        guard let session = self.session else {
+            return try await self.client.hold(self.lease, slots: slots, as: contender, waiting: waiting, onWait: onWait)
+        }
+        guard slots == 1 else {
+            throw LeaseClientError(.notValid, "an election in a session has no slots: use a client")
+        }
+        return try await session.hold(
+            self.lease,
+            waiting: waiting,
+            priority: contender.priority,
+            value: contender.value,
+            onWait: onWait
+        )
     }
 
     /// Runs `lead` whenever this program is the leader.

@@ -1,11 +1,18 @@
 import HoldfastHolding
 import HoldfastUtilities
 
-/// Tells the next process with the same holder name how often its service has failed in a row. Each value is for one tenure.
+/// Counts how often in a row the service of a contender with a priority has failed. Each value is for one tenure.
 ///
-/// The record is a lease in the namespace `failures`. It is claimed when the service starts, and revoked only after a planned stop,
+/// The count belongs to the holder's name. The default name ends with its process, so the client stores that count in memory. For any
+/// other name, the record is a lease in the namespace `failures`. It is claimed when the service starts, and revoked only after a planned stop,
 /// so it also remains after a kill. It then expires by itself. If it cannot be written, the next process only keeps its priority.
 package struct FailureRecord: Sendable {
+    /// A count that the client stores in memory, and when it no longer applies.
+    struct Count {
+        let failures: Int
+        let expiry: ContinuousClock.Instant
+    }
+
     private enum Event {
         case provedHealthy
         case ended(hasFailed: Bool)
@@ -20,38 +27,61 @@ package struct FailureRecord: Sendable {
     private let client: LeaseClient
     private let lease: Lease
     private let holder: String
+    private let isInCluster: Bool
     private let previous: (failures: Int, token: UInt64?)
+    /// When the service will have worked for long enough.
+    private let healthyAt = Locked<ContinuousClock.Instant?>(nil)
     private let events = AsyncStream.makeStream(of: Event.self)
     private let isWritten = FirstResult<Void>()
 
     /// Reads the record that an earlier holder of `service` with this name has left.
-    package init(
+    ///
+    /// Returns nil for a contender without a priority, because it already queues behind the others after a failure.
+    package init?(
         of service: Lease,
-        holder: String,
+        for contender: Contender,
         client: LeaseClient,
         until deadline: ContinuousClock.Instant? = nil,
         onWait: (WaitReason) -> Void
     ) async throws {
+        guard contender.priority > 0 else { return nil }
         self.client = client
-        self.holder = client.configuration.resolving(holder: holder)
+        self.holder = client.configuration.resolving(holder: contender.holder)
+        self.isInCluster = contender.holder != Contender.defaultHolder
         // The names together could be longer than the name of a lease may be.
         let parts = [self.holder, service.namespace, service.name].map {
             String(decoding: $0.utf8.suffix(160), as: UTF8.self)
         }
-        self.lease = Lease(parts.joined(separator: ":"), namespace: "failures", model: service.model)
-        let status = try await client.check([self.lease], until: deadline, onWait: onWait)[0]
-        let isOutdated = client.outdatedRecords.withLock { $0.contains(status.lease) }
-        let failures = status.holder == self.holder && !isOutdated ? status.value.flatMap { UInt32($0) } : nil
-        self.previous = (Int(failures ?? 0), status.token)
-        self.penalty = FailurePenalty(failures: self.previous.failures, limit: status.expiresIn)
+        let lease = Lease(parts.joined(separator: ":"), namespace: "failures", model: service.model)
+        self.lease = lease
+        let timeLeft: Duration?
+        if self.isInCluster {
+            let status = try await client.check([lease], until: deadline, onWait: onWait)[0]
+            let isOutdated = client.outdatedRecords.withLock { $0.contains(status.lease) }
+            let failures = status.holder == self.holder && !isOutdated ? status.value.flatMap { UInt32($0) } : nil
+            self.previous = (Int(failures ?? 0), status.token)
+            timeLeft = status.expiresIn
+        } else {
+            let count = client.failureCounts.withLock { $0[lease] }.flatMap { .now < $0.expiry ? $0 : nil }
+            self.previous = (count?.failures ?? 0, nil)
+            timeLeft = count?.expiry.timeLeft
+        }
+        self.penalty = FailurePenalty(failures: self.previous.failures, limit: timeLeft)
+    }
+
+    private static func lifetime(failures: Int) -> Duration {
+        FailurePenalty.time(afterFailures: failures) * 1.5 + Self.margin
     }
 
     /// Writes the record in the background, and keeps it until `serviceEnded` is called.
     ///
     /// - Parameter timeToFail: how long a service that never works can keep the lease.
     package func serviceStarted(timeToFail: Duration = .zero) {
+        let healthyAt = ContinuousClock.now + Self.healthyAfter + timeToFail
+        self.healthyAt.withLock { $0 = healthyAt }
+        guard self.isInCluster else { return }
         self.client.loop.start {
-            let timer = self.client.loop.schedule(after: Self.healthyAfter + timeToFail) {
+            let timer = self.client.loop.schedule(after: healthyAt.timeLeft) {
                 self.events.continuation.yield(.provedHealthy)
             }
             await self.remove(token: self.previous.token)
@@ -71,6 +101,7 @@ package struct FailureRecord: Sendable {
 
     /// Keeps or removes the record, and waits for up to two seconds for that. Call this after the release of the service's lease.
     package func serviceEnded(hasFailed: Bool) async {
+        guard self.isInCluster else { return self.countInMemory(hasFailed: hasFailed) }
         self.client.outdatedRecords.withLock { records in
             if hasFailed { records.remove(self.lease) } else { records.insert(self.lease) }
         }
@@ -79,8 +110,18 @@ package struct FailureRecord: Sendable {
         try? await self.isWritten.value()
     }
 
+    private func countInMemory(hasFailed: Bool) {
+        let hasProvedHealthy = self.healthyAt.withLock { $0?.timeLeft == .zero }
+        let failures = hasProvedHealthy ? 1 : self.previous.failures + 1
+        let count = Count(failures: failures, expiry: .now + Self.lifetime(failures: failures))
+        self.client.failureCounts.withLock { counts in
+            counts[self.lease] = hasFailed ? count : nil
+            if hasFailed { counts = counts.filter { .now < $0.value.expiry } }
+        }
+    }
+
     private func write(failures: Int) async -> HeldLease? {
-        var terms = HoldingTerms(duration: FailurePenalty.time(afterFailures: failures) * 1.5 + Self.margin)
+        var terms = HoldingTerms(duration: Self.lifetime(failures: failures))
         (terms.longestClaim, terms.sharesInstance) = (terms.duration, true)
         var claim = ClaimRequest(self.lease, holder: self.holder, for: terms.duration)
         claim.value = "\(failures)"

@@ -2,27 +2,23 @@ package import HoldfastUtilities
 
 // What `lease run` and workers need to run an external program under a lease.
 extension HeldLease {
-    /// The environment variable with the tokens under which a program runs. A nested `lease run` must not wait for their leases.
-    package static let outerTokens = "HOLDFAST_OUTER_TOKENS"
-
     package var programEnvironment: [String: String] {
-        [
-            "HOLDFAST_LEASE": self.lease.name, "HOLDFAST_HOLDER": self.holder, "HOLDFAST_TOKEN": "\(self.token)",
-            Self.outerTokens: "\(self.token)",
-        ]
+        ["HOLDFAST_LEASE": self.lease.name, "HOLDFAST_HOLDER": self.holder, "HOLDFAST_TOKEN": "\(self.token)"]
     }
 
-    package var programDeadlines: ProgramDeadlines {
+    /// - Parameter stopsOnRequest: whether a request for the lease makes the stop signal due at once.
+    package func programDeadlines(stopsOnRequest: Bool) -> ProgramDeadlines {
         // Read the clocks in this order. If the process is stopped in between, the deadlines are then too early, not too late.
         let (status, uptime, now) = (self.status, Uptime.sinceBoot(), ContinuousClock.now)
         let safeUntil = uptime + (status.safeUntil - now)
         // Finding and killing the processes takes some time.
         let kill = safeUntil - .milliseconds(100)
-        guard status.endReason == nil else {
+        guard status.endReason == nil || status.isInGracePeriod else {
             // Another holder may already have the lease.
             return ProgramDeadlines(stop: .zero, kill: min(kill, uptime + min(self.grace, .milliseconds(500))))
         }
-        return ProgramDeadlines(stop: status.isRevoked ? .zero : min(kill, safeUntil - self.grace), kill: kill)
+        let mustStop = status.isInGracePeriod || status.isRevoked && stopsOnRequest
+        return ProgramDeadlines(stop: mustStop ? .zero : min(kill, safeUntil - self.grace), kill: kill)
     }
 
     /// Explains why one of the `programDeadlines` has passed.

@@ -11,6 +11,8 @@ public final class HeldLease: Sendable {
         /// Why the process must not use the lease any more.
         package var endReason: String?
         package var isRevoked = false
+        /// Whether the lease has ended only because its grace period has begun. No other holder gets it before `safeUntil` then.
+        var isInGracePeriod = false
     }
 
     private struct State {
@@ -36,6 +38,8 @@ public final class HeldLease: Sendable {
     private let context: HoldingContext
     /// Receives the longest time to wait for the revoke.
     private let revoke: @Sendable (HeldLease, Duration) async -> Bool
+    /// Nil for a lease in a session, which has no extensions of its own.
+    private let stopExtending: (@Sendable () -> Void)?
 
     init(
         _ claim: ClaimRequest,
@@ -43,6 +47,7 @@ public final class HeldLease: Sendable {
         _ status: Status,
         grace: Duration,
         context: HoldingContext,
+        stopExtending: (@Sendable () -> Void)? = nil,
         revoke: @escaping @Sendable (HeldLease, Duration) async -> Bool
     ) {
         self.lease = claim.lease
@@ -53,6 +58,7 @@ public final class HeldLease: Sendable {
         self.state = Locked(State(status: status))
         self.context = context
         self.revoke = revoke
+        self.stopExtending = stopExtending
         context.monitor.acquired(self)
     }
 
@@ -100,7 +106,7 @@ public final class HeldLease: Sendable {
     }
 
     /// Why a holder that obeys requests must stop, or nil if it can continue.
-    private var reasonToHandOver: String? { self.status.endReason ?? (self.isRevoked ? self.expiryReason : nil) }
+    package var reasonToHandOver: String? { self.status.endReason ?? (self.isRevoked ? self.expiryReason : nil) }
 
     /// Stops extending the lease and revokes it, so that others can claim it.
     ///
@@ -115,8 +121,20 @@ public final class HeldLease: Sendable {
 
     /// Does the same as `release()`, but waits for up to `limit`. Can be called again to continue waiting.
     package func release(within limit: Duration) async -> Bool {
-        self.end(because: "it was released", isLoss: false)
+        self.stopUsing()
         return await self.revoke(self, limit)
+    }
+
+    /// Tells all users of the lease to stop. It is still extended until its release.
+    package func stopUsing() { self.end(because: "it was released", isLoss: false) }
+
+    /// Gives up the lease without a revoke, so that no other holder gets it before its current time has passed.
+    package func letExpire() {
+        self.stopUsing()
+        if let stopExtending = self.stopExtending { return stopExtending() }
+        // A lease in a session would last as long as the session.
+        let loop = self.context.loop
+        loop.schedule(after: self.safeUntil.timeLeft) { loop.start { await self.release() } }
     }
 
     /// Why the lease is lost if `safeUntil` passes.
@@ -190,10 +208,12 @@ public final class HeldLease: Sendable {
             state.timer = ClientLoop.deadlines.schedule(after: timeLeft) { self.endWhenUnsafe() }
             return false
         }
-        if isUnsafe { self.end(because: self.expiryReason) }
+        if isUnsafe { self.beginGracePeriod() }
     }
 
-    private func endIfUnsafe() { if self.safeUntil - self.grace <= .now { self.end(because: self.expiryReason) } }
+    private func endIfUnsafe() { if self.safeUntil - self.grace <= .now { self.beginGracePeriod() } }
+
+    private func beginGracePeriod() { self.end(because: self.expiryReason, keepsSafeTime: true) }
 
     func markRevoked() { self.change { $0.isRevoked = true } }
 
@@ -205,11 +225,12 @@ public final class HeldLease: Sendable {
         }
     }
 
-    func end(because reason: String, isLoss: Bool = true) {
+    func end(because reason: String, isLoss: Bool = true, keepsSafeTime: Bool = false) {
         var isFirst = false
         self.change { status in
             isFirst = status.endReason == nil
             if isFirst { status.endReason = reason }
+            status.isInGracePeriod = keepsSafeTime && (isFirst || status.isInGracePeriod)
         }
         if isFirst { self.context.monitor.ended(self, lossReason: isLoss ? reason : nil) }
     }

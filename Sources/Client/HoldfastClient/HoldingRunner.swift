@@ -169,8 +169,10 @@ actor HoldingRunner {
                 token: token,
                 status,
                 grace: self.terms.grace,
-                context: self.context
-            ) { _, limit in await self.release(within: limit) }
+                context: self.context,
+                stopExtending: { self.enqueue { if $0.isFree == nil { $0.perform(.end(isFree: false)) } } },
+                revoke: { _, limit in await self.release(within: limit) }
+            )
             self.held = held
             self.onWait = nil
             self.acquisition.take()?.complete(.success(held))

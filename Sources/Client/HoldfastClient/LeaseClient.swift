@@ -34,6 +34,8 @@ public final class LeaseClient: Sendable {
     let contended = Locked<Set<Lease>>([])
     /// The leases of `FailureRecord`s that may still exist although their service has not failed, for example after an outage.
     let outdatedRecords = Locked<Set<Lease>>([])
+    /// The failures of contenders with the default name; see `FailureRecord`.
+    let failureCounts = Locked<[Lease: FailureRecord.Count]>([:])
 
     /// Creates a client without connecting.
     ///

@@ -122,18 +122,24 @@ actor SessionRunner {
 
     func sessionChanged() {
         let status = self.own.status
-        if let reason = status.endReason { return self.end(because: "the session was lost: \(reason)", isLoss: true) }
+        if let reason = status.endReason {
+            return self.end(
+                because: "the session was lost: \(reason)",
+                isLoss: true,
+                keepsSafeTime: status.isInGracePeriod
+            )
+        }
         self.handle(.extended(.init(status, self.client.context)))
         if status.isRevoked { for held in self.held.withLock({ $0 }).values { held.markRevoked() } }
     }
 
     /// Ends all leases and claims. The cluster frees them together with the session.
-    func end(because reason: String, isLoss: Bool) {
+    func end(because reason: String, isLoss: Bool, keepsSafeTime: Bool = false) {
         guard self.endReason == nil else { return }
         self.endReason = reason
         if let timer = self.timer.take() { self.client.loop.cancel(timer.id) }
         for held in self.held.withLock({ exchange(&$0, with: [:]) }).values {
-            held.end(because: reason, isLoss: isLoss)
+            held.end(because: reason, isLoss: isLoss, keepsSafeTime: keepsSafeTime)
         }
         for lease in self.claimants.keys {
             self.endClaim(of: lease, with: .failure(LeaseClientError(.leaseLost, reason)))

@@ -12,8 +12,9 @@ extension Manifold {
     ///
     /// If the lease is lost or requested, or the engine shuts down, the engine first stops the workers that need the resource. Then the
     /// lease is released. After a loss, it cancels those that still run when half of `Contender.grace` has passed. At the end of that time,
-    /// only the fencing token protects
-    /// what they change. While another program leads, the manifold is a healthy standby, and `Engine.why` names the leader.
+    /// only the fencing token protects what they change. Their external programs get the token, and end in time even if this process is frozen.
+    ///
+    /// While another program leads, the manifold is a healthy standby, and `Engine.why` names the leader.
     public static func leadership<each I: Input>(
         _ resource: Resource<HeldLease>,
         needs input: repeat each I,
@@ -40,33 +41,27 @@ extension Manifold {
 private struct LeadershipWorker: StandbyWorker {
     let beginsAsStandby = true
     let election: Election
-    let tenure = Locked<(held: HeldLease, record: FailureRecord?)?>(nil)
+    let permit = Locked<LeasePermit?>(nil)
 
     /// The engine reads this only when the worker is ready.
     var lease: HeldLease {
-        guard let held = self.tenure.withLock({ $0?.held }) else { preconditionFailure("the worker is not ready") }
+        guard let held = self.permit.withLock({ $0?.held }) else { preconditionFailure("the worker is not ready") }
         return held
     }
 
     func run(_ context: WorkerContext) async throws {
         context.waits(for: "the lease \(self.election.lease)")
         try await context.untilStopped {
-            let (held, record) = try await self.election.beginTenure {
+            let (held, record) = try await self.election.beginTenure(logger: context.logger) {
                 context.waits(for: "the lease \(self.election.lease): \($0)", isActiveElsewhere: $0.hasHolder)
             }
-            self.tenure.withLock { $0 = (held, record) }
+            self.permit.withLock { $0 = LeasePermit(held: held, record: record) }
+        }
+        guard let permit = self.permit.withLock({ $0 }) else { return }
+        try await context.run(under: permit) {
             context.endStandby()
             context.ready()
-            context.bounce("the lease \(held.lease) was lost: \(try await held.untilRequested())")
-            try await held.untilLost()
-            // The dependents have the first half of the grace period to stop, and the second half to react to their cancellation.
-            try await context.clock.sleep(for: min(held.grace, held.safeUntil - .now) - held.grace / 2)
-            context.cancelDependents()
+            await context.stop.wait()
         }
-        // The engine stops this worker after the workers that use the lease.
-        await context.stop.wait()
-        let tenure = self.tenure.withLock { $0 }
-        await tenure?.held.release()
-        await tenure?.record?.serviceEnded(hasFailed: context.stop.hasEngineFailed)
     }
 }

@@ -15,31 +15,43 @@ extension Program {
     /// ```
     ///
     /// The program starts when the lease is granted, with `HOLDFAST_LEASE`, `HOLDFAST_HOLDER` and `HOLDFAST_TOKEN` in its environment.
-    /// While another holder has it, the manifold is a healthy standby. The program ends before the lease does, even if the agent is frozen. The lease is
-    /// released when the last process has ended. If it is lost earlier, the manifold waits again, and `run` throws a `ProgramError`.
+    /// While another holder has it, the manifold is a healthy standby. The program ends before the lease does, even if the agent is frozen.
+    /// The same holds for its probe, and for the programs of all manifolds that need it. The lease is released when the last of them has ended.
+    /// If it is lost earlier, the manifold waits again, and `run` throws a `ProgramError`.
     ///
-    /// After a failure, the manifold waits without its priority for 15 s. That time doubles with each failure in a row.
+    /// After a failure, the program waits without its priority for 15 s. That time doubles with each failure in a row.
     /// With `slots`, this many copies can run at once, and `HOLDFAST_SLOT` numbers them from 1.
     public func holding(_ election: Election, slots: Int = 1) -> Program {
         self.holding(election.lease, slots: slots) {
-            try await election.hold(after: FailurePenalty(failures: $0), slots: slots, onWait: $1)
+            try await election.beginTenure(slots: slots, check: $0, timeToFail: $1, logger: .current, onWait: $2)
         }
     }
 
+    /// - Parameter beginTenure: does the same as `Election.beginTenure`.
     package func holding(
         _ lease: Lease,
         slots: Int = 1,
-        hold:
-            @escaping @Sendable (_ failures: Int, _ onWait: @escaping @Sendable (WaitReason) -> Void) async throws ->
-            HeldLease
+        beginTenure:
+            @escaping @Sendable (HostCheck, _ timeToFail: Duration, _ onWait: @escaping @Sendable (WaitReason) -> Void)
+            async throws -> (held: HeldLease, record: FailureRecord?)
     ) -> Program {
         var program = self
-        program.acquirePermit = { failures, onWait in
-            onWait("the lease \(lease)", false)
+        program.acquirePermit = { request in
+            request.onWait("the lease \(lease)", false)
             let all = try lease.slots(slots)
-            let held = try await hold(failures) { onWait("the lease \(lease): \($0)", $0.hasHolder) }
+            let check = HostCheck(problem: request.hostProblem) { [logger = Logger.current] problem in
+                guard let problem else {
+                    logger.notice("competing for the lease \(lease) again")
+                    return request.onWait("the lease \(lease)", false)
+                }
+                logger.warning("not competing for the lease \(lease): \(problem)")
+                request.onWait("a repair, and does not compete for the lease \(lease): \(problem)", false)
+            }
+            let (held, record) = try await beginTenure(check, request.timeToFail) {
+                request.onWait("the lease \(lease): \($0)", $0.hasHolder)
+            }
             Logger.current.info("holding the lease \(lease) with token \(held.token)")
-            return LeasePermit(held: held, slot: 1 + (all.firstIndex(of: held.lease) ?? 0))
+            return LeasePermit(held: held, record: record, slot: 1 + (all.firstIndex(of: held.lease) ?? 0))
         }
         return program
     }
@@ -70,22 +82,5 @@ private struct ClientLeases: ProgramLeases {
 
     func program(_ program: Program, holding lease: String, on terms: ServiceLease) -> Program {
         program.holding(Election(Lease(lease), client: self.client, as: Contender(terms)), slots: terms.slots)
-    }
-}
-
-private struct LeasePermit: Permit {
-    let held: HeldLease
-    let slot: Int
-
-    var environment: [String: String] { self.held.programEnvironment.merging(["HOLDFAST_SLOT": "\(self.slot)"]) { $1 } }
-    var deadlines: ProgramDeadlines { self.held.programDeadlines }
-    var endReason: String { self.held.lossDescription }
-
-    func followDeadlines(_ body: @Sendable (ProgramDeadlines) -> Void) async {
-        for await _ in self.held.changes() { body(self.deadlines) }
-    }
-
-    func release() async {
-        if let warning = await self.held.releaseOrWarning() { Logger.current.warning("\(warning)") }
     }
 }

@@ -42,8 +42,11 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
             for: terms.duration,
             grace: terms.grace
         )
-        return program.holding(lease) { _, onWait in
-            try await self.hold(lease, as: contender, waiting: nil, onWait: onWait)
+        return program.holding(lease) { check, _, onWait in
+            let held = try await Candidacy(for: lease, as: contender, check: check).hold { contender, _ in
+                [try await self.hold(lease, as: contender, waiting: nil, onWait: onWait)]
+            }
+            return (held[0], record: nil)
         }
     }
 

@@ -18,7 +18,7 @@ final class GuardedProcess: Sendable {
         var hasTriggeredWatchdog = false
         /// Until when the program has asked for more time.
         var extendedUntil = Uptime.zero
-        /// Whether a deadline of the permit has passed.
+        /// Whether a deadline of a permit has passed.
         var isLate = false
         fileprivate var notifySocket: String?
         fileprivate var outcome: ProgramOutcome?
@@ -44,8 +44,8 @@ final class GuardedProcess: Sendable {
     }
 
     let state: Watched<State>
+    let permits: Permits
     private let executable: String
-    private let permit: (any Permit)?
     private let requests: MessageSocket
     private let log: ProgramLog
     /// Ends when the last process has ended and its output is logged. This task is never cancelled.
@@ -54,15 +54,20 @@ final class GuardedProcess: Sendable {
     private let capture: Task<[UInt8]?, Never>?
 
     /// Starts a program, and waits until it runs. With an `outputLimit`, its standard output is stored instead of logged.
+    ///
+    /// The program gets the variables and the deadlines of `Permits.current`.
     init(
         _ program: Program,
-        permit: (any Permit)?,
         stopTime: Duration,
         usesNotifications: Bool = false,
         logLevel: Logger.Level = .info,
         outputLimit: Int? = nil
     ) async throws {
         try Task.checkCancellation()
+        let permits = Permits.current
+        permits.programBegins()
+        var hasGuard = false
+        defer { if !hasGuard { permits.programEnded() } }
         let log = try ProgramLog(
             level: logLevel,
             linesPerSecond: program.logLinesPerSecond,
@@ -73,10 +78,10 @@ final class GuardedProcess: Sendable {
         let defaults = margin == nil ? [:] : ["PAGER": "cat", "GIT_PAGER": "cat"]
         var launch = Launch(
             arguments: ([program.executable] + program.arguments).map { Array($0.utf8) },
-            environment: defaults.merging(program.environment) { $1 }.merging(permit?.environment ?? [:]) { $1 },
+            environment: defaults.merging(program.environment) { $1 }.merging(permits.environment) { $1 },
             service: program.service,
             stopTime: stopTime,
-            deadlines: permit?.deadlines,
+            deadlines: permits.deadlines,
             usesNotifications: usesNotifications,
             isolation: .init(
                 directory: program.directory,
@@ -91,18 +96,21 @@ final class GuardedProcess: Sendable {
             separatesStreams: outputLimit != nil || log.console?.hasOneDestination == false,
             terminalMargin: margin
         )
+        hasGuard = true
         let captured = outputLimit == nil ? nil : streams[.output]
         let logged = streams.filter { captured == nil || $0.key == .errors }
         self.capture = captured.map { reader in
             Task(executorPreference: Engine.threads) { await reader.bytes(upTo: outputLimit ?? 0) }
         }
         let (state, setter) = Watched.make(State())
-        (self.state, self.executable, self.permit, self.requests, self.log) = (
-            state, program.shellLine == nil ? program.executable : "the command", permit, requests, log
+        (self.state, self.executable, self.permits, self.requests, self.log) = (
+            state, program.shellLine == nil ? program.executable : "the command", permits, requests, log
         )
         self.supervision = Task(executorPreference: Engine.threads) {
             async let logging: Void = log.write(logged, of: Self.firstProcess(in: state) ?? 0)
-            async let _: Void? = permit?.followDeadlines { requests.send(GuardRequest.event(.deadlines($0))) }
+            async let _: Void = ProgramDeadlines.follow(permits.all.map { $0.changes() }) {
+                if let deadlines = permits.deadlines { requests.send(GuardRequest.event(.deadlines(deadlines))) }
+            }
             await reports.forEachLine(splittingAt: .max) { line in
                 guard let report = try? JSONDecoder().decode(GuardReport.self, from: Data(line)) else { return }
                 if case .late = report { log.enter(.stopping) }
@@ -119,6 +127,7 @@ final class GuardedProcess: Sendable {
                     )
                 }
             }
+            permits.programEnded()
             // The program may have passed its output to another process.
             for stream in streams.values { stream.closeSoon() }
             log.enter(.ended)
@@ -130,6 +139,9 @@ final class GuardedProcess: Sendable {
     }
 
     deinit { close(self.requests.descriptor) }
+
+    /// Why the guard has stopped the program, if a deadline has passed.
+    var lateReason: String? { self.state.current.isLate ? self.permits.endReason : nil }
 
     /// Waits until the program has started. Returns nil if it could not.
     private static func firstProcess(in state: Watched<State>) async -> pid_t? {
@@ -171,7 +183,7 @@ final class GuardedProcess: Sendable {
         try Task.checkCancellation()
         let outcome = self.state.current.outcome
         guard let termination = outcome?.termination, outcome?.error == nil else {
-            throw ProgramError(description: outcome?.error ?? self.permit?.endReason ?? "")
+            throw ProgramError(description: outcome?.error ?? self.permits.endReason)
         }
         return termination.exitStatus
     }

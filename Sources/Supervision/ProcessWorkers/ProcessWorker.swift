@@ -4,14 +4,15 @@ import HoldfastUtilities
 /// Runs one program, and passes its notifications on to the engine. It is a standby while it waits for the program's permit.
 ///
 /// As a job, it becomes ready when the program has succeeded and its permit is released.
-struct ProcessWorker: ReportingWorker, StandbyWorker {
-    /// The time for giving up a permit, which does not count as the program's stop time.
-    private static let releaseTime = Duration.seconds(6)
-
+struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
     private var program: Program
     private let stopTime: Duration
+    /// How long the engine needs to end a program that never works.
+    private let timeToFail: Duration
     private let waitsForReady: Bool
     private let isJob: Bool
+    /// As for `lease run`, a program with a probe or an address should never end by itself.
+    private let isService: Bool
     private var hasWatchdog = false
     private let process = Locked<GuardedProcess?>(nil)
 
@@ -20,13 +21,16 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
         try program.checkBeforeClaim()
         self.program = program
         self.stopTime = manifold.deadlines.graceful
+        self.timeToFail =
+            (manifold.readiness.deadline ?? .zero) + (manifold.liveness?.detectionTime ?? .zero) + self.stopTime
         self.isJob = manifold.isJob
+        self.isService = !self.isJob && (manifold.hasProbe || program.floatingAddress != nil)
         self.waitsForReady = manifold.readiness.isSignalled && !self.isJob
         if case .heartbeat(let limit) = manifold.liveness {
             self.program.environment["WATCHDOG_USEC"] = "\(limit.wholeMilliseconds)000"
             self.hasWatchdog = true
         }
-        if !self.beginsAsStandby { try await self.start(permit: nil) }
+        if !self.beginsAsStandby { try await self.start() }
     }
 
     var beginsAsStandby: Bool { self.program.acquirePermit != nil }
@@ -39,22 +43,25 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
     }
 
     private func runProgram(_ context: WorkerContext) async throws {
-        defer { self.process.withLock { $0 = nil } }
-        guard let acquire = self.program.acquirePermit else { return try await self.supervise(permit: nil, context) }
+        guard let acquire = self.program.acquirePermit else { return try await self.supervise(context) }
+        let request = PermitRequest(timeToFail: self.timeToFail, hostProblem: { self.program.hostProblem }) {
+            // Each host must run a job itself, so a job that waits for its lease does not count as healthy.
+            context.waits(for: $0, isActiveElsewhere: $1 && !self.isJob)
+        }
         let permit = try await context.untilDraining {
             try await withTaskCancellationHandler {
-                // Each host must run a job itself, so a job that waits for its lease does not count as healthy.
-                try await acquire(context.attempt - 1) { context.waits(for: $0, isActiveElsewhere: $1 && !self.isJob) }
+                try await acquire(request)
             } onCancel: {
-                context.extendTimeLimit(by: Self.releaseTime)
+                context.extendTimeLimit(by: Permits.longestEnd)
             }
         }
-        try await permit?.use {
-            defer { context.extendTimeLimit(by: Self.releaseTime) }
+        guard let permit else { return }
+        try await context.run(under: permit) {
             guard !context.stop.isDraining else { return }
-            try await self.start(permit: permit)
+            try await self.start()
+            // The tasks of the probes begin here, so they run under the permit too.
             context.endStandby()
-            try await self.supervise(permit: permit, context)
+            try await self.supervise(context)
         }
     }
 
@@ -63,21 +70,21 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
         return ["pid": state?.id.map { "\($0)" }, "status": state?.status].compactMapValues(\.self)
     }
 
-    private func start(permit: (any Permit)?) async throws {
+    private func start() async throws {
         let process = try await GuardedProcess(
             self.program,
-            permit: permit,
             stopTime: self.stopTime,
             usesNotifications: self.waitsForReady || self.hasWatchdog
         )
         self.process.withLock { $0 = process }
     }
 
-    private func supervise(permit: (any Permit)?, _ context: WorkerContext) async throws {
+    private func supervise(_ context: WorkerContext) async throws {
         guard let process = self.process.withLock({ $0 }) else { return }
+        defer { self.process.withLock { $0 = nil } }
         context.acceptSignals(process.send)
         defer { context.acceptSignals(nil) }
-        async let _: Void = self.forwardReports(of: process, permit, to: context)
+        async let _: Void = self.forwardReports(of: process, to: context)
         async let _: Void = {
             await context.stop.wait()
             process.requestStop()
@@ -89,9 +96,11 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
         }
         // `forwardReports` requests a restart, for which the engine first stops the dependents.
         if process.state.current.isLate { await context.stop.wait() }
+        // The engine does not count the end of a batch or of the whole stack as a failure, but other hosts must go first.
+        if !context.stop.isDraining, status != 0 || self.isService { context.stop.followsFailure = true }
         if let onExit = self.program.onExit, !context.stop.isDraining {
             try onExit(status)
-            return await context.stop.drainRequested()
+            return await context.stop.wait()
         }
         // A job cannot finish after a stop request, so any status is a clean stop then.
         if self.isJob, status == 0 || context.stop.isRequested { return }
@@ -100,10 +109,10 @@ struct ProcessWorker: ReportingWorker, StandbyWorker {
         }
     }
 
-    private func forwardReports(of process: GuardedProcess, _ permit: (any Permit)?, to context: WorkerContext) async {
+    private func forwardReports(of process: GuardedProcess, to context: WorkerContext) async {
         var previous = GuardedProcess.State()
         for await state in process.state.changes() {
-            if let permit, state.isLate, !previous.isLate { context.bounce(permit.endReason) }
+            if state.isLate, !previous.isLate { context.bounce(process.permits.endReason) }
             if let time = state.watchdogTime, time != previous.watchdogTime { context.expectHeartbeats(within: time) }
             if state.heartbeats != previous.heartbeats { context.heartbeat() }
             if state.extendedUntil != previous.extendedUntil {

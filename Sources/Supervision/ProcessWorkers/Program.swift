@@ -1,4 +1,4 @@
-import DependencyEngine
+package import DependencyEngine
 import Glibc
 import HoldfastProcesses
 public import Logging
@@ -51,10 +51,8 @@ public struct Program: Sendable {
     private(set) var shellLine: String?
     /// If this is set, an end by itself is no failure. The function receives the exit status, and must shut the engine down.
     package var onExit: (@Sendable (Int32) throws -> Void)?
-    /// Waits until the program may start. `failures` is the number of its failures in a row.
-    /// `onWait` receives what the program waits for, and whether another copy is active.
-    package var acquirePermit:
-        (@Sendable (_ failures: Int, _ onWait: @escaping @Sendable (String, Bool) -> Void) async throws -> any Permit)?
+    /// Waits until the program may start.
+    package var acquirePermit: (@Sendable (PermitRequest) async throws -> any Permit)?
 
     /// Describes a program without starting it.
     public init(
@@ -103,9 +101,11 @@ public struct Program: Sendable {
             }
             return
         }
-        try self.service.floatingAddress?.check()
-        if let problem = self.missingFile { throw ProgramError(description: problem) }
+        if let problem = self.hostProblem { throw ProgramError(description: problem) }
     }
+
+    /// Why this host could not run the program now.
+    var hostProblem: String? { self.service.floatingAddress?.problem ?? self.missingFile }
 
     /// Describes the directory or the executable if it cannot be used now.
     package var missingFile: String? {
@@ -121,7 +121,7 @@ public struct Program: Sendable {
     /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with `Logger.current`.
     ///
     /// Throws a `ProgramError` unless the exit status is 0. If the task is cancelled, sends the stop signal, kills all processes after
-    /// `stopTime`, and then throws `CancellationError`.
+    /// `stopTime`, and then throws `CancellationError`. If a lease covers the calling worker, the program gets its token, and ends before it does.
     public func run(logLevel: Logger.Level = .info, stopTime: Duration = .seconds(3)) async throws {
         _ = try await self.run(logLevel: logLevel, stopTime: stopTime, outputLimit: nil)
     }
@@ -141,31 +141,46 @@ public struct Program: Sendable {
 
     private func run(logLevel: Logger.Level, stopTime: Duration, outputLimit: Int?) async throws -> [UInt8] {
         try self.checkBeforeClaim()
-        let permit = try await self.acquirePermit?(0) { [logger = Logger.current] what, _ in
-            logger.info("waiting for \(what)")
-        }
-        func run() async throws -> [UInt8] {
+        func run(own permit: (any Permit)?) async throws -> [UInt8] {
             let process = try await GuardedProcess(
                 self,
-                permit: permit,
                 stopTime: stopTime,
                 logLevel: logLevel,
                 outputLimit: outputLimit
             )
-            return try await self.output(of: process, permit: permit)
+            return try await self.output(of: process, own: permit)
         }
-        guard let permit else { return try await run() }
-        return try await permit.use(run)
+        guard let acquire = self.acquirePermit else { return try await run(own: nil) }
+        let permit = try await acquire(
+            PermitRequest(timeToFail: stopTime, hostProblem: { self.hostProblem }) {
+                [logger = Logger.current] what, _ in
+                logger.info("waiting for \(what)")
+            }
+        )
+        let coverage = Coverage(permit)
+        let result: Result<[UInt8], any Error>
+        do {
+            result = .success(
+                try await Permits.$current.withValue(.current.adding(own: coverage)) { try await run(own: permit) }
+            )
+        } catch { result = .failure(error) }
+        // A program that was stopped because of its lease has no status.
+        let hasFailed = if case .failure(let error as ProgramError) = result { error.status != nil } else { false }
+        await coverage.end(hasFailed: hasFailed)
+        return try result.get()
     }
 
-    private func output(of process: GuardedProcess, permit: (any Permit)?) async throws -> [UInt8] {
+    private func output(of process: GuardedProcess, own permit: (any Permit)?) async throws -> [UInt8] {
+        async let _: Void = {
+            if (try? await permit?.untilRequested()) != nil { process.requestStop() }
+        }()
         let (output, status) = try await withTaskCancellationHandler {
             (await process.output(), try await process.status())
         } onCancel: {
             process.requestStop()
         }
-        if let permit, process.state.current.isLate {
-            throw ProgramError(description: "\(self.executable) was stopped, because \(permit.endReason)")
+        if let reason = process.lateReason ?? (permit?.isEnding == true ? permit?.endReason : nil) {
+            throw ProgramError(description: "\(self.executable) was stopped, because \(reason)")
         }
         guard let output else {
             throw ProgramError(description: "\(self.executable) wrote too much output: raise outputLimit")

@@ -23,10 +23,13 @@ package struct FloatingAddress: Codable, Sendable {
         (self.text, self.device, self.bytes, self.prefix) = (text, device, bytes, Int32(prefix))
     }
 
-    /// Throws if this host could not use the address now. Such a host must not take the lease from another one.
-    package func check() throws(LaunchError) {
-        try self.require(holdfast_check_link(self.device))
-        try self.require(holdfast_check_address_rights(self.bytes, self.bytes.count))
+    /// Why this host could not use the address now. Such a host must not take the lease from another one.
+    package var problem: String? {
+        do {
+            try self.require(holdfast_check_link(self.device))
+            try self.require(holdfast_check_address_rights(self.bytes, self.bytes.count))
+            return nil
+        } catch { return error.description }
     }
 
     /// Removes the address if this host has it. If that fails, waits until it has expired.

@@ -241,12 +241,12 @@ import Testing
         #expect(rig.outcome == .fatal(rig.id("c"), "broken"))
     }
 
-    @Test("a worker can cancel all its dependents at once, also while they drain", arguments: [false, true])
+    @Test("the dependents of a lost permit are cancelled at once, also while they drain", arguments: [false, true])
     func cancelledDependents(isDraining: Bool) throws {
         var rig = try self.chain(draining: .seconds(60))
         if isDraining { rig.send(.shutdown(.graceful)) }
         rig.send(.requestsBounce("the lease was lost"), from: "a")
-        rig.send(.cancelsDependents, from: "a")
+        for name in ["b", "c"] { rig.send(.lostPermit, from: name) }
         #expect(rig.take().filter { $0.hasPrefix("cancel") } == ["cancel b", "cancel c"])
     }
 

@@ -75,16 +75,20 @@ import Testing
         }
     }
 
-    @Test("a leader whose work has failed waits without its priority", arguments: ["election", "program", "worker"])
-    func brokenLeader(kind: String) async throws {
+    @Test(
+        "a leader whose work has failed waits without its priority",
+        arguments: ["election", "program", "worker"],
+        ["broken", Contender.defaultHolder]
+    )
+    func brokenLeader(kind: String, holder: String) async throws {
         try await TestCluster.withClient(size: 1) { client, _ in
-            let healthy = Program(Election("db", client: client))
+            let healthy = Program(Election("db", client: client, as: Contender(holder: "healthy")))
             defer { healthy.task.cancel() }
             try await eventually { healthy.tokens.count == 1 }
             let election = Election(
                 "db",
                 client: client,
-                as: Contender(holder: "broken", priority: 5, requestsHandover: true)
+                as: Contender(holder: holder, priority: 5, requestsHandover: true)
             )
             let (fault, leadership) = (LeaseClientError(.notValid, "broken"), Resource<HeldLease>("leadership"))
             let broken = Task {
@@ -107,11 +111,39 @@ import Testing
             }
             try await eventually {
                 try await client.check("db", timeout: .seconds(60)).firstCandidates.contains {
-                    $0.holder == "broken" && $0.priority == 0
+                    $0.holder == client.configuration.resolving(holder: holder) && $0.priority == 0
                 }
             }
             broken.cancel()
             _ = await broken.result
+        }
+    }
+
+    @Test(
+        "the next process of a failed agent or election has no priority, even without hand-overs",
+        arguments: [false, true]
+    )
+    func failureOutlivesClient(isProgram: Bool) async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            let (contender, earlier) = (Contender(holder: "broken", priority: 5), try LeaseClient(client.configuration))
+            let election = Election("db", client: earlier, as: contender)
+            if isProgram {
+                try? await Engine {
+                    Manifold.process("broken") { ProcessWorkers.Program("false").holding(election) }
+                        .restart(RestartPolicy(budget: 1, exhausted: .endEngine(code: 1)))
+                }.run()
+            } else {
+                try? await election.run { _ in throw LeaseClientError(.notValid, "broken") }
+            }
+            try await eventually {
+                try await client.check(Lease("broken:lease:db", namespace: "failures")).value == "1"
+            }
+            await earlier.close()
+
+            _ = try await client.hold("db")
+            let next = Program(Election("db", client: client, as: contender))
+            defer { next.task.cancel() }
+            #expect(try await eventually { try await client.check("db").firstCandidates.first?.priority } == 0)
         }
     }
 

@@ -24,7 +24,7 @@ final class Shell {
                 for process in shell.processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
             }
             try shell.addProgram("work", "echo $$ >$1; while [ -e $1 ]; do sleep 0.05; done")
-            for name in ["holdfast", "holdfastd"] { symlink(program(name).path, shell.path(name)) }
+            for name in ["holdfast", "holdfastd", "holdfast-agent"] { symlink(program(name).path, shell.path(name)) }
             try await body(shell)
         }
     }

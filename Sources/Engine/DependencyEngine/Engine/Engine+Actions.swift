@@ -10,17 +10,22 @@ extension Engine {
             case .publish(let id):
                 self.slots[id].isPublished = true
                 self.slots[id].cell?.set(self.slots[id].output, generation: self.machine.nodes[id].generation)
+                if self.machine.nodes[id].isJob { self.slots[id].handle?.leaveCoverages() }
             case .retract(let id): self.retract(id)
             case .drain(let id): self.slots[id].handle?.request(.draining)
             case .stop(let id):
-                if !self.fatalErrors.isEmpty {
-                    self.slots[id].handle?.tasks.state.withLock { $0.hasEngineFailed = true }
+                if self.machine.stopFollowsFailure(id) {
+                    self.slots[id].handle?.tasks.state.withLock { $0.followsFailure = true }
                 }
                 self.slots[id].handle?.request(.stopping)
             case .cancelStart(let id): self.slots[id].handle?.cancel(onlyStart: true)
             case .cancel(let id): self.slots[id].handle?.cancel()
             case .abandon(let id), .ended(let id):
-                if let handle = self.slots[id].handle.take() { self.ended.workers.append(handle) }
+                if let handle = self.slots[id].handle.take() {
+                    // A worker that has ended has already left its coverages, so this affects only an abandoned one.
+                    for coverage in handle.coverages { coverage.abandon(handle) }
+                    self.ended.workers.append(handle)
+                }
                 self.retract(id)
                 if let output = self.slots[id].output.take() { self.ended.values.append(output) }
             case .event(let event): self.report(event)
@@ -53,7 +58,8 @@ extension Engine {
                 attempt: self.machine.nodes[id].failures.inARow + 1,
                 engine: self.workerLog
             ),
-            engine: self
+            engine: self,
+            coverages: self.coverages(of: id)
         )
         self.slots[id].handle = handle
         handle.setInputs(self.inputValues(for: id))

@@ -75,15 +75,10 @@ extension EngineMachine {
         for user in users { self.requestStop(user, .inputStopped(id)) }
     }
 
-    /// Stops and cancels all workers that use the output of `id`, directly or indirectly. None of them waits for another one.
-    mutating func cancelUsers(of id: ManifoldID) {
-        self.stopUsers(of: id)
-        for next in self.withReceivers(id) where next != id {
-            self.askToStop(next)
-            if case .stopping(_, let stop) = self.nodes[next].state, stop.progress == .requested {
-                self.cancelSlowStop(next)
-            }
-        }
+    /// Cancels a stopping worker whose permit is lost, without waiting for its turn.
+    mutating func cancelAfterLoss(_ id: ManifoldID) {
+        self.askToStop(id)
+        if case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .requested { self.cancelSlowStop(id) }
     }
 
     /// Calls `body` for each manifold whose worker uses the output of `id`.
@@ -187,6 +182,21 @@ extension EngineMachine {
         }
         self.endIfFatal(id, failure)
         self.stoppedInstanceEnded(id)
+    }
+
+    /// Records the failure of a worker that had to stop anyway. As in `endedAfterStop`, it does not delay the restart.
+    mutating func failedWhileStopping(_ id: ManifoldID, _ failure: MachineFailure) {
+        guard failure.isError else { return }
+        self.stopFailed(id, failure.message)
+        self.report(.warning, id, reason: "has failed before its stop", error: failure.message)
+        self.endIfFatal(id, failure)
+    }
+
+    /// See `StopSignal.followsFailure`. A program that exits with 0 after a batch resets `inARow`, so it does not count as failed.
+    func stopFollowsFailure(_ id: ManifoldID) -> Bool {
+        guard self.fatalErrors.isEmpty else { return true }
+        guard case .stopping(_, let stop) = self.nodes[id].state else { return false }
+        return (stop.reason == .failed || stop.reason == .readyTooSlow) && self.nodes[id].failures.inARow > 0
     }
 
     mutating func abandonedInstanceEnded(_ id: ManifoldID) {

@@ -67,13 +67,15 @@ extension EngineMachine {
         // To `stopping`, or to its next step
         case (.running(.starting), .timeout): self.failSlowStart(id)
         case (.running(.started(let what)), .timeout): self.failNotReady(id, waitingFor: what)
-        case (.running, .fail(let failure)): self.failRunning(id, failure, .failed)
-        case (.running, .worker(.isStuck(let problem))):
-            self.failRunning(id, MachineFailure(kind: .failed, message: problem), .failed)
+        case (_, .worker(.hasFailed(let failure))) where failure.isNormalInShutdown && self.state != .running:
+            self.requestStop(id, .shutdown)
+        case (.running, .fail(let failure)), (.running, .worker(.hasFailed(let failure))):
+            self.failRunning(id, failure, .failed)
         case (_, .worker(.requestsBounce(let reason))): self.workerRequestsBounce(id, reason)
         case (.stopping(.starting, let stop), .worker(.started)), (.stopping(.starting, let stop), .worker(.standby)):
             self.cancelledStartReturned(id, stop)
         case (.stopping(_, let stop), .timeout) where stop.progress != .cancelled: self.cancelSlowStop(id)
+        case (.stopping, .worker(.lostPermit)): self.cancelAfterLoss(id)
 
         // To `down`
         case (_, .worker(.failed(let failure))) where failure.isNormalInShutdown && self.state != .running:
@@ -91,7 +93,7 @@ extension EngineMachine {
 
         // The state stays the same.
         case (.stopping, .fail(let failure)): self.endIfFatal(id, failure)
-        case (_, .worker(.cancelsDependents)): self.cancelUsers(of: id)
+        case (.stopping, .worker(.hasFailed(let failure))): self.failedWhileStopping(id, failure)
         case (.running(.starting), .worker(.awaitsInput(let name))),
             (.running(.started), .worker(.awaitsInput(let name))):
             self.awaitInput(name, of: id)

@@ -23,8 +23,8 @@ package enum WorkerMessage: Sendable {
     /// The start function returned a worker that begins as a standby; see `StandbyWorker`.
     case standby
     case finishedDraining
-    /// See `WorkerContext.cancelDependents()`.
-    case cancelsDependents
+    /// A permit that covers the worker is lost, and the time to stop is over.
+    case lostPermit
     /// The worker returned without an error.
     case ended
     // The following cases are rare. `indirect` stores their values separately, so that all other messages use less
@@ -44,8 +44,8 @@ package enum WorkerMessage: Sendable {
     indirect case needsTime(Duration)
     /// See `WorkerContext.expectHeartbeats(within:)`.
     indirect case heartbeatLimit(Duration)
-    /// The worker still runs, but has failed. The text describes the problem.
-    indirect case isStuck(String)
+    /// The worker has failed, but continues until it is asked to stop.
+    indirect case hasFailed(MachineFailure)
 }
 
 /// A request to change the state of manifolds. The methods of `Engine` with the same names send these requests.

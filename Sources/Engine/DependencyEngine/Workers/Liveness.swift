@@ -12,7 +12,7 @@ public enum Liveness: Sendable, Hashable {
     case heartbeat(within: Duration)
 
     /// How long a worker is stuck before the check fails.
-    var detectionTime: Duration {
+    package var detectionTime: Duration {
         switch self {
         case .probed(let interval, let failures): interval * failures
         case .heartbeat(let limit): limit

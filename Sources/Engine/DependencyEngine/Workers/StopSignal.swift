@@ -11,8 +11,11 @@ public struct StopSignal: Sendable {
     /// Whether the worker must not begin new work, because it was asked to drain or to end.
     public var isDraining: Bool { self.state.phase >= .draining }
 
-    /// Whether the worker was asked to end after an error that shuts down the engine.
-    package var hasEngineFailed: Bool { self.state.state.withLock { $0.hasEngineFailed } }
+    /// Whether the worker must end because it has failed, or because an error shuts down the engine.
+    package var followsFailure: Bool {
+        get { self.state.state.withLock { $0.followsFailure } }
+        nonmutating set { self.state.state.withLock { $0.followsFailure = newValue } }
+    }
 
     /// Returns when the worker is asked to end, or when the current task is cancelled.
     public func wait() async {
@@ -71,8 +74,10 @@ struct WorkerTasks: Sendable {
         var hasCalledReady = false
         /// See `WorkerContext.acceptSignals`.
         var sendSignal: (@Sendable (Int32) -> Bool)?
-        /// See `StopSignal.hasEngineFailed`.
-        var hasEngineFailed = false
+        /// See `StopSignal.followsFailure`.
+        var followsFailure = false
+        /// The permit that this worker holds; see `WorkerContext.run(under:_:)`.
+        var ownCoverage: Coverage?
         /// Whether `StartedWorker.report` was called and has not returned yet.
         var isReporting = false
         /// Whether the worker has used a thread for some seconds without a pause.

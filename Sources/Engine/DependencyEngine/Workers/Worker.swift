@@ -51,6 +51,9 @@ package protocol StandbyWorker: Worker {
     var beginsAsStandby: Bool { get }
 }
 
+/// A worker whose work is an external program. The program's guard enforces the deadlines of permits, so the engine does not have to.
+package protocol GuardedWorker: Worker {}
+
 /// What a running worker receives from the engine. It can be used from any task.
 public struct WorkerContext: Sendable {
     /// The manifold's name.
@@ -191,9 +194,6 @@ extension WorkerContext {
         self.send(.requestsBounce(reason))
     }
 
-    /// Cancels all workers that use this worker's output, directly or indirectly, without waiting for their time to stop.
-    package func cancelDependents() { self.send(.cancelsDependents) }
-
     /// Reports what a `StandbyWorker` waits for. It is healthy only while another instance is known to do the work.
     package func waits(for what: String, isActiveElsewhere: Bool) {
         self.send(.waits(for: what, isActiveElsewhere: isActiveElsewhere))
@@ -214,7 +214,12 @@ extension WorkerContext {
     }
 
     /// Makes the engine stop the worker, and count a failure.
-    package func fail(_ problem: String) { self.send(.isStuck(problem)) }
+    package func fail(_ problem: String) { self.send(.hasFailed(MachineFailure(kind: .failed, message: problem))) }
+
+    /// Makes the engine stop the worker, and react as if it had thrown `error`.
+    func fail(with error: any Error) {
+        self.send(.hasFailed(MachineFailure(error, classify: self.declaration?.classify)))
+    }
 
     /// Reports that the work of a job is done, and provides its result to other manifolds.
     package func finishJob(_ result: some Sendable) { self.send(.ready(output: TypedOutput(result))) }

@@ -11,18 +11,25 @@ final class WorkerHandle: TaskExecutor {
     let manifold: SharedManifold
     let log: WorkerLog
     let engine: Engine
+    /// The permits of other workers that cover this one.
+    let coverages: [Coverage]
     let tasks = WorkerTasks()
     let share = WorkerThreads.Share()
 
     var generation: Int { self.log.generation }
     private var readiness: Readiness { self.manifold.readiness }
 
-    init(id: ManifoldID, manifold: SharedManifold, log: WorkerLog, engine: Engine) {
+    init(id: ManifoldID, manifold: SharedManifold, log: WorkerLog, engine: Engine, coverages: [Coverage] = []) {
         self.id = id
         self.manifold = manifold
         self.log = log
         self.engine = engine
+        self.coverages = coverages
+        for coverage in coverages { coverage.add(self) }
     }
+
+    /// Records that this worker no longer does anything under the permits that cover it.
+    func leaveCoverages() { for coverage in self.coverages { coverage.remove(self) } }
 
     func enqueue(_ job: consuming ExecutorJob) {
         WorkerThreads.shared.enqueue(job, of: self)
@@ -33,7 +40,10 @@ final class WorkerHandle: TaskExecutor {
     /// Creates the task that calls the start function and then runs the worker. See `Engine.startLauncher`.
     func createTask() {
         // The task inherits the logger as `Logger.current`.
-        withLogger(self.log.makeLogger()) { _ in self.createTask(for: nil) }
+        withLogger(self.log.makeLogger()) { _ in
+            guard !self.coverages.isEmpty else { return self.createTask(for: nil) }
+            Permits.$current.withValue(.current.adding(self.coverages)) { self.createTask(for: nil) }
+        }
     }
 
     /// Creates a task that runs a worker. If `started` is nil, the task first calls the start function.
@@ -124,7 +134,7 @@ final class WorkerHandle: TaskExecutor {
         return needsSecondTask ? nil : started
     }
 
-    private var started: Manifold.StartedWorker? { self.tasks.state.withLock { $0.started } }
+    var started: Manifold.StartedWorker? { self.tasks.state.withLock { $0.started } }
 
     /// Implements `WorkerContext.ready()`. A scope can call that before it has provided its value, so `begin` repeats the call.
     private func reportReady() {
@@ -175,6 +185,7 @@ final class WorkerHandle: TaskExecutor {
             return state.error
         }
         self.cancelProbe()
+        self.leaveCoverages()
         guard let error else { return self.send(.ended) }
         self.send(.failed(MachineFailure(error, classify: self.manifold.classify)))
     }

@@ -229,27 +229,27 @@ struct LeaseRun: ClusterCommand {
         do { try status.write(to: self.statusFile) } catch { Notices.print("\(error)") }
     }
 
-    /// Returns the exit status of a shell if the program cannot run. Such a host must not take the lease from another one.
-    private func reportMissingProgram() -> Int32? {
-        guard let name = String(validating: self.command[0], as: UTF8.self) else { return nil }
-        let paths = possiblePaths(ofProgram: name)
-        guard !paths.contains(where: isExecutableFile) else { return nil }
-        let exists = paths.contains { access($0, F_OK) == 0 }
-        self.report(
-            RunStatus(
-                state: .failed,
-                reason: exists ? "cannot execute \(name): check its permissions" : "command not found: \(name)"
-            )
-        )
-        return exists ? 126 : 127
+    /// Why this host could not run the command now, and the exit status for that. Such a host must not take the lease from another one.
+    private var hostProblem: (reason: String, status: Int32)? {
+        if let name = String(validating: self.command[0], as: UTF8.self),
+            case let paths = possiblePaths(ofProgram: name),
+            !paths.contains(where: isExecutableFile)
+        {
+            // These are the statuses of a shell.
+            return paths.contains { access($0, F_OK) == 0 }
+                ? ("cannot execute \(name): check its permissions", 126) : ("command not found: \(name)", 127)
+        }
+        return self.service.floatingAddress?.problem.map { ($0, ExitStatus.failure) }
     }
 
     /// Claims the leases and runs the command. Returns how this process must end.
     private func outcome() async -> Termination {
-        if let status = self.reportMissingProgram() { return .exited(status) }
+        if let (reason, status) = self.hostProblem {
+            self.report(RunStatus(state: .failed, reason: reason))
+            return .exited(status)
+        }
         let stage = Locked(Stage.waiting)
         do {
-            try self.service.floatingAddress?.check()
             let commandGuard = try GuardConnection()
             let signals = try self.signals()
             let unit = UnitReporter(startTime: self.startTimeout?.duration, isProbed: self.probe != nil)
@@ -339,17 +339,13 @@ struct LeaseRun: ClusterCommand {
             contender: contender,
             deadline: deadline,
             isQuiet: self.quiet,
-            unit: unit
+            unit: unit,
+            hostProblem: { self.hostProblem?.reason },
+            statusFile: self.statusFile
         )
         let leases = try self.names.flatMap { try self.scope.lease($0).slots(self.slots) }
-        // Without a priority, a run already queues behind the others. Without a fixed name, the next run could not find the record.
-        let record =
-            self.priority > 0 && self.claim.chosenHolder != nil ? try await claims.failureRecord(of: leases[0]) : nil
-        let held = try await claims.hold(
-            leases,
-            areSlots: self.slots > 1,
-            after: record?.penalty ?? FailurePenalty(failures: 0)
-        )
+        let record = try await claims.failureRecord(of: leases[0])
+        let held = try await claims.hold(leases, areSlots: self.slots > 1, after: record?.penalty)
         let slot = 1 + (leases.firstIndex(of: held[0].lease) ?? 0)
         var status = RunStatus(state: .held, leases: held.map { RunStatus.Grant($0, slot: slot) })
         self.report(status)
@@ -394,7 +390,7 @@ struct LeaseRun: ClusterCommand {
         (status.state, status.commandStatus) = (.released, outcome?.termination?.exitStatus)
         var termination = outcome?.termination ?? .exited(ExitStatus.failure)
         if outcome?.isLate == true {
-            let lost = held.min { $0.programDeadlines.stop < $1.programDeadlines.stop } ?? held[0]
+            let lost = held.min { $0.commandDeadlines.stop < $1.commandDeadlines.stop } ?? held[0]
             (status.state, termination) = (.lost, .exited(ExitStatus.lost))
             status.reason = "\(lost.lossDescription); the command has ended"
         } else if let problem = try? await probing.value {
@@ -455,30 +451,30 @@ struct LeaseRun: ClusterCommand {
     private static func sendDeadlines(of held: [HeldLease], to commandGuard: GuardConnection, _ unit: UnitReporter?)
         async -> ProgramOutcome?
     {
-        // Without this lock, older deadlines could be sent after newer ones.
-        let lock = Locked(())
-        return await withDiscardingTaskGroup { group in
-            for lease in held {
-                group.addTask {
-                    var isReported = false
-                    for await _ in lease.changes() {
-                        lock.withLock { _ in commandGuard.send(.event(.deadlines(Self.deadlines(of: held)))) }
-                        guard lease.isRevoked, !exchange(&isReported, with: true) else { continue }
-                        let remaining = seconds(max(lease.safeUntil - .now, .zero))
-                        Notices.print(
-                            "the lease \(lease.lease) ends: \(lease.expiryReason); the command has at most \(remaining) to stop"
-                        )
-                    }
+        await withDiscardingTaskGroup { group in
+            group.addTask {
+                await ProgramDeadlines.follow(held.map { $0.changes() }) {
+                    if let deadlines = Self.deadlines(of: held) { commandGuard.send(.event(.deadlines(deadlines))) }
                 }
             }
+            for lease in held { group.addTask { await Self.reportRequest(for: lease) } }
             defer { group.cancelAll() }
             return await commandGuard.outcome { unit?.handle($0) }
         }
     }
 
-    private static func deadlines(of held: [HeldLease]) -> ProgramDeadlines {
-        let all = held.map(\.programDeadlines)
-        return ProgramDeadlines(stop: all.map(\.stop).min() ?? .zero, kill: all.map(\.kill).min() ?? .zero)
+    /// Waits until an operator or another candidate requests the lease, and tells the user.
+    private static func reportRequest(for lease: HeldLease) async {
+        for await _ in lease.changes() where lease.isRevoked {
+            let remaining = seconds(lease.safeUntil.timeLeft)
+            return Notices.print(
+                "the lease \(lease.lease) ends: \(lease.expiryReason); the command has at most \(remaining) to stop"
+            )
+        }
+    }
+
+    private static func deadlines(of held: [HeldLease]) -> ProgramDeadlines? {
+        ProgramDeadlines(earliestOf: held.map(\.commandDeadlines))
     }
 
     private static func environment(_ held: [HeldLease], slot: Int) -> [String: String] {
@@ -486,10 +482,14 @@ struct LeaseRun: ClusterCommand {
         var environment = held[0].programEnvironment
         environment["HOLDFAST_TOKENS"] = tokens
         environment["HOLDFAST_SLOT"] = "\(slot)"
-        environment[HeldLease.outerTokens] =
-            getenv(HeldLease.outerTokens).map { "\(String(cString: $0)) \(tokens)" } ?? tokens
+        environment[outerTokensVariable] =
+            getenv(outerTokensVariable).map { "\(String(cString: $0)) \(tokens)" } ?? tokens
         return environment
     }
+}
+
+extension HeldLease {
+    fileprivate var commandDeadlines: ProgramDeadlines { self.programDeadlines(stopsOnRequest: true) }
 }
 
 /// The state of the terminal before the command started. A killed editor or shell cannot restore this state itself.

@@ -11,30 +11,43 @@ struct RunClaims: Sendable {
     let deadline: ContinuousClock.Instant?
     let isQuiet: Bool
     let unit: UnitReporter?
+    /// Returns why this host could not run the command now. It can block.
+    let hostProblem: @Sendable () -> String?
+    let statusFile: String?
     private let lastReason = Locked<WaitReason?>(nil)
 
     /// Reads whether earlier runs with the same holder have failed.
-    func failureRecord(of lease: Lease) async throws -> FailureRecord {
+    func failureRecord(of lease: Lease) async throws -> FailureRecord? {
         let record = try await FailureRecord(
             of: lease,
-            holder: self.contender.holder,
+            for: self.contender,
             client: self.client,
             until: self.deadline,
             onWait: self.reporter(lease, "the lease \(lease)")
         )
-        if !self.isQuiet, .now < record.penalty.end {
-            Notices.print(
-                "ignoring --priority for \(seconds(record.penalty.end.timeLeft)), because this holder's last run has failed"
-            )
+        if !self.isQuiet, let end = record?.penalty.end, .now < end {
+            Notices.print("ignoring --priority for \(seconds(end.timeLeft)), because this holder's last run has failed")
         }
         return record
     }
 
     /// Waits until this process holds all leases, or one of them if they are slots.
-    func hold(_ leases: [Lease], areSlots: Bool, after penalty: FailurePenalty) async throws -> [HeldLease] {
+    func hold(_ leases: [Lease], areSlots: Bool, after penalty: FailurePenalty?) async throws -> [HeldLease] {
+        let check = HostCheck(problem: self.hostProblem) { self.report($0, for: leases[0]) }
+        let candidacy = Candidacy(
+            for: leases[0],
+            as: self.contender,
+            penalty: penalty,
+            check: check,
+            until: self.deadline
+        )
         do {
-            let held =
-                try await areSlots ? [self.holdAny(leases, after: penalty)] : self.holdAll(leases, after: penalty)
+            if !areSlots { try await self.rejectNesting(leases) }
+            let held = try await candidacy.hold { contender, deadline in
+                try await areSlots
+                    ? [self.holdAny(leases, as: contender, until: deadline)]
+                    : self.holdAll(leases, as: contender, until: deadline)
+            }
             // Otherwise, the last line in the log would say that the run is still waiting.
             if self.lastReason.withLock({ $0 }) != nil {
                 Notices.print("holding the lease \(held[0].lease) with token \(held[0].token)")
@@ -48,14 +61,15 @@ struct RunClaims: Sendable {
     }
 
     /// Waits until this process holds all leases, and returns them in the order of `leases`.
-    private func holdAll(_ leases: [Lease], after penalty: FailurePenalty) async throws -> [HeldLease] {
-        try await self.rejectNesting(leases)
+    private func holdAll(_ leases: [Lease], as contender: Contender, until deadline: ContinuousClock.Instant?)
+        async throws -> [HeldLease]
+    {
         while true {
             var held: [HeldLease] = []
             do {
                 // All runs claim their leases in the same order, so two runs never wait for each other.
                 for lease in leases.sorted(by: { $0.name < $1.name }) {
-                    held.append(try await self.holdAny([lease], after: penalty))
+                    held.append(try await self.holdAny([lease], as: contender, until: deadline))
                 }
             } catch {
                 await held.release()
@@ -70,17 +84,26 @@ struct RunClaims: Sendable {
     }
 
     /// Waits until this process holds one of the leases in `slots`, and returns it.
-    private func holdAny(_ slots: [Lease], after penalty: FailurePenalty) async throws -> HeldLease {
+    private func holdAny(_ slots: [Lease], as contender: Contender, until deadline: ContinuousClock.Instant?)
+        async throws -> HeldLease
+    {
         let description = slots.count == 1 ? "the lease \(slots[0])" : "one of the \(slots.count) slots of \(slots[0])"
-        return try await penalty.hold(as: self.contender, until: self.deadline) { contender, waiting in
-            try await self.client.hold(
-                slots[0],
-                slots: slots.count,
-                as: contender,
-                waiting: waiting,
-                onWait: self.reporter(slots[0], description)
-            )
-        }
+        return try await self.client.hold(
+            slots[0],
+            slots: slots.count,
+            as: contender,
+            waiting: deadline?.timeLeft,
+            onWait: self.reporter(slots[0], description)
+        )
+    }
+
+    /// Tells the user why the run no longer competes, or that it does again if `problem` is nil.
+    private func report(_ problem: String?, for lease: Lease) {
+        let text =
+            problem.map { "not competing for the lease \(lease): \($0)" } ?? "competing for the lease \(lease) again"
+        self.unit?.waits(text, .unavailable(text))
+        try? RunStatus(state: .waiting, reason: problem).write(to: self.statusFile)
+        if !self.isQuiet { Notices.print(text) }
     }
 
     /// Returns a function that tells the user why the run waits.
@@ -107,7 +130,7 @@ struct RunClaims: Sendable {
     /// Throws an error if this process belongs to the command of another `lease run` that holds one of the leases. Both runs
     /// would wait for each other forever.
     private func rejectNesting(_ leases: [Lease]) async throws {
-        guard let tokens = ProcessInfo.processInfo.environment[HeldLease.outerTokens],
+        guard let tokens = ProcessInfo.processInfo.environment[outerTokensVariable],
             let statuses = try? await self.client.check(leases.map { CheckRequest($0) }),
             let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
         else { return }

@@ -1,0 +1,114 @@
+import Dispatch
+import HoldfastUtilities
+
+/// Finds out whether this host can run a service, for example whether its network link is up.
+package struct HostCheck: Sendable {
+    /// Returns why the host cannot run the service, or nil if it can. It may block.
+    fileprivate let problem: @Sendable () -> String?
+    /// Receives each new result of `problem`. It must not block.
+    fileprivate let onChange: @Sendable (String?) -> Void
+
+    package init(problem: @escaping @Sendable () -> String?, onChange: @escaping @Sendable (String?) -> Void) {
+        self.problem = problem
+        self.onChange = onChange
+    }
+}
+
+/// Competes for the leases of a service, so that the healthy hosts get them. `lease run`, elections and agents all wait with it.
+///
+/// A host does not compete while it fails its check, and has no priority until its penalty has ended.
+package struct Candidacy: Sendable {
+    /// Waits for all leases of the service until the deadline, if there is one. Holds none of them if it throws.
+    package typealias Claim = @Sendable (Contender, _ deadline: ContinuousClock.Instant?) async throws -> [HeldLease]
+
+    private static let checkInterval = Duration.seconds(1)
+    /// A check that takes longer has failed, for example because a network file system hangs.
+    private static let longestCheck = Duration.seconds(10)
+
+    private let lease: Lease
+    private let contender: Contender
+    private let penalty: FailurePenalty?
+    private let check: HostCheck?
+    private let deadline: ContinuousClock.Instant?
+    private let checks = DispatchQueue(label: "checking the host")
+
+    /// - Parameter lease: the lease that errors name.
+    package init(
+        for lease: Lease,
+        as contender: Contender,
+        penalty: FailurePenalty? = nil,
+        check: HostCheck?,
+        until deadline: ContinuousClock.Instant? = nil
+    ) {
+        self.lease = lease
+        self.contender = contender
+        self.penalty = penalty
+        self.check = check
+        self.deadline = deadline
+    }
+
+    /// Calls `claim` until it returns the leases. Throws its errors, and `timedOut` if the check still fails at the deadline.
+    package func hold(_ claim: @escaping Claim) async throws -> [HeldLease] {
+        var ordinary = self.contender
+        (ordinary.priority, ordinary.requestsHandover) = (0, false)
+        while let end = self.penalty?.end, .now < end {
+            do {
+                if let held = try await self.attempt(claim, as: ordinary, until: min(end, self.deadline ?? end)) {
+                    return held
+                }
+            } catch let error as LeaseClientError where error.code == .leaseHeld || error.mayEndLater {
+                if let deadline = self.deadline, deadline <= max(end, .now) { throw error }
+                break
+            }
+        }
+        while true {
+            if let held = try await self.attempt(claim, as: self.contender, until: self.deadline) { return held }
+        }
+    }
+
+    /// Calls `claim` if the host passes its check. Otherwise, or as soon as the check fails, waits for a repair and returns nil.
+    private func attempt(_ claim: @escaping Claim, as contender: Contender, until limit: ContinuousClock.Instant?)
+        async throws -> [HeldLease]?
+    {
+        guard let check = self.check else { return try await claim(contender, limit) }
+        guard try await self.problem(check) == nil else {
+            try await self.untilRepaired(check)
+            return nil
+        }
+        return try await withThrowingTaskGroup(of: [HeldLease]?.self) { group in
+            group.addTask { try await claim(contender, limit) }
+            group.addTask {
+                repeat {
+                    try await ClientLoop.deadlines.sleep(for: Self.checkInterval)
+                } while try await self.problem(check) == nil
+                return nil
+            }
+            let first = await group.nextResult() ?? .failure(CancellationError())
+            // A cancelled claim withdraws its candidacy, but it may have got the leases just before.
+            group.cancelAll()
+            for held in (try? await group.next()).flatMap(\.self) ?? [] { await held.release() }
+            return try first.get()
+        }
+    }
+
+    private func untilRepaired(_ check: HostCheck) async throws {
+        var reported: String?
+        while let problem = try await self.problem(check) {
+            if exchange(&reported, with: problem) != problem { check.onChange(problem) }
+            let timeLeft = self.deadline?.timeLeft ?? Self.checkInterval
+            guard timeLeft > .zero else { throw WaitReason.unavailable(problem).error(for: self.lease) }
+            try await ClientLoop.deadlines.sleep(for: min(timeLeft, Self.checkInterval))
+        }
+        if reported != nil { check.onChange(nil) }
+    }
+
+    private func problem(_ check: HostCheck) async throws -> String? {
+        let result = FirstResult<String?>()
+        self.checks.async { result.complete(.success(check.problem())) }
+        let timer = ClientLoop.deadlines.schedule(after: Self.longestCheck) {
+            result.complete(.success("the check of its files and its network link does not end"))
+        }
+        defer { ClientLoop.deadlines.cancel(timer) }
+        return try await result.valueUnlessCancelled()
+    }
+}

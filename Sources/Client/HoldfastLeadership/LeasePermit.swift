@@ -1,0 +1,41 @@
+import DependencyEngine
+import HoldfastClient
+import HoldfastUtilities
+import Logging
+
+/// One tenure of a lease, as the engine and the guards of programs use it.
+struct LeasePermit: Permit {
+    let held: HeldLease
+    let record: FailureRecord?
+    var slot = 1
+
+    var token: UInt64 { self.held.token }
+    var environment: [String: String] { self.held.programEnvironment.merging(["HOLDFAST_SLOT": "\(self.slot)"]) { $1 } }
+    var deadlines: ProgramDeadlines { self.held.programDeadlines(stopsOnRequest: false) }
+    var endReason: String { self.held.lossDescription }
+    var isEnding: Bool { self.held.reasonToHandOver != nil }
+
+    func changes() -> AsyncStream<Void> { self.held.changes() }
+
+    func untilRequested() async throws { try await self.held.untilRequested() }
+
+    func untilLost() async throws -> Duration {
+        try await self.held.untilLost()
+        // Workers have the first half of the grace period to stop, and the second half to react to their cancellation.
+        return min(self.held.grace, self.held.safeUntil - .now) - self.held.grace / 2
+    }
+
+    func stopPrograms() { self.held.stopUsing() }
+
+    func end(isUnused: Bool, hasFailed: Bool) async {
+        if !isUnused {
+            Logger.current.warning(
+                "the lease \(self.held.lease) expires instead of being released, because a worker that needs it may still run"
+            )
+            self.held.letExpire()
+        } else if let warning = await self.held.releaseOrWarning() {
+            Logger.current.warning("\(warning)")
+        }
+        await self.record?.serviceEnded(hasFailed: hasFailed)
+    }
+}

@@ -1,0 +1,70 @@
+package import HoldfastUtilities
+
+/// The right to work until a deadline that can move. A held lease is such a right. Thread-safe.
+package protocol Permit: Sendable {
+    /// The fencing token.
+    var token: UInt64 { get }
+    /// Variables that describe the permit to a program.
+    var environment: [String: String] { get }
+    /// When programs must end. A request for the permit does not change these times, so that workers can stop in order.
+    var deadlines: ProgramDeadlines { get }
+    /// Explains why a deadline has passed, or why the permit was requested.
+    var endReason: String { get }
+    /// Whether the permit was requested or lost.
+    var isEnding: Bool { get }
+
+    /// Returns a stream with one element now, and another one after each change of `deadlines`.
+    func changes() -> AsyncStream<Void>
+    /// Waits until another holder requests the permit, or until it is lost. Throws `CancellationError`.
+    func untilRequested() async throws
+    /// Waits until the permit is lost. Returns how long Swift code may continue before it is cancelled. Throws `CancellationError`.
+    func untilLost() async throws -> Duration
+    /// Moves the deadlines, so that all programs end within a second and no others start.
+    func stopPrograms()
+    /// Ends the right, even in a cancelled task.
+    ///
+    /// - Parameters:
+    ///   - isUnused: whether all work has ended. Otherwise, no other holder may get the right before its current time has passed.
+    ///   - hasFailed: whether the work has ended because of a problem on this host.
+    func end(isUnused: Bool, hasFailed: Bool) async
+}
+
+/// The permits under which a task runs. They apply to every program that the task starts.
+package struct Permits: Sendable {
+    /// The time for giving up a permit, which does not count as a worker's stop time.
+    package static let longestEnd = Duration.seconds(10)
+
+    @TaskLocal package static var current = Permits()
+
+    private var coverages: [Coverage] = []
+    /// The permit that the task's own worker or program holds.
+    private var own: (any Permit)?
+
+    package var all: [any Permit] { self.coverages.map(\.permit) }
+
+    /// The earliest deadlines of all permits. Nil if there are no permits.
+    package var deadlines: ProgramDeadlines? { ProgramDeadlines(earliestOf: self.all.map(\.deadlines)) }
+
+    /// Explains why one of the `deadlines` has passed.
+    package var endReason: String { self.all.min { $0.deadlines.stop < $1.deadlines.stop }?.endReason ?? "" }
+
+    /// The variables of the permit that this worker holds. If it holds none, those of the only permit that covers it.
+    package var environment: [String: String] {
+        guard let first = self.all.first else { return [:] }
+        var environment = (self.own ?? (self.all.count == 1 ? first : nil))?.environment ?? [:]
+        environment[outerTokensVariable] = self.all.map { "\($0.token)" }.joined(separator: " ")
+        return environment
+    }
+
+    /// Makes the end of each permit wait for a program. Call this before reading the program's first `deadlines`.
+    package func programBegins() { for coverage in self.coverages { coverage.countPrograms(1) } }
+
+    /// Call this once for each `programBegins`, when no process of the program is left.
+    package func programEnded() { for coverage in self.coverages { coverage.countPrograms(-1) } }
+
+    package func adding(own coverage: Coverage) -> Permits {
+        Permits(coverages: self.coverages + [coverage], own: coverage.permit)
+    }
+
+    func adding(_ coverages: [Coverage]) -> Permits { Permits(coverages: self.coverages + coverages) }
+}

@@ -1,0 +1,22 @@
+package import DependencyEngine
+package import HoldfastUtilities
+
+/// What a program tells the code that waits for its lease.
+package struct PermitRequest: Sendable {
+    /// How long the program can keep the lease if it never works.
+    package let timeToFail: Duration
+    /// Returns why this host could not run the program now, or nil if it could. It can block.
+    package let hostProblem: @Sendable () -> String?
+    /// Receives what the program waits for, and whether another copy is active.
+    package let onWait: @Sendable (String, _ isActiveElsewhere: Bool) -> Void
+}
+
+/// Implements the key `lease` of program plugins. An agent that has leases provides it.
+package protocol ProgramLeases: Sendable {
+    /// Returns a copy of `program` that runs only while it holds this lease.
+    func program(_ program: Program, holding lease: String, on terms: ServiceLease) throws -> Program
+}
+
+extension Input where Self == Resource<any ProgramLeases> {
+    package static var programLeases: Self { .init("program-leases") }
+}
