@@ -544,7 +544,7 @@ let package = Package(
         executable("Tests/Engine/EngineProcess", ["DependencyEngine", logging]),
         executable(
             "Tests/Faults/BusyHolder",
-            ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", nioCore, nioPosix]
+            ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", "ProcessWorkers", nioCore, nioPosix]
         ),
         // The README's agent, with the default settings of a user's package.
         .executableTarget(

@@ -16,9 +16,14 @@ libc, now = ctypes.CDLL(None), time.monotonic
 def wait_for(description, condition): return local_cluster.wait_for(description, condition, seconds=30, interval=0.1)
 
 
+def has_tcp_data(packet):
+    tcp = (packet[0] & 15) * 4
+    return packet[9] == socket.IPPROTO_TCP and len(packet) > tcp + (packet[tcp + 12] >> 4) * 4
+
+
 def forward(control, devices):
     """Forwards packets and answers fsync calls until `control` is closed."""
-    isolated, cuts, delay, client_delay = [], [], 0, 0
+    isolated, cuts, delay, client_delay, data_packets = [], [], 0, 0, 0
     disks, listeners, hung, due, order = {}, {}, [], [], itertools.count()
     hosts, poll = {fd: host for host, fd in devices.items()}, select.epoll()
     for fd in [control.fileno(), *hosts]: poll.register(fd, select.EPOLLIN)
@@ -31,6 +36,7 @@ def forward(control, devices):
                 if packet[0] >> 4 != 4 or packet[19] not in devices or hosts[fd] in isolated or packet[19] in isolated: continue
                 ends = {hosts[fd], packet[19]}
                 if ends in cuts: continue
+                if hosts[fd] in OTHER_CLIENTS and has_tcp_data(packet): data_packets += 1
                 later(client_delay if max(ends) >= CLIENTS else delay, os.write, devices[packet[19]], packet)
             elif fd in listeners:
                 if not events & select.EPOLLIN:
@@ -47,6 +53,7 @@ def forward(control, devices):
                 kind, keys, value = json.loads(text)
                 if kind == "isolate": isolated = keys
                 if kind == "cut": cuts = [{one, other} for one in keys for other in value]
+                if kind == "count": control.send(str(data_packets).encode())
                 if kind == "link": delay = value
                 if kind == "client link": client_delay = value
                 if kind == "listener":
@@ -102,6 +109,11 @@ class Cluster(local_cluster.Cluster):
     def crash(self, i):
         self.controllers[i - 1].kill()
         self.controllers[i - 1].wait()
+
+    def count_packets(self):
+        """Returns how many packets with data the hosts OTHER_CLIENTS have sent."""
+        self.control.send(json.dumps(["count", [], None]).encode())
+        return int(self.control.recv(64))
 
     def set_disks(self, ids, seconds): self.control.send(json.dumps(["disk", ids, seconds]).encode())
     def isolate(self, ids): self.control.send(json.dumps(["isolate", ids, None]).encode())

@@ -41,6 +41,7 @@ def compute():
 
 def service():
     """The program that a supervisor runs under a lease. If it computes, it has workers that ignore SIGTERM or leave its process group."""
+    with open("pid", "w") as file: print(os.getpid(), file=file)
     if COMPUTES:
         os.nice(19)
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
@@ -49,6 +50,16 @@ def service():
                 if number % 10 == 0: os.setpgid(0, 0)
                 break
     while step(LEASES[0], os.environ["HOLDFAST_TOKEN"], lambda: True): pause()
+
+
+def slow():
+    """A program that needs the holder of a lease. It ignores the file `stop`, and works on for two seconds after SIGTERM."""
+    with open("slow-pid", "w") as file: print(os.getpid(), file=file)
+    ends = [float("inf")]
+    signal.signal(signal.SIGTERM, lambda *_: ends.append(now() + 2))
+    while (start := now()) < min(ends):
+        os.write(STEPS, f"{LEASES[0]} {os.environ['HOLDFAST_TOKEN']} {start}\n".encode())
+        time.sleep(PAUSE)
 
 
 def threads():
@@ -150,4 +161,4 @@ def juju():
         time.sleep(PAUSE)
 
 
-{kind.__name__: kind for kind in [service, threads, tasks, claim, juju]}[sys.argv[1]]()
+{kind.__name__: kind for kind in [service, slow, threads, tasks, claim, juju]}[sys.argv[1]]()

@@ -151,11 +151,15 @@ class Trial:
         return times
 
     def expect_work(self, sides, within, is_takeover=True):
-        """Expects that in each row, one of these sides uses every lease after at most `within(row)` seconds."""
+        """Expects that in each row, one of these sides uses every lease after at most `within(row)` seconds, plus the time for its stop.
+
+        `sides` can also be a function that returns them for a row.
+        """
         start = now()
         for contender in self.contenders["a"]:
-            row, limit = contender.row, within(contender.row)
-            while len(times := self.first_steps(row, sides, start)) < contender.count and now() < start + limit + 5: time.sleep(0.1)
+            row, limit = contender.row, within(contender.row) + contender.row.stop_seconds
+            expected = sides(row) if callable(sides) else sides
+            while len(times := self.first_steps(row, expected, start)) < contender.count and now() < start + limit + 5: time.sleep(0.1)
             seconds = max([start, *times.values()]) - start
             if len(times) < contender.count: self.violations[row].append(f"{contender.count - len(times)} leases had no new holder after {limit + 5:.0f} s")
             elif seconds > limit: self.violations[row].append(f"the takeover took {seconds:.1f} s instead of {limit:.0f}")
@@ -168,6 +172,12 @@ class Trial:
             tenures = contender.read().values()
             if not unless(contender.row) and (len(tenures) != contender.count or min(each.last for each in tenures) < now() - 3):
                 self.violations[contender.row].append("the holder has lost a lease needlessly")
+
+    def expect_no_message(self, text):
+        for contender in self.contenders["a"] + self.contenders["b"]:
+            log = self.folder / "cluster.log" if contender.row.is_plugin else contender.folder.with_suffix(".log")
+            lines = [line for line in log.read_text(errors="replace").splitlines() if text in line]
+            if lines: self.violations[contender.row].append(f"{contender.side} has logged: {lines[0]}")
 
     def measure_resources(self):
         for contender in self.contenders["a"] + self.contenders["b"]:
@@ -203,13 +213,14 @@ class Trial:
         except OSError: return ""
 
     def judge(self):
-        """Applies the checks that all columns have. Returns the number of operations that the running controllers have received, by kind."""
+        """Applies the checks that all columns have. Returns the number of operations that the running controllers have received by kind, or the number of packets."""
         time.sleep(1)
         tenures = sum(map(self.check_overlaps, self.contenders["a"], self.contenders["b"]))
         for contender in self.contenders["a"] + self.contenders["b"]: self.check_process(contender)
         operations = collections.Counter()
         for kind, count in re.findall(r'holdfast_operations_total{operation="(\w+)".*} (\d+)', "".join(self.get(i, "/metrics") for i in IDS)):
             operations[kind] += int(count)
+        if self.column.counts_packets: operations = collections.Counter(packets=self.cluster.count_packets())
         # The controllers do not count by client, so this check applies to all rows together.
         leases = sum(contender.count for contender in self.contenders["a"])
         limit = 8 * tenures + leases * (now() - self.begun) * self.column.operations_per_second

@@ -4,17 +4,21 @@ import HoldfastClient
 import HoldfastLeadership
 import NIOCore
 import NIOPosix
+import ProcessWorkers
 
 /// Keeps competing for leases, and works while it holds them.
 ///
 ///     BusyHolder lease|session|election|leadership
+///     BusyHolder process PROGRAM ARGUMENT...
 @main struct BusyHolder {
     static func main() async throws {
         let duration = Duration.seconds(Scenario.seconds)
         let client = try LeaseClient(.loadFromEnvironment())
         let election = { @Sendable (lease: Lease) in Election(lease, client: client, as: Contender(for: duration)) }
-        if !Scenario.load.isEmpty {
-            for loop in MultiThreadedEventLoopGroup.singleton.makeIterator() { loop.execute { sleep(3_600) } }
+        // Start the shared event loops now, so that their descriptors do not look like a leak later. A worker for a program needs them.
+        let sharedLoops = MultiThreadedEventLoopGroup.singleton
+        if !Scenario.load.isEmpty, CommandLine.arguments[1] != "process" {
+            for loop in sharedLoops.makeIterator() { loop.execute { sleep(3_600) } }
         }
         switch CommandLine.arguments[1] {
         case "lease":
@@ -27,7 +31,13 @@ import NIOPosix
                     try await Self.forEachLease { try await session.withLease($0, Self.workUntilRequested) }
                 }
             }
-        default: try await Self.runEngine(election)
+        case "process":
+            try await Self.runEngine(election) { leadership in
+                .process("work-\(leadership.name)", needs: leadership) { _ in
+                    Program(CommandLine.arguments[2], Array(CommandLine.arguments[3...]))
+                }
+            }
+        default: try await Self.runEngine(election, dependent: Self.worker)
         }
     }
 
@@ -56,19 +66,23 @@ import NIOPosix
         }
     }
 
-    private static func runEngine(_ election: @escaping @Sendable (Lease) -> Election) async throws {
+    private static func worker(needing leadership: Resource<HeldLease>) -> Manifold {
+        Manifold("work-\(leadership.name)", needs: leadership) { held in
+            ClosureWorker { context in
+                try await context.untilStopped { await work(held.lease.name, token: held.token) }
+                await context.stop.wait()
+            }
+        }
+    }
+
+    private static func runEngine(
+        _ election: @escaping @Sendable (Lease) -> Election,
+        dependent: (Resource<HeldLease>) -> Manifold
+    ) async throws {
         let engine = Engine()
         for name in Scenario.leases {
             let leadership = Resource<HeldLease>(name)
-            try await engine.install([
-                .leadership(leadership) { election(Lease(name)) },
-                Manifold("work-\(name)", needs: leadership) { held in
-                    ClosureWorker { context in
-                        try await context.untilStopped { await work(name, token: held.token) }
-                        await context.stop.wait()
-                    }
-                },
-            ])
+            try await engine.install([.leadership(leadership) { election(Lease(name)) }, dependent(leadership)])
         }
         async let _: Void = engine.run()
         while true {
