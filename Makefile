@@ -103,6 +103,7 @@ faults: build
 	$(WITH_PYTHON) Tests/Faults/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
 	Tests/Faults/cut-off-after-claim
 	Tests/Faults/standbys
+	Tests/Faults/stack
 	Tests/Faults/disk-faults
 	Tests/Faults/history-faults
 	seq 0 25 75 | xargs -n 1 -P 4 Tests/Faults/pods --rounds 25 --seed
