@@ -379,10 +379,11 @@ extension RPCRequest {
         return Set(names)
     }
 
-    /// How long this call may wait for an up-to-date replica.
+    /// How long this call may wait for an up-to-date replica. A very short or invalid time-out must not hide the call's real error.
     fileprivate var replicaTimeout: Duration {
         let longest = LeaseCallLimits.defaultTimeoutMilliseconds
-        return .milliseconds(min(max(self.params["timeout-ms"]?.int ?? longest, 1), longest))
+        let requested = self.params["timeout-ms"]?.int.flatMap { $0 > 0 ? $0 : nil } ?? longest
+        return .milliseconds(min(max(requested, 1_000), longest))
     }
 }
 
