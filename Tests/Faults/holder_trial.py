@@ -25,7 +25,7 @@ class Tenure:
 class Contender:
     def __init__(self, trial, row, side):
         self.trial, self.row, self.side, self.process = trial, row, side, None
-        self.is_killed, self.baseline = False, None
+        self.is_killed, self.baseline, self.had_worked = False, None, False
         self.folder = trial.folder / f"{row.name}-{side}"
         self.folder.mkdir()
         self.steps, self.unread, self.tenures = open(self.folder / "steps", "a+"), "", {}
@@ -181,7 +181,7 @@ class Trial:
 
     def measure_resources(self):
         for contender in self.contenders["a"] + self.contenders["b"]:
-            if contender.main_process(): contender.baseline = contender.resources()
+            if contender.main_process(): contender.baseline, contender.had_worked = contender.resources(), bool(contender.read())
 
     def check_process(self, contender):
         if contender.is_killed or not contender.baseline: return
@@ -194,7 +194,7 @@ class Trial:
             id, *values = contender.resources()
             if id != contender.baseline[0]: return
             descriptors, memory = (new - old for new, old in zip(values, contender.baseline[1:]))
-            if descriptors <= self.column.more_descriptors * factor: break
+            if descriptors <= self.column.more_descriptors * factor + (0 if contender.had_worked else contender.row.more_descriptors): break
             time.sleep(0.25)
         else: report(f"has {descriptors} more descriptors")
         if memory > 3_000 * factor + 40 * contender.count: report(f"uses {memory} kB more memory")
