@@ -81,7 +81,7 @@ import Testing
             let (client, directory, leadership) = (
                 shell.client, shell.cluster.directory, Resource<HeldLease>("leadership")
             )
-            // The program needs two thirds of the grace period, and the engine cancels Swift workers after half of it.
+            // The program needs more than half of the grace period, after which the engine cancels Swift workers.
             let script = "trap 'sleep 2.7; touch stopped; exit' TERM; ./work $HOLDFAST_TOKEN & wait"
             let engine = try await Engine {
                 Manifold.leadership(leadership) {

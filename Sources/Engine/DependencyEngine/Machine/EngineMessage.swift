@@ -23,7 +23,7 @@ package enum WorkerMessage: Sendable {
     /// The start function returned a worker that begins as a standby; see `StandbyWorker`.
     case standby
     case finishedDraining
-    /// A permit that covers the worker is lost, and the time to stop is over.
+    /// A permit that covers the worker is lost, so the engine must cancel the worker now.
     case lostPermit
     /// The worker returned without an error.
     case ended
