@@ -52,7 +52,7 @@ let zlib = controllerSystemLibrary("HoldfastCZlib")
 
 // MARK: Kinds of targets
 
-/// Plugins share the engine of their agent, and recognize its build by the id.
+/// Shared objects use the engine of the controller, and recognize its build by the id.
 let forPlugins: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1"])]
 
 /// Links the Swift runtime into one program. SwiftPM's `--static-swift-stdlib` would apply to the controller too, whose plugins
@@ -393,7 +393,7 @@ let package = Package(
         executable(
             "Sources/Programs/holdfast-agent",
             ["DependencyEngine", "EngineAgent", "HoldfastLeadership"],
-            linking: forPlugins
+            linking: forQuickStart
         ),
         library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast", "holdfast-agent"]),
 
@@ -555,8 +555,7 @@ let package = Package(
         ),
         executable(
             "Tests/Supervision/shop",
-            ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging, metrics],
-            linking: forPlugins
+            ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging, metrics]
         ),
         executable("Tests/Support/SystemdProcess", ["HoldfastSystemd", logging, systemd]),
     ],

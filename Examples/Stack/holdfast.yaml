@@ -20,7 +20,7 @@ web:
   environment: *database
   needs: [postgres, migration]
   probe: curl -fsS --noproxy '*' 127.0.0.1:8000
-  watchdog-seconds: 15
+  watchdog: 15s
 # This program connects each time, so it can keep running while PostgreSQL restarts.
 queue:
   command: while sleep 1; do psql -qAtc "UPDATE orders SET shipped = true WHERE NOT shipped RETURNING 'shipped an order'"; done

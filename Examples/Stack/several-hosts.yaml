@@ -14,7 +14,7 @@ postgres:
   notify: true
   stop-signal: SIGINT
   lease: orders
-  lease-seconds: 15
+  lease-duration: 15s
 migration:
   command: psql -c 'CREATE TABLE IF NOT EXISTS orders (shipped boolean DEFAULT false)'
   environment: *database
@@ -26,4 +26,4 @@ web:
   environment: *database
   needs: [postgres, migration]
   probe: curl -fsS --noproxy '*' 127.0.0.1:8000
-  watchdog-seconds: 15
+  watchdog: 15s

@@ -85,7 +85,7 @@ class Cluster:
 
     def write_plugins(self, plugins):
         for name, plugin in plugins.items():
-            (self.folder / f"plugins/{name}.program.json").write_text(json.dumps(plugin))
+            (self.folder / f"plugins/{name}.holdfast.yaml").write_text(json.dumps({name: plugin}))
 
     def spawn(self, *command, **options):
         """Starts a process, and appends its output to `cluster.log` in the folder."""

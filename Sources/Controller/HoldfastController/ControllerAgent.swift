@@ -56,6 +56,7 @@ extension ControllerAgent {
             settings: settings,
             stateDirectory: recordsFaults ? configuration.dataDirectory : nil,
             pluginDirectory: configuration.pluginDirectory?.path,
+            loader: SharedObjects(logger: logger),
             logger: logger
         ) { settings in
             Self.graph(

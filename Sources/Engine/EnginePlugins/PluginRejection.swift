@@ -53,35 +53,36 @@ package struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertib
     }
 
     /// One sentence that says what is wrong and what to do.
-    package var description: String {
+    package var description: String { "plugin \(self.plugin) \(self.problem)" }
+
+    /// The rest of that sentence after the name of the file.
+    package var problem: String {
         let rebuild = "build it again with this program's plugin SDK"
-        let problem =
-            switch self.reason {
-            case .unreadable(let why): "cannot be read (\(why)): check its permissions"
-            case .notAFile: "is not a regular file: replace it with the file itself"
-            case .writableByOthers(let problem):
-                "\(problem), so other users could run code in this program: "
-                    + "change its owner to root and run chmod go-w on it"
-            case .unsafeDirectory(let error): "cannot be used: \(error)"
-            case .tooLarge(let bytes, let limit): "has \(bytes) bytes, but the limit is \(limit): make it smaller"
-            case .notAPlugin(let why): "cannot be used on this machine: \(why); \(rebuild)"
-            case .needsRestart: "has changed since it was loaded: restart this program to use the new version"
-            case .noStamp: "has no stamp that identifies its build: \(rebuild)"
-            case .otherEngine(let built, let here):
-                "was built for engine \(built), but this is engine \(here): \(rebuild)"
-            case .otherToolchain(let built, let here):
-                "was built by Swift \(built), but this program by Swift \(here): \(rebuild)"
-            case .otherBuild(let built, let here):
-                "was built for build \(built) of this program, but this is build \(here): \(rebuild)"
-            case .ownEngine(let library):
-                "contains its own copy of the engine\(library.map { " in \($0)" } ?? ""): "
-                    + "compile it only against this program's modules, and \(rebuild)"
-            case .noEntry: "has no entry point \(PluginEntry.symbol): compile the SDK's Entry.swift into it"
-            case .notLoaded(let why): "cannot be loaded (\(why)): \(rebuild)"
-            case .entryFailed(let why): "returned no manifolds: \(why)"
-            case .notInstalled(let error): "cannot be installed: \(error)"
-            }
-        return "plugin \(self.plugin) \(problem)"
+        return switch self.reason {
+        case .unreadable(let why): "cannot be read (\(why)): check its name and its permissions"
+        case .notAFile: "is not a regular file: replace it with the file itself"
+        case .writableByOthers(let problem):
+            "\(problem), so other users could run code in this program: "
+                + "change its owner to root and run chmod go-w on it"
+        case .unsafeDirectory(let error): "cannot be used: \(error)"
+        case .tooLarge(let bytes, let limit): "has \(bytes) bytes, but the limit is \(limit): make it smaller"
+        case .notAPlugin(let why): "cannot be used on this machine: \(why); \(rebuild)"
+        case .needsRestart: "has changed since it was loaded: restart this program to use the new version"
+        case .noStamp: "has no stamp that identifies its build: \(rebuild)"
+        case .otherEngine(let built, let here):
+            "was built for engine \(built), but this is engine \(here): \(rebuild)"
+        case .otherToolchain(let built, let here):
+            "was built by Swift \(built), but this program by Swift \(here): \(rebuild)"
+        case .otherBuild(let built, let here):
+            "was built for build \(built) of this program, but this is build \(here): \(rebuild)"
+        case .ownEngine(let library):
+            "contains its own copy of the engine\(library.map { " in \($0)" } ?? ""): "
+                + "compile it only against this program's modules, and \(rebuild)"
+        case .noEntry: "has no entry point \(PluginEntry.symbol): compile the SDK's Entry.swift into it"
+        case .notLoaded(let why): "cannot be loaded (\(why)): \(rebuild)"
+        case .entryFailed(let why): "returned no manifolds: \(why)"
+        case .notInstalled(let error): "cannot be installed: \(error)"
+        }
     }
 }
 

@@ -4,6 +4,7 @@ import HoldfastClient
 import HoldfastCommandLineSupport
 import HoldfastJSON
 import HoldfastRPC
+import HoldfastUtilities
 
 struct LeaseCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -119,10 +120,10 @@ struct DurationOption: ParsableArguments {
         help: "The duration, from 2s to 24h. (default: 30s)",
         transform: DurationArgument.parse
     )
-    var duration = DurationArgument(milliseconds: 30_000)
+    var duration = DurationArgument(milliseconds: ServiceLease.defaultDuration.wholeMilliseconds)
 
     func validate() throws {
-        guard (2_000...86_400_000).contains(self.duration.milliseconds) else {
+        guard ServiceLease.durations.contains(self.duration.duration) else {
             throw ValidationError("--for must be from 2s to 24h")
         }
     }

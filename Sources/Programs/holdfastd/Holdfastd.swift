@@ -2,6 +2,7 @@ import ArgumentParser
 import DependencyEngine
 import DependencyEngineTools
 import EngineAgent
+import EnginePlugins
 import FoundationEssentials
 import Glibc
 import HoldfastCProcess
@@ -79,6 +80,17 @@ struct CheckCommand: AsyncParsableCommand {
             return try await ControllerAgent(settings: settings, logger: logger)
         }
     }
+}
+
+/// `Scripts/plugin-sdk` calls this command.
+struct PluginStampCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "plugin-stamp",
+        abstract: "Print the stamp that Swift plugins for this program must have.",
+        shouldDisplay: false
+    )
+
+    func run() throws { print(try PluginHost.current().stamp.text) }
 }
 
 struct HealthCommand: AsyncParsableCommand {

@@ -3,7 +3,7 @@ import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
 
-/// A command that starts or stops workers. Each has one name in the group `engine`, and a shorter one for agents.
+/// A command that starts or stops workers. `holdfast` has them in the group `engine`, and `holdfast-agent` under everyday names.
 protocol ChangeCommand: AsyncParsableCommand {
     associatedtype Address: EngineAddress
 
@@ -13,67 +13,101 @@ protocol ChangeCommand: AsyncParsableCommand {
 
 struct ChangeOptions<Address: EngineAddress>: ParsableArguments {
     @Argument(
-        help: ArgumentHelp("The names of the workers. A prefix stands for all workers under it.", valueName: "worker")
+        help: ArgumentHelp(
+            "The names of the \(Address.noun)s.\(Address.runsStack ? "" : " A prefix stands for all workers under it.")",
+            valueName: Address.noun
+        )
     )
-    var workers: [String]
+    var workers: [String] = []
 
     @OptionGroup var outcome: OutcomeOptions<Address>
 }
 
 extension ChangeCommand {
+    private static var stopsStack: Bool { Address.runsStack && Self.method == .park }
+
+    package func validate() throws {
+        if self.options.workers.isEmpty, !Self.stopsStack { throw ValidationError("name at least one \(Address.noun)") }
+    }
+
     @concurrent package func run() async throws {
         let (names, outcome) = (self.options.workers, self.options.outcome)
+        guard !names.isEmpty else { return try await self.stopStack() }
+        let before = outcome.waits ? try await outcome.progress() : nil
         for name in names {
             let request = EngineRequest(name: name)
             if outcome.waits {
                 _ = try await outcome.engine.address.response(Self.method, request)
             } else {
                 try await outcome.engine.printResponse(Self.method, request) { (_: NoFields) in
-                    "\(name) \(Self.method.confirmation)"
+                    "\(name) \(Self.method.confirmation(runsStack: Address.runsStack))"
                 }
             }
         }
-        guard outcome.waits else { return }
+        guard let before else { return }
         let all = try await outcome.progress().manifolds.map(\.name)
         let workers = names.flatMap { name in all.contains(name) ? [name] : all.filter { $0.hasPrefix("\(name)/") } }
-        try await outcome.report(workers, mustStop: Self.method == .park)
+        try await outcome.report(workers, since: before, mustStop: Self.method == .park)
+    }
+
+    private func stopStack() async throws {
+        let outcome = self.options.outcome
+        // This fails with its own message if there is no agent.
+        _ = try await outcome.progress()
+        async let _: Void = {
+            try await ContinuousClock().sleep(for: .seconds(3))
+            let names = try await outcome.progress().manifolds.filter { $0.details?["pid"] != nil }.map(\.name)
+            if !names.isEmpty { Terminal.printError("waiting for \(names.joined(separator: ", ")) to stop") }
+        }()
+        do {
+            _ = try await outcome.engine.address.call(AgentMethod.stop.rawValue, ["wait": outcome.waits ? "yes" : "no"])
+        } catch { return try outcome.finish("\(error)", succeeded: false) }
+        try outcome.finish(outcome.waits ? "the stack has stopped" : "the stack is stopping", succeeded: true)
+    }
+}
+
+extension ChangeCommand {
+    fileprivate static var abstract: String {
+        switch (Self.method, Address.runsStack) {
+        case (.bounce, false): "Restart workers and those that depend on them."
+        case (.park, false): "Stop workers and those that depend on them. They stay parked until you start them again."
+        case (_, false): "Start parked workers."
+        case (.bounce, true): "Restart programs and those that need them."
+        case (.park, true): "Stop programs and those that need them. Without a name, stop the whole stack."
+        case (_, true): "Start stopped or manual programs, and wait until they are ready or done."
+        }
     }
 }
 
 extension EngineMethod {
-    fileprivate var abstract: String {
-        switch self {
-        case .bounce: "Restart workers and those that depend on them."
-        case .park: "Stop workers and those that depend on them. They stay parked until you start them again."
-        default: "Start parked workers."
-        }
-    }
-
     /// What a command prints after the worker's name if it does not wait.
-    fileprivate var confirmation: String { [.bounce: "is being bounced", .park: "is parked"][self] ?? "is resumed" }
+    fileprivate func confirmation(runsStack: Bool) -> String {
+        guard runsStack else { return [.bounce: "is being bounced", .park: "is parked"][self] ?? "is resumed" }
+        return [.bounce: "is restarting", .park: "is stopping"][self] ?? "is starting"
+    }
 }
 
 struct EngineBounce<Address: EngineAddress>: ChangeCommand {
-    static var configuration: CommandConfiguration { .init(commandName: "bounce", abstract: Self.method.abstract) }
+    static var configuration: CommandConfiguration { .init(commandName: "bounce", abstract: Self.abstract) }
     static var method: EngineMethod { .bounce }
     @OptionGroup var options: ChangeOptions<Address>
 }
 
 struct EnginePark<Address: EngineAddress>: ChangeCommand {
-    static var configuration: CommandConfiguration { .init(commandName: "park", abstract: Self.method.abstract) }
+    static var configuration: CommandConfiguration { .init(commandName: "park", abstract: Self.abstract) }
     static var method: EngineMethod { .park }
     @OptionGroup var options: ChangeOptions<Address>
 }
 
 struct EngineResume<Address: EngineAddress>: ChangeCommand {
-    static var configuration: CommandConfiguration { .init(commandName: "resume", abstract: Self.method.abstract) }
+    static var configuration: CommandConfiguration { .init(commandName: "resume", abstract: Self.abstract) }
     static var method: EngineMethod { .resume }
     @OptionGroup var options: ChangeOptions<Address>
 }
 
 package struct RestartCommand<Address: EngineAddress>: ChangeCommand {
     package static var configuration: CommandConfiguration {
-        .init(commandName: "restart", abstract: Self.method.abstract)
+        .init(commandName: "restart", abstract: Self.abstract)
     }
     static var method: EngineMethod { .bounce }
     @OptionGroup var options: ChangeOptions<Address>
@@ -83,7 +117,7 @@ package struct RestartCommand<Address: EngineAddress>: ChangeCommand {
 
 package struct StopCommand<Address: EngineAddress>: ChangeCommand {
     package static var configuration: CommandConfiguration {
-        .init(commandName: "stop", abstract: Self.method.abstract)
+        .init(commandName: "stop", abstract: Self.abstract)
     }
     static var method: EngineMethod { .park }
     @OptionGroup var options: ChangeOptions<Address>
@@ -93,7 +127,7 @@ package struct StopCommand<Address: EngineAddress>: ChangeCommand {
 
 package struct StartCommand<Address: EngineAddress>: ChangeCommand {
     package static var configuration: CommandConfiguration {
-        .init(commandName: "start", abstract: Self.method.abstract)
+        .init(commandName: "start", abstract: Self.abstract)
     }
     static var method: EngineMethod { .resume }
     @OptionGroup var options: ChangeOptions<Address>
@@ -114,49 +148,23 @@ package struct ReloadCommand<Address: EngineAddress>: AsyncParsableCommand {
     package init() {}
 
     @concurrent package func run() async throws {
-        let before = try await self.outcome.progress().manifolds
+        let before = try await self.outcome.progress()
         let summary: EngineText = try await self.outcome.engine.address.response(to: .reload)
         let affected = try await self.outcome.progress().manifolds.filter { worker in
-            let old = before.first { $0.name == worker.name }
+            let old = before.manifolds.first { $0.name == worker.name }
             return worker.state != "parked" && (old?.generation != worker.generation || old?.state != worker.state)
         }
         try await self.outcome.report(
             self.outcome.waits ? affected.map(\.name) : [],
+            since: before,
             mustStop: false,
             summary: summary.text
         )
     }
 }
 
-package struct AgentStatusCommand<Address: EngineAddress>: AsyncParsableCommand {
-    package static var configuration: CommandConfiguration {
-        .init(
-            commandName: "status",
-            abstract: "List the workers and their states. The exit status is 1 if the agent is not healthy."
-        )
-    }
-
-    @OptionGroup var options: EngineOptions<Address>
-
-    package init() {}
-
-    @concurrent package func run() async throws {
-        let (report, _) = try await self.options.address.response(.report, EngineRequest())
-        let status: AgentStatus = try await self.options.address.response(to: .health)
-        let table = ReportCommand<Address>.table(try report.decoded(), showsOrigins: false)
-        let json: JSONValue = [
-            "healthy": .bool(status.healthy), "text": .string(status.text), "manifolds": report["manifolds"] ?? [],
-        ]
-        try self.options.output.print(
-            json: json.description,
-            text: "\(table)\n\(status.healthy ? "healthy" : "not healthy"): \(status.text)"
-        )
-        if !status.healthy { throw ExitCode.failure }
-    }
-}
-
 extension EngineAddress {
-    fileprivate func response<Response: Decodable>(to method: AgentMethod) async throws -> Response {
+    func response<Response: Decodable>(to method: AgentMethod) async throws -> Response {
         try await JSONValue.parse(self.call(method.rawValue, [:]).result).decoded()
     }
 }

@@ -9,15 +9,23 @@ import HoldfastJSON
 package struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {
     /// The name and the subcommands.
     package static var configuration: CommandConfiguration {
-        CommandConfiguration(
+        let queries: [any ParsableCommand.Type] = [
+            ReportCommand<Address>.self, EngineWhy<Address>.self, EngineImpact<Address>.self,
+            EngineGraph<Address>.self, EngineTimeline<Address>.self, EngineHistory<Address.Unit>.self,
+        ]
+        guard !Address.runsStack else {
+            return CommandConfiguration(
+                commandName: "engine",
+                abstract: "Send a signal to a program, or show the order and the history of the programs.",
+                subcommands: [EngineSignal<Address>.self] + queries + [PluginsCommand<Address>.self]
+            )
+        }
+        return CommandConfiguration(
             commandName: "engine",
             abstract: "Show and control the workers.",
-            subcommands: [
-                ReportCommand<Address>.self, EngineWhy<Address>.self, EngineImpact<Address>.self,
-                EngineGraph<Address>.self, EngineTimeline<Address>.self,
-                EngineHistory<Address.Unit>.self, EngineBounce<Address>.self, EnginePark<Address>.self,
-                EngineResume<Address>.self, EngineSignal<Address>.self, EngineFail<Address>.self,
-                PluginsCommand<Address>.self,
+            subcommands: queries + [
+                EngineBounce<Address>.self, EnginePark<Address>.self, EngineResume<Address>.self,
+                EngineSignal<Address>.self, EngineFail<Address>.self, PluginsCommand<Address>.self,
             ]
         )
     }
@@ -42,6 +50,8 @@ package protocol EngineAddress: ParsableArguments, Sendable {
 
 extension EngineAddress {
     package static var waitsForOutcomes: Bool { false }
+    static var runsStack: Bool { Unit.runsStack }
+    static var noun: String { Unit.noun }
 
     func response(_ method: EngineMethod, _ request: EngineRequest) async throws -> (
         JSONValue, heading: String
@@ -94,20 +104,21 @@ struct ReportCommand<Address: EngineAddress>: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "report",
-            abstract: "List the workers and their states."
+            abstract: "List the workers and their states.",
+            shouldDisplay: !Address.runsStack
         )
     }
 
     @OptionGroup var options: EngineOptions<Address>
 
     @concurrent func run() async throws {
-        try await self.options.printResponse(.report) { Self.table($0, showsOrigins: true) }
+        try await self.options.printResponse(.report, text: Self.table)
     }
 
-    static func table(_ report: WorkerList, showsOrigins: Bool) -> String {
+    private static func table(_ report: WorkerList) -> String {
         let rows = report.manifolds.map { worker -> [String] in
             let origin = worker.origin ?? "built in"
-            let name = worker.name + (origin == "built in" || !showsOrigins ? "" : " [\(origin)]")
+            let name = worker.name + (origin == "built in" ? "" : " [\(origin)]")
             let retry = worker.retryInMilliseconds.map { seconds(.milliseconds($0)) } ?? ""
             let hasWarning = worker.abandoned != 0
             let problem = (hasWarning ? nil : worker.lastError) ?? worker.reason
@@ -129,7 +140,8 @@ struct PluginsCommand<Address: EngineAddress>: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "plugins",
-            abstract: "List the plugins, and why some of them were not loaded."
+            abstract: "List the plugins, and why some of them were not loaded.",
+            shouldDisplay: !Address.runsStack
         )
     }
 
@@ -155,7 +167,7 @@ struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "graph",
-            abstract: "Draw the workers with their states and dependencies. Deferred dependencies are dashed."
+            abstract: "Draw the \(Address.noun)s with their states and dependencies. Deferred dependencies are dashed."
         )
     }
 
@@ -217,7 +229,7 @@ struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "timeline",
-            abstract: "Show what the workers did and when, and what the start or a bounce had to wait for."
+            abstract: "Show what the \(Address.noun)s did and when, and what the start or a restart had to wait for."
         )
     }
 
@@ -261,7 +273,11 @@ protocol WorkerCommand: AsyncParsableCommand {
 }
 
 struct WorkerOptions<Address: EngineAddress>: ParsableArguments {
-    @Argument(help: "The name of the worker, with its prefix if it has one, as in models/shop/db.")
+    @Argument(
+        help: Address.runsStack
+            ? ArgumentHelp("The name of the program.", valueName: "program")
+            : "The name of the worker, with its prefix if it has one, as in models/shop/db."
+    )
     var worker: String
 
     @OptionGroup var engine: EngineOptions<Address>
@@ -283,14 +299,21 @@ extension WorkerCommand {
     }
 }
 
-package struct EngineWhy<Address: EngineAddress>: WorkerCommand {
+package struct WhyCommand<Address: EngineAddress>: WorkerCommand {
     package init() {}
 
     package static var configuration: CommandConfiguration {
-        CommandConfiguration(
-            commandName: "why",
-            abstract: "Explain why a worker is not running."
-        )
+        CommandConfiguration(commandName: "why", abstract: "Explain why a \(Address.noun) is not running.")
+    }
+    static var method: EngineMethod { .why }
+    @OptionGroup var options: WorkerOptions<Address>
+}
+
+struct EngineWhy<Address: EngineAddress>: WorkerCommand {
+    static var configuration: CommandConfiguration {
+        var configuration = WhyCommand<Address>.configuration
+        configuration.shouldDisplay = !Address.runsStack
+        return configuration
     }
     static var method: EngineMethod { .why }
     @OptionGroup var options: WorkerOptions<Address>
@@ -300,7 +323,7 @@ struct EngineImpact<Address: EngineAddress>: WorkerCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "impact",
-            abstract: "Show which workers a bounce would stop and start, and for how long. Changes nothing."
+            abstract: "Show which \(Address.noun)s a restart would stop and start, and for how long. Changes nothing."
         )
     }
     static var method: EngineMethod { .impact }
@@ -311,7 +334,7 @@ struct EngineSignal<Address: EngineAddress>: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "signal",
-            abstract: "Send a signal to the first process of a worker's external program."
+            abstract: "Send a signal to \(Address.runsStack ? "a" : "a worker's external") program."
         )
     }
 

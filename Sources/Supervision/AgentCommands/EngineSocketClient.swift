@@ -1,4 +1,5 @@
 import Glibc
+import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
 import NIOCore
@@ -6,8 +7,11 @@ import NIOPosix
 
 /// Calls a method of an agent's engine through the Unix socket at `path`, and returns the JSON text of the result.
 ///
-/// Throws an error with a message for the user if the call fails or takes more than ten seconds.
-package func callEngine(at path: String, _ method: String, _ parameters: [String: String]) async throws -> [UInt8] {
+/// Throws an error with a message for the user if the call fails or takes more than ten seconds. A stop of the whole stack has no time limit.
+/// With an `owner`, it also throws if the agent runs as another user.
+package func callEngine(at path: String, owner: UInt32? = nil, _ method: String, _ parameters: [String: String])
+    async throws -> [UInt8]
+{
     let channel: NIOAsyncChannel<ByteBuffer, ByteBuffer>
     do {
         channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -20,10 +24,20 @@ package func callEngine(at path: String, _ method: String, _ parameters: [String
         )
     }
     // If the response takes longer than ten seconds, close the connection. This ends the loop below.
-    let timeout = channel.channel.eventLoop.scheduleTask(in: .seconds(10)) { channel.channel.close(promise: nil) }
+    let timeout = channel.channel.eventLoop.scheduleTask(in: .seconds(10)) {
+        if method != AgentMethod.stop.rawValue { channel.channel.close(promise: nil) }
+    }
     defer { timeout.cancel() }
     var response = ByteBuffer()
     try await channel.executeThenClose { inbound, outbound in
+        if let owner, let socket = channel.channel as? any SocketOptionProvider {
+            // These are the process, the user and the group; see unix(7).
+            let peer: (UInt32, UInt32, UInt32) = try await socket.unsafeGetSocketOption(
+                level: .socket,
+                name: .init(rawValue: SO_PEERCRED)
+            ).get()
+            guard peer.1 == owner else { throw CommandError("\(path) leads to the agent of another user: remove it") }
+        }
         let call: JSONValue = [
             "request-id": 1, "type": "Engine", "version": 1, "request": .string(method),
             "params": JSONValue(parameters),

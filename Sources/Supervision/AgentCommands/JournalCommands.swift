@@ -10,6 +10,8 @@ import HoldfastSystemd
 package protocol JournalUnit: ParsableArguments, Sendable {
     /// The name under which the agent logs.
     static var program: String { get }
+    /// Whether the agent is `holdfast-agent`, whose workers are all programs.
+    static var runsStack: Bool { get }
     /// The unit to show, such as `shop.service`. Nil selects all units in which the agent has run.
     var unit: String? { get }
 
@@ -18,6 +20,11 @@ package protocol JournalUnit: ParsableArguments, Sendable {
 }
 
 extension JournalUnit {
+    package static var runsStack: Bool { false }
+
+    /// What messages call a worker.
+    static var noun: String { Self.runsStack ? "program" : "worker" }
+
     package func recentLines(_ parameters: [String: String]) async throws -> RecentLines? { nil }
 }
 
@@ -28,12 +35,13 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
         CommandConfiguration(
             commandName: "logs",
             abstract: "Show the log of \(Unit.program) on this host.",
-            discussion: JournalOptions<Unit>.discussion
-                + " An agent without a journal shows its recent lines from memory."
+            discussion: Unit.runsStack
+                ? "Shows the recent lines of the nearest stack. For a service, reads the journal, which requires root or the group systemd-journal."
+                : JournalOptions<Unit>.discussion + " An agent without a journal shows its recent lines from memory."
         )
     }
 
-    @Argument(help: "Show only the lines of this worker.")
+    @Argument(help: ArgumentHelp("Show only the lines of this \(Unit.noun).", valueName: Unit.noun))
     var worker: String?
 
     @OptionGroup var journal: JournalOptions<Unit>
@@ -45,11 +53,19 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
     @concurrent package func run() async throws {
         let recent = try await self.recentLines(after: 0)
         if let recent, recent.lines != nil { return try await self.print(recent) }
-        try await self.journal.printEntries(of: self.worker, in: recent?.unit, includingOutput: true) { entry in
+        // Only the agent knows the unfinished lines. It can end while this command follows the journal.
+        async let _: Void? = self.journal.follow ? try? self.print(recent) : nil
+        try await self.journal.printEntries(
+            of: self.worker,
+            in: recent?.unit,
+            includingOutput: true,
+            mayBeEmpty: recent?.unfinished?.isEmpty == false
+        ) { entry in
             let program =
                 entry["SYSLOG_IDENTIFIER"] == Unit.program || entry.isFromSystemd ? nil : entry["SYSLOG_IDENTIFIER"]
             return [entry.level, program, entry.message].compactMap(\.self).joined(separator: ": ")
         }
+        if !self.journal.follow { try await self.print(recent) }
     }
 
     private func recentLines(after cursor: Int) async throws -> RecentLines? {
@@ -58,17 +74,19 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
         )
     }
 
-    private func print(_ first: RecentLines) async throws {
-        var (next, limit) = (Optional(first), self.journal.lines.map { Int($0) })
+    private func print(_ first: RecentLines?) async throws {
+        var (next, limit) = (first, self.journal.lines.map { Int($0) })
         while let recent = next {
-            for line in (recent.lines ?? []).suffix(limit.take() ?? .max) {
+            for line in (recent.lines ?? recent.unfinished ?? []).suffix(limit.take() ?? .max) {
                 let time = Date(timeIntervalSince1970: line.time)
                 guard time >= self.journal.since ?? time else { continue }
                 try self.journal.output.print(
                     json: JSONValue.members([
                         "time": .string(time.logText), "worker": .text(line.worker), "message": .string(line.message),
+                        "unfinished": line.isUnfinished.map { .bool($0) },
                     ]).description,
-                    text: "\(time.localText("%F %T")) \(line.worker ?? Unit.program): \(line.message)"
+                    text:
+                        "\(time.localText("%F %T")) \((line.isEvent == true ? nil : line.worker) ?? Unit.program): \(line.message)"
                 )
             }
             guard self.journal.follow else { return }
@@ -82,12 +100,12 @@ struct EngineHistory<Unit: JournalUnit>: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "history",
-            abstract: "Show the starts, failures and other events of a worker on this host, across restarts.",
+            abstract: "Show the starts, failures and other events of a \(Unit.noun) on this host, across restarts.",
             discussion: JournalOptions<Unit>.discussion
         )
     }
 
-    @Argument(help: "The name of the worker.")
+    @Argument(help: ArgumentHelp("The name of the \(Unit.noun).", valueName: Unit.noun))
     var worker: String
 
     @OptionGroup var journal: JournalOptions<Unit>
@@ -127,6 +145,7 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         of worker: String?,
         in runningUnit: String? = nil,
         includingOutput: Bool,
+        mayBeEmpty: Bool = false,
         text: @escaping @Sendable (JournalEntry) -> String?
     )
         async throws
@@ -140,10 +159,10 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
                 matches.append([agentField: Unit.program, "WORKER": worker, unitField: unit].compactMapValues(\.self))
             }
         }
-        if try await JournalQuery(matching: matches).last(1).isEmpty {
+        if !mayBeEmpty, try await JournalQuery(matching: matches).last(1).isEmpty {
             Terminal.printError(
                 try await !JournalQuery(matching: [["SYSLOG_IDENTIFIER": Unit.program]]).last(1).isEmpty
-                    ? "the journal has no lines of this worker or unit: check the names, for example with the command 'engine report'"
+                    ? "the journal has no lines of this \(Unit.noun) or unit: check the names, for example with the command '\(Unit.runsStack ? "status" : "engine report")'"
                     : "the journal has no lines of \(Unit.program): run this on a host where it is a service of systemd, as root or in the group systemd-journal"
             )
             guard self.follow else { throw ExitCode.failure }

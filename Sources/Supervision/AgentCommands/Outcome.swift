@@ -21,9 +21,14 @@ struct WorkerProgress: Decodable {
         let details: [String: String]?
         let lastError: String?
         let readyForMilliseconds: Int?
+        let label: String?
+        let stopError: String?
+
+        var hasInstance: Bool { ["starting", "started", "ready", "stopping"].contains(self.state) }
 
         enum CodingKeys: String, CodingKey {
-            case name, state, generation, inputs, reason, standby, details
+            case name, state, generation, inputs, reason, standby, details, label
+            case stopError = "stop-error"
             case lastError = "last-error"
             case readyForMilliseconds = "ready-for-ms"
         }
@@ -37,6 +42,20 @@ struct WorkerProgress: Decodable {
     let state: String
     let manifolds: [Worker]
 
+    /// Those of these workers and their dependents that ran at the time of an earlier report, and have stopped since.
+    func stopped(with names: [String], since earlier: WorkerProgress) -> [Worker] {
+        var (affected, previousCount) = (Set(names), 0)
+        while affected.count > previousCount {
+            previousCount = affected.count
+            affected.formUnion(self.manifolds.filter { $0.inputs.contains { affected.contains($0.name) } }.map(\.name))
+        }
+        return self.manifolds.filter { worker in
+            guard affected.contains(worker.name), let old = earlier.manifolds.first(where: { $0.name == worker.name })
+            else { return false }
+            return old.hasInstance && (!worker.hasInstance || worker.generation != old.generation)
+        }
+    }
+
     /// Returns nil while the outcome is not known yet.
     func outcome(of name: String, mustStop: Bool) -> Outcome? {
         func outcome(_ succeeded: Bool, _ text: String) -> Outcome {
@@ -47,10 +66,12 @@ struct WorkerProgress: Decodable {
         if mustStop {
             guard worker.state != "stopping" else { return nil }
             return worker.state == "parked"
-                ? outcome(true, "has stopped, and is parked") : outcome(false, "was started again")
+                ? outcome(true, worker.label == "parked" ? "has stopped, and is parked" : "has stopped")
+                : outcome(false, "was started again")
         }
         guard self.state == "running" else { return outcome(false, "does not run, because the agent is stopping") }
         switch worker.state {
+        case "ready" where worker.label == "done": return outcome(true, "is done")
         // A program without a probe is ready for a moment even if it fails at each start.
         case "ready":
             return worker.details?["pid"] != nil && worker.readyForMilliseconds ?? 0 < 1_000
@@ -58,6 +79,9 @@ struct WorkerProgress: Decodable {
         case "started" where worker.standby == true: return outcome(true, reason)
         case "backing-off": return worker.lastError.map { outcome(false, "has failed, and will be tried again: \($0)") }
         case "finished": return outcome(true, "has finished")
+        case "parked" where worker.label == "failed":
+            return outcome(false, "has failed: \(worker.lastError ?? reason)\nfor all its output, use 'logs \(name)'")
+        case "parked" where worker.label == "stopped": return outcome(false, "is stopped: use 'start \(name)'")
         case "parked", "unknown": return outcome(false, "does not run: \(reason)")
         case "waiting":
             guard let input = worker.inputs.first(where: { $0.kind == "required" && !$0.available }),
@@ -82,21 +106,43 @@ struct OutcomeOptions<Address: EngineAddress>: ParsableArguments {
         try await self.engine.address.response(.report, EngineRequest()).0.decoded()
     }
 
-    func report(_ workers: [String], mustStop: Bool, summary: String? = nil) async throws {
+    /// - Parameter before: the report from before the change.
+    func report(_ workers: [String], since before: WorkerProgress, mustStop: Bool, summary: String? = nil) async throws
+    {
         var outcomes: [String: WorkerProgress.Outcome] = [:]
+        var stopped: [WorkerProgress.Worker] = []
         for round in 1... {
             let progress = try await self.progress()
+            stopped += progress.stopped(with: workers, since: before).filter { new in
+                !stopped.contains { $0.name == new.name }
+            }
             for name in workers where outcomes[name] == nil {
                 outcomes[name] = progress.outcome(of: name, mustStop: mustStop)
             }
             guard let open = workers.first(where: { outcomes[$0] == nil }) else { break }
-            if round == 30, let reason = progress.manifolds.first(where: { $0.name == open })?.reason {
-                Terminal.printError("waiting for \(open): \(reason)")
+            if round == 30, let worker = progress.manifolds.first(where: { $0.name == open }),
+                let reason = worker.reason
+            {
+                Terminal.printError("waiting for \(open)\(worker.state == "stopping" ? " to stop" : ""): \(reason)")
             }
             try await ContinuousClock().sleep(for: .milliseconds(100))
         }
-        let text = ([summary] + workers.map { outcomes[$0]?.text }).compactMap(\.self).joined(separator: "\n")
-        let succeeded = outcomes.values.allSatisfy(\.succeeded)
+        let failedStops = stopped.compactMap { worker in
+            worker.stopError.map { "\(worker.name) did not stop cleanly: \($0)" }
+        }
+        let succeeded = failedStops.isEmpty && outcomes.values.allSatisfy(\.succeeded)
+        var lines = [summary].compactMap(\.self) + failedStops
+        if mustStop {
+            let dependents = stopped.filter { $0.stopError == nil && !workers.contains($0.name) }
+            lines += dependents.map { "\($0.name) has stopped, and waits for what it needs" }
+            for worker in stopped where worker.stopError != nil { outcomes[worker.name] = nil }
+        }
+        lines += workers.compactMap { outcomes[$0]?.text }
+        try self.finish(lines.joined(separator: "\n"), succeeded: succeeded)
+    }
+
+    /// Prints the outcome, and throws if it is a failure.
+    func finish(_ text: String, succeeded: Bool) throws {
         let json: JSONValue = ["succeeded": .bool(succeeded), "text": .string(text)]
         guard !succeeded else { return try self.engine.output.print(json: json.description, text: text) }
         try self.engine.output.printFailure(json: json.description, text: text)

@@ -20,7 +20,7 @@ public protocol Agent: SendableMetatype {
     static var essentialWorkers: [String]? { get }
     /// The plugins that are part of this program.
     static var plugins: [LinkedPlugin] { get }
-    /// The directory of plugins if there is no option `--plugins`.
+    /// The directory of the files that declare programs, if there is no option `--plugins`.
     static var pluginDirectory: String? { get }
     /// The time limits of the engine.
     static var engineConfiguration: EngineConfiguration { get }
@@ -69,7 +69,7 @@ extension Agent {
     }
 }
 
-/// A plugin that is compiled into an agent. Its workers behave like those of a shared object.
+/// A plugin that is compiled into an agent. Its workers can be quarantined, and reports name it as their origin.
 public struct LinkedPlugin: Sendable {
     let name: String
     let type: any EnginePlugin.Type

@@ -18,12 +18,15 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
             commandName: Program.name,
             abstract: Program.runsStack
                 ? "Run programs in the order of their dependencies, and keep them running." : "",
+            discussion: Program.runsStack
+                ? "Declare the programs in holdfast.yaml, as in 'web: ./server'. The guide is /usr/share/doc/holdfast-agent/docs/agents/holdfast-agent.md."
+                : "",
             version: Program.version,
             subcommands: [
                 Run.self, AgentStatusCommand<Address>.self, StartCommand<Address>.self, StopCommand<Address>.self,
                 RestartCommand<Address>.self,
-                ReloadCommand<Address>.self, EngineWhy<Address>.self, LogsCommand<LogsOption<Program>>.self,
-                Check.self, UnitCommand<Program>.self, Catalog.self, PluginStampCommand.self,
+                ReloadCommand<Address>.self, WhyCommand<Address>.self, LogsCommand<LogsOption<Program>>.self,
+                Check.self, UnitCommand<Program>.self, Catalog.self,
                 EngineCommand<Address>.self,
             ],
             defaultSubcommand: Run.self
@@ -32,7 +35,12 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
 
     struct Run: AsyncParsableCommand {
         static var configuration: CommandConfiguration {
-            .init(commandName: "run", abstract: "Run the workers until SIGTERM or SIGINT. SIGHUP reloads the settings.")
+            .init(
+                commandName: "run",
+                abstract: Program.runsStack
+                    ? "Run the stack until Ctrl-C or SIGTERM."
+                    : "Run the workers until SIGTERM or SIGINT. SIGHUP reloads the settings."
+            )
         }
 
         @OptionGroup var options: RunOptions<Program>
@@ -40,7 +48,8 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
         @Option(
             help: ArgumentHelp(
                 "Remember crashes and parks in this directory. (default: that of the service)",
-                valueName: "directory"
+                valueName: "directory",
+                visibility: Program.advancedVisibility
             )
         )
         var state: String?
@@ -60,7 +69,11 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
         }
 
         @concurrent func run() async {
-            let process = AgentProcess(name: Program.name, metadataProvider: Program.metadataProvider) {
+            let process = AgentProcess(
+                name: Program.name,
+                runsStack: Program.runsStack,
+                metadataProvider: Program.metadataProvider
+            ) {
                 Program.logHandler(label: $0, standard: $1)
             }
             await process.run {
@@ -79,13 +92,17 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
         static var configuration: CommandConfiguration {
             .init(
                 commandName: "check",
-                abstract: "Check the settings, the graph and the plugins. The exit status is 78 if they are invalid."
+                abstract: Program.runsStack
+                    ? "Check the stack without running it. The exit status is 78 if it is invalid."
+                    : "Check the settings, the graph and the plugins. The exit status is 78 if they are invalid."
             )
         }
 
         @OptionGroup var settings: SettingsOption<Program>
 
-        @Flag(help: "Print each effective setting and its source.")
+        @Flag(
+            help: ArgumentHelp("Print each effective setting and its source.", visibility: Program.advancedVisibility)
+        )
         var show = false
 
         @concurrent func run() async throws {
@@ -102,34 +119,56 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
 
     struct Catalog: ParsableCommand {
         static var configuration: CommandConfiguration {
-            .init(commandName: "catalog", abstract: "Print the explanations of events for 'journalctl -x'.")
+            .init(
+                commandName: "catalog",
+                abstract: "Print the explanations of events for 'journalctl -x'.",
+                shouldDisplay: !Program.runsStack
+            )
         }
 
-        func run() { Terminal.write(JournalCatalog(program: Program.name).text) }
+        func run() { Terminal.write(JournalCatalog(program: Program.name, runsStack: Program.runsStack).text) }
     }
 }
 
 // MARK: Options
 
+extension Agent {
+    /// People who run a stack rarely need these options, so only `--help-hidden` shows them.
+    static var advancedVisibility: ArgumentVisibility { Self.runsStack ? .hidden : .default }
+}
+
+/// Returns an absolute path that keeps the links through which the user has entered the current folder, such as `current`.
+private func absolutePath(_ path: String) -> String {
+    guard !path.hasPrefix("/") else { return path }
+    let real = FileManager.default.currentDirectoryPath
+    let given = ProcessInfo.processInfo.environment["PWD"].flatMap {
+        $0.hasPrefix("/") && realPath(of: $0) == real ? $0 : nil
+    }
+    let folder = given ?? real
+    return path == "." ? folder : "\(folder == "/" ? "" : folder)/\(path)"
+}
+
 struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
     @Option(
         help: ArgumentHelp(
             "The settings, a JSON file. (default: /etc/\(Program.name).json if it exists)",
-            valueName: "file"
+            valueName: "file",
+            visibility: Program.advancedVisibility
         )
     )
     var config: String?
     @Option(
         help: ArgumentHelp(
-            "Load plugins from this directory. (default: \(Program.pluginDirectory ?? "none"))",
-            valueName: "directory"
+            "Run the programs that the files in this directory declare. (default: \(Program.pluginDirectory ?? "none"))",
+            valueName: "directory",
+            visibility: Program.advancedVisibility
         )
     )
     var plugins: String?
     @Option(
         name: .shortAndLong,
         help: ArgumentHelp(
-            "The stack. (default: holdfast.yaml in the current folder, or else the plugins)",
+            "The stack. (default: holdfast.yaml in the current folder, or else the files in \(Program.pluginDirectory ?? ""))",
             valueName: "file",
             visibility: Program.runsStack ? .default : .private
         )
@@ -147,15 +186,19 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         let isInFolder =
             Program.runsStack && self.plugins == nil && access(ProgramFiles.stackName, F_OK) == 0
             && !Program.isServiceFolder(".")
-        return (self.file ?? (isInFolder ? ProgramFiles.stackName : nil)).map { URL(filePath: $0).absoluteURL }
+        return (self.file ?? (isInFolder ? ProgramFiles.stackName : nil)).map { URL(filePath: absolutePath($0)) }
     }
 
-    private var directory: String? { self.stackFile?.deletingLastPathComponent().path ?? self.plugins }
+    private var directory: String? {
+        self.stackFile?.deletingLastPathComponent().path ?? self.plugins.map(absolutePath)
+    }
 
-    /// The folder that identifies the stack. Nil for the service's own.
-    var stackFolder: String? {
+    /// Nil for the service's own stack.
+    var stackLocation: StackLocation? {
         guard Program.runsStack, let directory = self.directory, !Program.isServiceFolder(directory) else { return nil }
-        return realPath(of: directory)
+        return realPath(of: directory).map {
+            StackLocation(folder: $0, file: self.stackFile?.path ?? "\(directory)/\(ProgramFiles.stackName)")
+        }
     }
 
     var path: String? { self.config ?? ["/etc/\(Program.name).json"].first { access($0, F_OK) == 0 } }
@@ -180,7 +223,11 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
                 )
             }
         }
-        let engine = Engine(configuration: Program.engineConfiguration, logger: logger, metrics: metrics)
+        var configuration = Program.engineConfiguration
+        configuration.speaksOfPrograms = Program.runsStack
+        // The recorded output of a probe would look like that of its program. A failure already names the probe's last line.
+        if Program.runsStack { configuration.flightRecorderLines = 0 }
+        let engine = Engine(configuration: configuration, logger: logger, metrics: metrics)
         return try await ConfiguredEngine(
             engine,
             settings: settings,
@@ -201,7 +248,7 @@ struct RunOptions<Program: Agent>: ParsableArguments, Sendable {
 
     @Option(
         help: ArgumentHelp(
-            "Serve /metrics, /health and a page of the workers, without a log-in. The default host is 127.0.0.1.",
+            "Serve /metrics, /health and a page of the \(Program.runsStack ? "programs" : "workers"), without a log-in. The default host is 127.0.0.1.",
             valueName: "[host:]port"
         ),
         transform: { try HostAndPort(UInt16($0) == nil ? $0 : "127.0.0.1:\($0)") }
@@ -211,6 +258,7 @@ struct RunOptions<Program: Agent>: ParsableArguments, Sendable {
 
 struct UnitOption<Program: Agent>: JournalUnit {
     static var program: String { Program.name }
+    static var runsStack: Bool { Program.runsStack }
 
     @Option(help: "Show only this unit, such as \(Program.name).service.")
     var unit: String?

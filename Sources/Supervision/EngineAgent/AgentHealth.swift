@@ -22,8 +22,12 @@ extension AgentHealth {
 extension Engine {
     /// - Parameter essential: the agent's own essential workers; see `Agent.essentialWorkers`.
     package func health(_ report: EngineReport, essential: [String]?, plugins: AgentPlugins? = nil) -> AgentHealth {
+        let runsStack = plugins?.stack != nil
         guard report.state == .running else {
-            return AgentHealth(notReady: "the engine is \(report.state.rawValue)")
+            let stackState = report.state == .idle ? "starting" : "stopping"
+            return AgentHealth(
+                notReady: runsStack ? "the stack is \(stackState)" : "the engine is \(report.state.rawValue)"
+            )
         }
         let unrequested = self.unrequestedWorkers
         let installed = report.manifolds.filter { $0.state != .unknown && !unrequested.contains($0.name) }
@@ -38,7 +42,7 @@ extension Engine {
         let standby = report.addingWaiters(to: Set(installed.filter { $0.standby == true }.map(\.name)))
         let own = essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)
         let programs = plugins?.essentialWorkers.filter { !unrequested.contains($0) } ?? []
-        let counted = programs.isEmpty && plugins?.stack != nil ? installed.map(\.name) : programs
+        let counted = programs.isEmpty && runsStack ? installed.map(\.name) : programs
         // A program without a probe is ready for a moment even if it fails at each start.
         let justStarted = Set(
             installed.filter { ($0.generation == 1 || $0.attempt > 1) && $0.readyForMilliseconds ?? .max < 1_000 }.map(
@@ -54,10 +58,13 @@ extension Engine {
             (own + counted).first { !working.contains($0) }, counted.first(where: justStarted.contains)
         )
         let excused = report.addingWaiters(to: standby.union(self.parkedWorkers))
+        // In a stack, the connection to the cluster is not a program.
+        let listed = installed.filter { !runsStack || $0.origin != "built in" }
         var health = AgentHealth(
             isReady: ready.union(excused).isSuperset(of: own + programs) && justStarted.isDisjoint(with: programs),
             isHealthy: missing == nil && recent == nil,
-            summary: "\(ready.count) of \(installed.count) workers are ready"
+            summary:
+                "\(listed.count { $0.state == .ready }) of \(listed.count) \(runsStack ? "programs" : "workers") are ready"
         )
         if !standby.isEmpty { health.summary += ", \(standby.count) on standby" }
         let failing = installed.first {
@@ -65,7 +72,8 @@ extension Engine {
         }
         if let name = missing ?? (installed.first { $0.state == .backingOff && $0.isFailing } ?? failing)?.name {
             let cause = try? self.why(name).rootCauses.first
-            health.cause = "\(cause?.name ?? name): \(cause?.reason ?? "not installed")"
+            let isStopped = runsStack && cause?.state == .parked && cause?.lastError == nil
+            health.cause = "\(cause?.name ?? name): \(isStopped ? "stopped " : "")\(cause?.reason ?? "not installed")"
         } else if let restarted = installed.first(where: { $0.state == .ready && $0.attempt > 2 }) {
             health.cause =
                 "\(restarted.name): has failed \(restarted.attempt - 1) times, last error: \(restarted.lastError ?? "none")"

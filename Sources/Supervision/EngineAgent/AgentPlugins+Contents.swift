@@ -25,7 +25,7 @@ extension AgentPlugins {
         var missingParts: [String] = []
         /// All programs in the files, including rejected ones.
         var programNames: [String] = []
-        /// The programs whose JSON file has the key `essential`, even if that file is rejected.
+        /// The programs with the key `essential`, even if their file is rejected.
         var declaredEssential: [String] = []
 
         var graph: Graph { Self.graph(of: self.versions) }
@@ -92,8 +92,12 @@ extension AgentPlugins {
         }
 
         private func requireWholeStack() throws(ConfigurationError) {
-            guard self.stack != nil, !self.refused.isEmpty else { return }
-            throw ConfigurationError(self.refused.map(\.reason).joined(separator: "; "))
+            if self.stack != nil { try self.requireAll() }
+        }
+
+        /// Throws an error with one line for each problem, if a file was rejected.
+        func requireAll() throws(ConfigurationError) {
+            if !self.refused.isEmpty { throw ConfigurationError(self.refused.map(\.reason).joined(separator: "\n")) }
         }
 
         /// Accepts as many new versions as possible.

@@ -1,15 +1,20 @@
-package import ArgumentParser
 package import DependencyEngine
-import EnginePlugins
+package import EnginePlugins
 import FoundationEssentials
 import Glibc
 import HoldfastAPIMessages
 import HoldfastCCrash
-import HoldfastJSON
+import HoldfastCommandLineSupport
 import HoldfastUtilities
 import Logging
 
-/// Reads the plugins of a directory: shared objects (`NAME.so`) and external programs (see `ProgramFiles`).
+/// Loads the Swift code of plugins from files. Only the controller can do that, because it exports its symbols.
+package protocol SharedObjectLoader: Sendable {
+    /// Returns the main type of a plugin. Throws a `PluginRejection` if another version of it is already loaded.
+    func load(_ file: PluginFile, faults: FaultHistory?) throws -> any EnginePlugin.Type
+}
+
+/// Reads the plugins of a directory: external programs (see `ProgramFiles`), and shared objects (`NAME.so`) if it has a loader.
 ///
 /// A reload calls `read`, `Contents.declare` and `commit`, in this order and from one task. The properties are thread-safe.
 package struct AgentPlugins: Sendable {
@@ -19,25 +24,30 @@ package struct AgentPlugins: Sendable {
     private let protectsDeclarations: Bool
     private let faults: FaultHistory?
     private let logger: Logger
-    /// An agent that was not linked for shared objects can still run external programs.
-    private let loader: Result<PluginLoader, PluginHostError>
+    private let loader: (any SharedObjectLoader)?
     /// Nil until the first call of `commit`.
     private let installed = Locked<Contents?>(nil)
 
-    init(directory: String, stack: Stack?, protectsDeclarations: Bool, faults: FaultHistory?, logger: Logger) {
+    init(
+        directory: String,
+        stack: Stack?,
+        protectsDeclarations: Bool,
+        loader: (any SharedObjectLoader)?,
+        faults: FaultHistory?,
+        logger: Logger
+    ) {
         holdfast_attribute_crashes(nil)
         self.directory = PluginDirectory(
             path: directory.hasPrefix("/") ? directory : "\(FileManager.default.currentDirectoryPath)/\(directory)"
         )
         (self.stack, self.protectsDeclarations) = (stack, protectsDeclarations)
-        (self.faults, self.logger) = (faults, logger)
-        self.loader = Result(catching: PluginHost.current).map { PluginLoader(host: $0, logger: logger) }
+        (self.loader, self.faults, self.logger) = (loader, faults, logger)
     }
 
     private var current: Contents { self.installed.withLock { $0 } ?? Contents() }
 
     /// The problem and the remedy for each plugin that was rejected at the start or the latest reload.
-    package var rejections: [String] { self.current.refused.map(\.reason) }
+    package var rejections: [String] { self.current.refused.map(\.reason.asOneLine) }
 
     var warnings: [String] { self.current.warnings + self.current.missingParts }
 
@@ -52,7 +62,7 @@ package struct AgentPlugins: Sendable {
 
     /// Throws an error with all `rejections`, if there are any.
     package func requireAll() throws(ConfigurationError) {
-        if !self.rejections.isEmpty { throw ConfigurationError(self.rejections.joined(separator: "\n")) }
+        try self.current.requireAll()
     }
 
     var report: PluginReport {
@@ -101,9 +111,6 @@ package struct AgentPlugins: Sendable {
         // Shared objects are always protected.
         let isProtected = self.stack?.file == nil && (self.protectsDeclarations || geteuid() == 0)
         let directory = try self.directory.resolved(isProtected: isProtected)
-        func read(_ name: String) throws -> PluginFile {
-            try PluginFile(name, in: directory, largest: ProgramFiles.largestSize(of: name), isProtected: isProtected)
-        }
         let names = try self.stack?.file.map { [$0] } ?? directory.list(suffixes: [".so"] + ProgramFiles.suffixes)
         for name in names {
             do {
@@ -114,13 +121,15 @@ package struct AgentPlugins: Sendable {
                     )
                     continue
                 }
-                let file = try read(name)
-                if let worker = ProgramFiles.worker(ofFile: name) {
-                    contents.programNames.append(worker)
-                    if ProgramFiles.value(of: .essential, in: file)?.bool == true {
-                        contents.declaredEssential.append(worker)
-                    }
-                }
+                let file = try PluginFile(
+                    name,
+                    in: directory,
+                    largest: ProgramFiles.largestSize,
+                    isProtected: isProtected
+                )
+                let outline = ProgramFiles.outline(file.bytes, path: file.path)
+                contents.programNames += outline.map(\.name)
+                contents.declaredEssential += outline.filter(\.isEssential).map(\.name)
                 var programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.directory.path)
                 // `run migrate` has nothing left to do after that job.
                 if let index = programs.firstIndex(where: { $0.declaration.job && self.stack?.selection == [$0.name] })
@@ -128,22 +137,18 @@ package struct AgentPlugins: Sendable {
                     programs[index].declaration.endsStack = true
                 }
                 contents.warnings += ProgramFiles.likelyMistakes(in: programs)
-                contents.programNames += programs.map(\.name)
                 contents.versions[name] = Version(checksum: file.checksum, programs: programs)
+            } catch let error as PluginRejection where self.stack != nil {
+                contents.reject(name, ConfigurationError("\(self.directory.path)/\(name) \(error.problem)"))
             } catch { contents.reject(name, error) }
         }
-        for name in (try? directory.list(suffixes: [".json", ".yaml", ".yml"])) ?? []
-        where !names.contains(name) && self.stack?.file == nil {
-            let isJSON = name.hasSuffix(".json")
-            guard isJSON ? (try? ProgramFiles.value(of: .command, in: read(name))) != nil : name.contains("holdfast")
-            else { continue }
+        for name in (try? directory.list(suffixes: [".yaml", ".yml"])) ?? []
+        where !names.contains(name) && self.stack?.file == nil && name.contains("holdfast") {
             contents.warnings.append(
-                "ignoring \(name): to run its command, let its name end with \(isJSON ? ProgramFiles.jsonSuffix : ProgramFiles.stackName)"
+                "ignoring \(name): to run its programs, let its name end with \(ProgramFiles.stackName)"
             )
         }
-        guard self.stack != nil, contents.refused.isEmpty,
-            contents.versions.values.allSatisfy({ $0.programs.isEmpty && $0.sharedObject == nil })
-        else { return }
+        guard self.stack != nil, contents.refused.isEmpty, contents.programNames.isEmpty else { return }
         let problem =
             "the stack has no programs: add a line such as 'web: ./server' to \(directory.path)/\(self.stack?.file ?? ProgramFiles.stackName)"
         throw ConfigurationError(([problem] + contents.warnings).joined(separator: "; "))
@@ -154,23 +159,32 @@ package struct AgentPlugins: Sendable {
         self.installed.withLock { $0 = contents }
         for warning in contents.warnings { self.logger.warning("\(warning)") }
         for refused in contents.refused {
-            self.logger.error("\(refused.reason)", metadata: ["event": "plugin-rejected", "plugin": "\(refused.name)"])
+            self.logger.error(
+                "\(refused.reason.asOneLine)",
+                metadata: ["event": "plugin-rejected", "plugin": "\(refused.name)"]
+            )
         }
         for name in Set(contents.versions.keys).union(contents.previous.keys).sorted()
         where contents.versions[name]?.checksum != contents.previous[name]?.checksum {
             let change = contents.versions[name].map { "loaded, with \($0.graph.names.abbreviated())" } ?? "removed"
-            self.logger.notice("\(self.stack?.file == nil ? "plugin " : "")\(name) was \(change)")
+            self.logger.notice("\(self.stack == nil ? "plugin " : "")\(name) was \(change)")
         }
     }
 
     /// Returns the old version if there is one, because Swift code cannot be unloaded.
     private func sharedObject(_ file: PluginFile, replacing old: Version?) throws -> Version {
+        guard let loader = self.loader else {
+            throw ConfigurationError("\(file.path): \(RemovedNames.problem(with: "NAME.so") ?? "")")
+        }
         if var old, old.checksum == file.checksum {
             old.needsRestart = false
             return old
         }
         do {
-            let plugin = LinkedPlugin(String(file.name.dropLast(".so".count)), try self.load(file))
+            let plugin = LinkedPlugin(
+                String(file.name.dropLast(".so".count)),
+                try loader.load(file, faults: self.faults)
+            )
             return Version(checksum: file.checksum, sharedObject: plugin)
         } catch let error as PluginRejection where error.reason == .needsRestart {
             guard var old else { throw error }
@@ -179,35 +193,9 @@ package struct AgentPlugins: Sendable {
             return old
         }
     }
-
-    private func load(_ file: PluginFile) throws -> any EnginePlugin.Type {
-        let loader = try self.loader.mapError {
-            ConfigurationError("plugin \(file.name) cannot be loaded, because \($0)")
-        }.get()
-        if !loader.hasLoaded(file.name) {
-            self.faults?.update { [version = file.checksum] in $0.setVersion(version, of: file.name) }
-        }
-        if let reason = self.faults?.current.quarantineReason(of: file.name, plugin: file.name) {
-            throw ConfigurationError(
-                "plugin \(file.name) was \(reason) outside its workers: replace the file with a corrected one"
-            )
-        }
-        return try loader.load(file)
-    }
 }
 
-/// The hidden command `plugin-stamp`, which `Scripts/plugin-sdk` calls.
-package struct PluginStampCommand: ParsableCommand {
-    /// The name and the help.
-    package static let configuration = CommandConfiguration(
-        commandName: "plugin-stamp",
-        abstract: "Print the stamp that Swift plugins for this program must have.",
-        shouldDisplay: false
-    )
-
-    /// Creates the command.
-    package init() {}
-
-    /// Prints the stamp, or throws a `PluginHostError`.
-    package func run() throws { print(try PluginHost.current().stamp.text) }
+extension String {
+    /// A list of problems with one in each line, as a single line for the log or a status.
+    var asOneLine: String { self.replacing("\n", with: "; ") }
 }

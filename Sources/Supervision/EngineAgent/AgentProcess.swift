@@ -17,6 +17,7 @@ package struct AgentProcess: Sendable {
     /// The logger for the engine.
     package let logger: Logger
     let name: String
+    private let runsStack: Bool
     private let terminal = TerminalWatch()
 
     /// The environment with which the process started, including the secrets that the agent removes later.
@@ -26,11 +27,13 @@ package struct AgentProcess: Sendable {
     ///
     /// - Parameters:
     ///   - name: The program's name in the journal.
+    ///   - runsStack: Whether messages are for people who run programs.
     ///   - messageIDs: The `MESSAGE_ID` for each value of the metadata `event`, if the program has its own catalogue.
     ///   - metadataProvider: Adds metadata to all log lines.
     ///   - logHandler: Wraps or replaces the handler of each logger; see `Agent.logHandler(label:standard:)`.
     package init(
         name: String,
+        runsStack: Bool = false,
         messageIDs: [String: String]? = nil,
         metadataProvider: Logger.MetadataProvider? = nil,
         logHandler: @escaping @Sendable (_ label: String, _ standard: any LogHandler) -> any LogHandler = { $1 }
@@ -38,7 +41,7 @@ package struct AgentProcess: Sendable {
         Self.prepareSignals()
         Self.raiseDescriptorLimit()
         holdfast_flush_each_line()
-        self.name = name
+        (self.name, self.runsStack) = (name, runsStack)
         let ids = messageIDs ?? JournalCatalog(program: name).messageIDs
         let sink = LogSink(
             identifier: name,
@@ -59,16 +62,14 @@ package struct AgentProcess: Sendable {
         sink.separateStandardOutput()
         self.sink = sink
         self.logger = Logger(label: name)
-        if sink.destination == .standardError, self.logger.handler is ServiceLogHandler {
-            programConsole.withLock { $0 = sink }
-        }
+        if self.logger.handler is ServiceLogHandler { programConsole.withLock { $0 = sink } }
     }
 
     /// Sets how the process reacts to signals until the engine runs. `init` calls this, but a program can do so earlier.
     package static func prepareSignals() {
         // There is nothing to reload or to shut down yet.
         signal(SIGHUP, SIG_IGN)
-        for number in [SIGTERM, SIGINT] { signal(number) { _ in _exit(0) } }
+        for number in [SIGTERM, SIGINT, SIGQUIT] { signal(number) { _ in _exit(0) } }
         // Standard error is closed if the journal stops.
         signal(SIGPIPE, SIG_IGN)
         Self.silenceDispatch()
@@ -98,7 +99,7 @@ package struct AgentProcess: Sendable {
         let reloads = await UnixSignalsSequence(trapping: .sighup)
         let agent: any Supervised
         do { agent = try await prepare() } catch {
-            self.report(error)
+            self.reportFailure("\(error)")
             exit((error as? any ExitStatusError)?.exitStatus ?? EXIT_FAILURE)
         }
         let reporter = SystemdReporter(agent: agent, logger: self.logger)
@@ -115,7 +116,7 @@ package struct AgentProcess: Sendable {
             agent.control.engine.shutdown()
         }
         let socket = Task(executorPreference: Engine.threads) {
-            await keepServing("the engine commands", logger: self.logger) {
+            await keepServing(self.runsStack ? "commands" : "the engine commands", logger: self.logger) {
                 guard let path = try await agent.socketPath() else { return }
                 try await EngineSocket(path: path, requests: requests, logger: self.logger).serve()
             }
@@ -124,23 +125,36 @@ package struct AgentProcess: Sendable {
             guard await !self.sink.finishOutput(clock: EngineClock.real) else { return }
             self.logger.warning("the last output of programs is lost, because nobody reads it")
         } finish: { error in
+            let problem = error.map { self.runsStack ? $0.descriptionForStack : $0.description }
             if let reason = agent.plannedEnd(after: error) {
                 self.logger.notice("stopped: \(reason)", metadata: ["event": "agent-stopped"])
                 ServiceNotifier().notify(.status(reason))
-            } else if let error {
-                self.report(error)
+            } else if case .failedStops(let problems) = error, self.runsStack {
+                // The log already has a line about each of them.
+                self.reportFailure("\(problems.keys.sorted().abbreviated()) did not stop cleanly")
+            } else if let problem {
+                self.reportFailure(problem)
             } else {
                 self.logger.notice("stopped", metadata: ["event": "agent-stopped"])
             }
+            requests.engineHasEnded(problem: problem)
             socket.cancel()
             await socket.value
             return agent.exitStatus(after: error)
         }
     }
 
-    private func report(_ error: any Error) {
-        self.logger.critical("the agent failed: \(error)", metadata: ["event": "agent-failed"])
-        ServiceNotifier().notify(.status(KnownSecrets.hide(in: "failed: \(error)")))
+    /// - Parameter problems: one problem in each line.
+    private func reportFailure(_ problems: String) {
+        for problem in problems.split(separator: "\n") {
+            // In a stack, the cause is a program or a file, and not the agent.
+            self.logger.log(
+                level: self.runsStack ? .error : .critical,
+                "\(self.runsStack ? "" : "the agent failed: ")\(problem)",
+                metadata: ["event": "agent-failed"]
+            )
+        }
+        ServiceNotifier().notify(.status(KnownSecrets.hide(in: "failed: \(problems.asOneLine)")))
     }
 
     /// Raises the limit of open files as far as allowed. The usual limit of 1,024 is too low, because each client needs one.

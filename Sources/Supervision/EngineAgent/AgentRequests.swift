@@ -4,6 +4,7 @@ import HoldfastAPIMessages
 import HoldfastJSON
 import HoldfastSystemd
 import HoldfastUtilities
+import Logging
 
 /// Answers the requests on the agent's socket. Thread-safe.
 struct AgentRequests: Sendable {
@@ -13,26 +14,33 @@ struct AgentRequests: Sendable {
 
     private let reporter: SystemdReporter
     private let sink: LogSink
-    private let reloads = AsyncStream.makeStream(of: FirstResult<String>.self)
+    private let reloads = SerialQueue()
+    /// A worker answers one request for its details at a time, so a concurrent report would lack its process id.
+    private let reports = SerialQueue()
+    private let latestReport = Locked<(requestedAt: Uptime, json: [UInt8])?>(nil)
+    /// The callers that wait for the end of the engine, and its result once it is known.
+    private let end = Locked<(waiters: [FirstResult<Void>], result: Result<Void, any Error>?)>(([], nil))
 
-    /// Starts the task that carries out one reload after the other.
-    init(reporter: SystemdReporter, sink: LogSink) {
-        (self.reporter, self.sink) = (reporter, sink)
-        Task(executorPreference: Engine.threads) { [reloads = self.reloads.stream] in
-            for await result in reloads { result.complete(await reporter.reload()) }
-        }
-    }
+    init(reporter: SystemdReporter, sink: LogSink) { (self.reporter, self.sink) = (reporter, sink) }
 
-    func reload() async throws -> String {
-        let result = FirstResult<String>()
-        self.reloads.continuation.yield(result)
-        return try await result.value()
+    func reload() async throws -> String { try await self.reloads.run { try await self.reporter.reload().get() } }
+
+    /// Answers the requests to stop the stack. `problem` says why the stop was not clean.
+    func engineHasEnded(problem: String?) {
+        let result: Result<Void, any Error> = problem.map { .failure(ConfigurationError($0)) } ?? .success(())
+        for waiter in self.end.withLock({ exchange(&$0, with: ([], result)).waiters }) { waiter.complete(result) }
     }
 
     func call(_ method: String, parameters: JSONValue) async throws -> [UInt8] {
         let (agent, encoder) = (self.reporter.agent, JSONEncoder())
         switch AgentMethod(rawValue: method) {
-        case nil: return try await agent.control.call(method, parameters: parameters.serialized)
+        case nil where method == EngineMethod.report.rawValue: return try await self.report()
+        case nil:
+            self.logChange(method, parameters: parameters)
+            return try await agent.control.call(method, parameters: parameters.serialized)
+        case .stop:
+            try await self.stopStack(waits: parameters["wait"]?.string != "no")
+            return Array("{}".utf8)
         case .health:
             let health = await agent.status(agent.control.engine.report())
             return Array(
@@ -43,23 +51,68 @@ struct AgentRequests: Sendable {
                 throw ConfigurationError(KnownSecrets.hide(in: "nothing has changed: \(error)"))
             }
         case .logs:
-            var recent = RecentLines()
-            if self.sink.destination == .journal {
+            let worker = parameters["name"]?.string
+            // This throws for an unknown name. The journal can also have the lines of workers that no longer exist.
+            if worker != nil, !self.sink.usesJournal {
+                _ = try await agent.control.call(EngineMethod.why.rawValue, parameters: parameters.serialized)
+            }
+            var recent = self.recentLines(of: worker, after: parameters["after"]?.string.flatMap { Int($0) } ?? 0)
+            if self.sink.usesJournal {
+                recent.unfinished = recent.lines.take()
                 recent.unit = CurrentUnit.name.flatMap { $0.hasPrefix("user@") ? nil : $0 }
-            } else {
-                let worker = parameters["name"]?.string
-                // This throws for an unknown name.
-                if worker != nil {
-                    _ = try await agent.control.call(EngineMethod.why.rawValue, parameters: parameters.serialized)
-                }
-                recent = self.recentLines(of: worker, after: parameters["after"]?.string.flatMap { Int($0) } ?? 0)
             }
             return Array(try encoder.encode(recent))
         }
     }
 
+    /// Requests that have waited for the same report share the next one.
+    private func report() async throws -> [UInt8] {
+        let arrival = Uptime.sinceBoot()
+        return try await self.reports.run {
+            if let latest = self.latestReport.withLock({ $0 }), latest.requestedAt > arrival { return latest.json }
+            let now = Uptime.sinceBoot()
+            let json = try await self.reporter.agent.control.call(
+                EngineMethod.report.rawValue,
+                parameters: Array("{}".utf8)
+            )
+            self.latestReport.withLock { $0 = (now, json) }
+            return json
+        }
+    }
+
+    private func logChange(_ method: String, parameters: JSONValue) {
+        guard let method = EngineMethod(rawValue: method), method.changesWorker,
+            let name = parameters["name"]?.string?.prefix(200)
+        else { return }
+        let (logger, verb) = (self.reporter.logger, method.rawValue.lowercased())
+        guard self.reporter.agent.control.runsStack else {
+            return logger.notice(
+                "a client of the engine's socket requested to \(verb) the worker \(name)",
+                metadata: ["event": "worker-changed"]
+            )
+        }
+        let command = [.bounce: "restart", .park: "stop", .resume: "start"][method] ?? verb
+        // On a screen, the lines about the program's stop and start are enough.
+        logger.log(
+            level: self.sink.usesJournal || method == .signal ? .notice : .debug,
+            "a command asked to \(command) \(name)",
+            metadata: ["event": "worker-changed"]
+        )
+    }
+
+    private func stopStack(waits: Bool) async throws {
+        if let refusal = self.reporter.agent.reasonToKeepRunning { throw ConfigurationError(refusal) }
+        self.reporter.agent.control.engine.shutdown()
+        guard waits else { return }
+        let waiter = FirstResult<Void>()
+        self.end.withLock { end in
+            if let result = end.result { waiter.complete(result) } else { end.waiters.append(waiter) }
+        }
+        try await waiter.value()
+    }
+
     private func recentLines(of worker: String?, after cursor: Int) -> RecentLines {
-        let batches = self.sink.console.recent(of: worker, after: cursor)
+        let batches = self.sink.console.recent(of: worker, after: cursor, onlyUnfinished: self.sink.usesJournal)
         var (lines, size) = ([RecentLines.Line](), 0)
         for batch in batches.reversed() where lines.count < Self.mostLines && size < Self.mostBytes {
             size += batch.bytes.count
@@ -68,7 +121,9 @@ struct AgentRequests: Sendable {
                     .init(
                         time: batch.time.timeIntervalSince1970,
                         worker: batch.worker,
-                        message: String(decoding: $0.visibleText(keepingColours: false), as: UTF8.self)
+                        message: String(decoding: $0.visibleText(keepingColours: false), as: UTF8.self),
+                        isUnfinished: batch.isUnfinished,
+                        isEvent: batch.isEvent
                     )
                 }
         }

@@ -22,6 +22,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         stateDirectory: String?,
         linkedPlugins: [LinkedPlugin] = [],
         pluginDirectory: String?,
+        loader: (any SharedObjectLoader)? = nil,
         stack: Stack? = nil,
         protectsDeclarations: Bool = true,
         logger: Logger,
@@ -29,13 +30,19 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
     ) async throws(ConfigurationError) {
         var control = EngineControl(engine)
         if let stateDirectory {
-            control.faults = await FaultHistory(directory: stateDirectory, engine: engine, logger: logger)
+            control.faults = await FaultHistory(
+                directory: stateDirectory,
+                engine: engine,
+                runsStack: stack != nil,
+                logger: logger
+            )
         }
         control.plugins = pluginDirectory.map {
             AgentPlugins(
                 directory: $0,
                 stack: stack,
                 protectsDeclarations: protectsDeclarations,
+                loader: loader,
                 faults: control.faults,
                 logger: logger
             )
@@ -138,9 +145,8 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 unused.map(\.dotted)
             )
         )
-        return (
-            summary.isEmpty ? "no setting of the running agent has changed" : summary.joined(separator: "; "), warnings
-        )
+        let nothing = self.control.plugins?.stack == nil ? "no setting of the running agent" : "no program"
+        return (summary.isEmpty ? "\(nothing) has changed" : summary.joined(separator: "; "), warnings)
     }
 
     /// Implements the command `check`. `prepare` creates the engine, which does not run.
@@ -172,7 +178,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 Terminal.printError("warning: no manifold of the graph provides \(name)")
             }
         } catch {
-            Terminal.printError(KnownSecrets.hide(in: "\(error)"))
+            for line in KnownSecrets.hide(in: "\(error)").split(separator: "\n") { Terminal.printError(String(line)) }
             throw ExitCode(EX_CONFIG)
         }
     }

@@ -25,6 +25,10 @@ package struct EngineControl: Sendable {
     package var plugins: AgentPlugins?
     /// The workers that only observe others. Their many inputs would clutter the graph, so it shows them only if they fail, or on request.
     package var observers: Set<String> = []
+    /// Whether a bounce of a parked worker starts it. A controller refuses that.
+    var bounceStartsParkedWorker = false
+
+    var runsStack: Bool { self.plugins?.stack != nil }
 
     /// Creates the control for an engine.
     package init(_ engine: Engine) { self.engine = engine }
@@ -49,12 +53,13 @@ package struct EngineControl: Sendable {
             let similar =
                 installed.first { $0.hasPrefix("\(name)/") } ?? EngineMachine.mostSimilar(to: name, in: installed)
             let suggestion = similar.map { "did you mean \($0)?" }
+            let (noun, command) = self.runsStack ? ("program", "status") : ("worker", "engine report")
             throw Failure(
                 code: "not found",
-                message: "there is no worker \(name): \(suggestion ?? "the command 'engine report' lists all workers")"
+                message: "there is no \(noun) \(name): \(suggestion ?? "the command '\(command)' lists all \(noun)s")"
             )
         } catch let error as EngineError {
-            throw Failure(code: "try again", message: error.description)
+            throw Failure(code: "try again", message: self.runsStack ? error.descriptionForStack : error.description)
         } catch {
             throw Failure(code: "", message: "\(error)")
         }
@@ -74,7 +79,9 @@ package struct EngineControl: Sendable {
         case .why:
             let explanation = try await self.engine.why(name)
             let crash = self.faults?.lastCrash(of: explanation).map { "\n\($0)" } ?? ""
-            return try encoder.encode(Why(explanation: explanation, text: explanation.text + crash))
+            return try encoder.encode(
+                Why(explanation: explanation, text: await self.engine.text(of: explanation) + crash)
+            )
         case .impact:
             let impact = try await self.engine.impact(name)
             return try encoder.encode(ImpactAnswer(impact: impact, text: impact.text))
@@ -116,9 +123,8 @@ package struct EngineControl: Sendable {
             try await self.engine.fail(name, InjectedFault())
         case .bounce:
             if let why = try? await self.engine.why(name), why.state == .parked {
-                throw Failure.notValid(
-                    "\(why.name) is parked (\(why.reason)): use the command 'engine resume', or an agent's 'start'"
-                )
+                if self.bounceStartsParkedWorker { return try await self.execute(.resume, request) }
+                throw Failure.notValid("\(why.name) is parked (\(why.reason)): use the command 'engine resume'")
             }
             try await self.engine.bounce(name)
         case .signal:
@@ -128,7 +134,10 @@ package struct EngineControl: Sendable {
             guard try await self.engine.signalSender(of: name)?(number) == true else {
                 throw Failure(
                     code: "not found",
-                    message: "\(try name) runs no external program now: the command 'engine why' shows its state"
+                    message:
+                        try self.runsStack
+                        ? "\(name) does not run now: the command 'why' explains that"
+                        : "\(name) runs no external program now: the command 'engine why' shows its state"
                 )
             }
         case .park:

@@ -2,7 +2,6 @@ import DependencyEngine
 import Dispatch
 import FoundationEssentials
 import Glibc
-import HoldfastAPIMessages
 import HoldfastJSON
 import HoldfastListening
 import HoldfastUtilities
@@ -20,6 +19,7 @@ struct EngineSocket: Sendable {
     let logger: Logger
 
     private static let longestLine = 64 * 1_024
+    /// Further clients wait.
     private static let maximumConnections = 16
     /// The limits for parsing the engine's responses. The default limits are too low for long reports.
     private static let responseLimits = JSONLimits(maximumBytes: 64 << 20, maximumDepth: 256)
@@ -40,31 +40,23 @@ struct EngineSocket: Sendable {
         }
         let listener = try await ServerBootstrap(group: group)
             .pausingAfterFailedAccepts(logger: self.logger)
-            .bind(unixDomainSocketPath: self.path) { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    try NIOAsyncChannel<ByteBuffer, ByteBuffer>(wrappingChannelSynchronously: channel)
-                }
-            }
+            .serverChannelOption(.backlog, value: 4_096)
+            // Nothing is read from a connection while it waits for its turn.
+            .childChannelOption(.autoRead, value: false)
+            .bind(unixDomainSocketPath: self.path) { $0.eventLoop.makeSucceededFuture($0) }
         defer { unlink(self.path) }
         chmod(self.path, 0o600)
         async let _: Void = {
             try await self.waitForRemoval()
             try await listener.channel.close()
         }()
-        let openConnections = Locked(0)
         try await listener.executeThenClose { connections in
-            try await withThrowingDiscardingTaskGroup { tasks in
+            try await withThrowingTaskGroup(of: Void.self) { tasks in
+                var taskCount = 0
                 for try await connection in connections {
-                    guard openConnections.withLock({ $0 }) < Self.maximumConnections else {
-                        try? await connection.channel.close()
-                        continue
-                    }
-                    openConnections.withLock { $0 += 1 }
-                    tasks.addTask {
-                        defer { openConnections.withLock { $0 -= 1 } }
-                        // Ignore errors. They affect only this connection. Usually the client has disconnected.
-                        try? await self.serve(connection)
-                    }
+                    if taskCount == Self.maximumConnections { try await tasks.next() } else { taskCount += 1 }
+                    // Ignore errors. They affect only this connection. Usually the client has disconnected.
+                    tasks.addTask { try? await self.serve(connection) }
                 }
                 tasks.cancelAll()
             }
@@ -91,8 +83,15 @@ struct EngineSocket: Sendable {
         while access(self.path, F_OK) == 0 { try await EngineClock.real.sleep(for: .seconds(1)) }
     }
 
-    private func serve(_ connection: NIOAsyncChannel<ByteBuffer, ByteBuffer>) async throws {
-        try await connection.executeThenClose { inbound, outbound in
+    private func serve(_ channel: any Channel) async throws {
+        let connection = try await channel.eventLoop.submit {
+            // The client may have disconnected while it was waiting.
+            guard channel.isActive else { throw ChannelError.alreadyClosed }
+            let connection = try NIOAsyncChannel<ByteBuffer, Never>(wrappingChannelSynchronously: channel)
+            try? channel.syncOptions?.setOption(.autoRead, value: true)
+            return connection
+        }.get()
+        try await connection.executeThenClose { inbound, _ in
             var received = ByteBuffer()
             for try await bytes in inbound {
                 received.writeImmutableBuffer(bytes)
@@ -100,7 +99,8 @@ struct EngineSocket: Sendable {
                     length <= Self.longestLine, let line = received.readSlice(length: length)
                 {
                     received.moveReaderIndex(forwardBy: 1)
-                    try await outbound.write(ByteBuffer(bytes: await self.response(to: line) + [10]))
+                    // This ignores a cancellation, so that the command `stop` gets its response at the agent's end.
+                    try await channel.writeAndFlush(ByteBuffer(bytes: await self.response(to: line) + [10]))
                 }
                 received.discardReadBytes()
                 guard received.readableBytes <= Self.longestLine else { return }
@@ -117,12 +117,6 @@ struct EngineSocket: Sendable {
                 throw EngineControl.Failure(
                     code: "not implemented",
                     message: "only the facade Engine is available here"
-                )
-            }
-            if EngineMethod(rawValue: method)?.changesWorker == true, let name = request["params"]?["name"]?.string {
-                self.logger.notice(
-                    "a client of the engine's socket requested to \(method.lowercased()) the worker \(name.prefix(200))",
-                    metadata: ["event": "worker-changed"]
                 )
             }
             let answer = try await self.requests.call(method, parameters: request["params"] ?? [:])

@@ -11,12 +11,14 @@ package import Logging
 package struct FaultHistory: Sendable {
     private let file: URL
     private let logger: Logger
+    private let runsStack: Bool
     private let record = Locked(FaultRecord())
     /// The content of the file. It has its own lock, so that the engine never waits for the disk.
     private let saved = Locked(FaultRecord())
 
     /// Reads the files `faults.json` and `last-crash` in `directory`, and begins to record crashes. Call this once, before installing manifolds.
-    package init(directory: String, engine: Engine, logger: Logger) async {
+    package init(directory: String, engine: Engine, runsStack: Bool = false, logger: Logger) async {
+        self.runsStack = runsStack
         self.file = URL(filePath: directory).appending(path: "faults.json")
         self.logger = logger
         do {
@@ -51,6 +53,16 @@ package struct FaultHistory: Sendable {
         }
     }
 
+    /// Records the checksum of a plugin that is about to be loaded. Crashes of earlier versions no longer count.
+    package func setVersion(_ checksum: UInt64, of plugin: String) {
+        self.update { $0.setVersion(checksum, of: plugin) }
+    }
+
+    /// Why a plugin must not be loaded, if it has kept crashing outside its workers.
+    package func quarantineReason(of plugin: String) -> String? {
+        self.current.quarantineReason(of: plugin, plugin: plugin)
+    }
+
     /// Describes the latest crash of a worker, unless it is older than a day.
     func lastCrash(of worker: Explanation) -> String? {
         let crash = self.current.crashes(of: worker.name, plugin: worker.origin).last { $0.time > Date() - 86_400 }
@@ -82,10 +94,14 @@ package struct FaultHistory: Sendable {
 
     @Sendable private func parkReason(of worker: String, plugin: String?) -> String? {
         let quarantine = self.current.quarantineReason(of: worker, plugin: plugin)
-        guard let reason = quarantine ?? self.current.parkReason(of: worker) else { return nil }
+        guard let reason = quarantine ?? self.current.parkReason(of: worker, isProgram: self.runsStack) else {
+            return nil
+        }
         self.logger.log(
             level: quarantine == nil ? .warning : .error,
-            "\(worker) does not start until it is resumed: \(reason)",
+            self.runsStack
+                ? "\(worker) stays stopped \(reason): use the command 'start \(worker)'"
+                : "\(worker) does not start until it is resumed: \(reason)",
             metadata: ["event": quarantine == nil ? "parked" : "quarantined", "manifold": "\(worker)"]
         )
         return reason

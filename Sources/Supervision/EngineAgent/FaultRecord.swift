@@ -66,7 +66,7 @@ struct FaultRecord: Codable, Equatable, Sendable {
         return pair.map { "quarantined at \($1.formatted(.iso8601)), after \(Self.crashLimit) crashes of the agent" }
     }
 
-    func parkReason(of worker: String) -> String? {
-        self.parks[worker].map { "parked on request since \($0.formatted(.iso8601))" }
+    func parkReason(of worker: String, isProgram: Bool = false) -> String? {
+        self.parks[worker].map { "\(isProgram ? "" : "parked ")on request since \($0.formatted(.iso8601))" }
     }
 }

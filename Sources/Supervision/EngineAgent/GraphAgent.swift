@@ -10,12 +10,20 @@ struct GraphAgent<Program: Agent>: Supervised {
     private let configured: ConfiguredEngine<Program.Settings>
     private let options: RunOptions<Program>
     private let address: SocketAddressOption<Program>
-    private let folder: String?
+    /// The link in the path of a stack can change, so its folder is determined only once.
+    private let location: StackLocation?
+    private let selection: [String]
     private let process: AgentProcess
 
     let needsPolling = false
 
     var control: EngineControl { self.configured.control }
+
+    var reasonToKeepRunning: String? {
+        guard Program.runsStack else { return "\(Program.name) does not stop on request: send SIGTERM instead" }
+        guard Program.serviceDirectory("RUNTIME_DIRECTORY") != nil else { return nil }
+        return "systemd would start this stack again: stop its unit with systemctl, or name the programs to stop"
+    }
 
     /// Reads the settings, and installs the workers.
     init(
@@ -26,10 +34,10 @@ struct GraphAgent<Program: Agent>: Supervised {
         in process: AgentProcess
     ) async throws {
         (self.options, self.address, self.process) = (options, address, process)
-        self.folder = options.settings.stackFolder
+        (self.location, self.selection) = (options.settings.stackLocation, selection)
         // An agent can run without its default socket, for example in a read-only container.
         do {
-            _ = try await address.lock(stack: self.folder, file: options.settings.stackFile?.lastPathComponent)
+            _ = try await address.lock(self.location, selection: selection)
         } catch is ConfigurationError where address.socket == nil {}
         if let state {
             do { try FileManager.default.createDirectory(atPath: state, withIntermediateDirectories: true) } catch {
@@ -43,13 +51,15 @@ struct GraphAgent<Program: Agent>: Supervised {
         let factory = try Program.metricsFactory(standard: standard)
         MetricsSystem.bootstrap(factory)
         let hasReader = options.listen != nil || type(of: factory) != type(of: standard)
-        self.configured = try await options.settings.makeEngine(
+        var configured = try await options.settings.makeEngine(
             process.start(version: Program.version, path: options.settings.path),
             selection: selection,
             state: state,
             logger: process.logger,
             metrics: hasReader ? factory : nil
         )
+        configured.control.bounceStartsParkedWorker = true
+        self.configured = configured
         if let plugins = self.control.plugins {
             _ = metrics.add {
                 [
@@ -73,7 +83,7 @@ struct GraphAgent<Program: Agent>: Supervised {
     }
 
     func socketPath() async throws -> String? {
-        try await self.address.lock(stack: self.folder, file: self.options.settings.stackFile?.lastPathComponent)
+        try await self.address.lock(self.location, selection: self.selection)
     }
 
     func status(_ report: EngineReport) async -> AgentHealth {

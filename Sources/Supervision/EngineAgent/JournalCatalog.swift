@@ -5,9 +5,10 @@ import HoldfastUtilities
 /// The events of every agent, with their explanations for `journalctl -x`. An event is a log line with the metadata `event`.
 struct JournalCatalog {
     let program: String
+    var runsStack = false
 
     private var events: [(name: String, subject: String, help: String)] {
-        let why = "If it stays down, run `\(self.program) engine why @WORKER@`."
+        let why = "If it stays down, run `\(self.program) why @WORKER@`."
         return [
             (
                 "agent-started", "The agent is starting",
@@ -36,14 +37,14 @@ struct JournalCatalog {
             ),
             ("bounced", "The worker @WORKER@ is being restarted", why),
             ("stopped", "The worker @WORKER@ has stopped", why),
-            ("parked", "The worker @WORKER@ is parked", "Start it with `\(self.program) engine resume @WORKER@`."),
+            ("parked", "The worker @WORKER@ is parked", "Start it with `\(self.program) start @WORKER@`."),
             (
                 "crashed", "The previous run of the agent has crashed",
                 "The lines before its end show where. A worker that keeps crashing may be quarantined."
             ),
             (
                 "quarantined", "The worker @WORKER@ is parked because it kept crashing the agent",
-                "Fix it, and run `\(self.program) engine resume @WORKER@`."
+                "Fix it, and run `\(self.program) start @WORKER@`."
             ),
             (
                 "plugin-rejected", "A plugin was rejected",
@@ -56,7 +57,7 @@ struct JournalCatalog {
             ),
             (
                 "worker-changed", "An operator has changed a worker",
-                "Check the result with `\(self.program) engine report`."
+                "Check the result with `\(self.program) status`."
             ),
             ("lines-dropped", "@COUNT@ log lines were dropped", "The journal was stopped or too slow."),
         ]
@@ -69,9 +70,12 @@ struct JournalCatalog {
 
     /// The content of the catalogue's file.
     var text: String {
-        self.events.map {
+        let text = self.events.map {
             "-- \(self.id(of: $0.name))\nSubject: \($0.subject)\nDefined-By: \(self.program)\n\n\($0.help)\n"
         }.joined(separator: "\n")
+        guard self.runsStack else { return text }
+        let words = [("worker", "program"), ("Worker", "Program"), ("parked", "stopped"), ("The engine", "The agent")]
+        return words.reduce(text) { $0.replacing($1.0, with: $1.1) }
     }
 
     /// A hash of both names, because the catalogues of all programs on a host share one set of ids. Operators rely on it, so never change it.

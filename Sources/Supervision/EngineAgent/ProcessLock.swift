@@ -17,7 +17,7 @@ package enum ProcessLock {
     }
 
     /// Locks the file at `path`, or a new one if it was deleted. Waits briefly, because a killed process takes time to end.
-    static func acquire(_ path: String, for resource: String) async throws {
+    static func acquire(_ path: String, for resource: String, remedy: String? = nil) async throws {
         for _ in 0..<20 where try Self.otherOwner(of: path) != nil {
             try await EngineClock.real.sleep(for: .milliseconds(50))
         }
@@ -25,7 +25,7 @@ package enum ProcessLock {
         let process = owner > 0 ? "process \(owner)" : "in another container"
         throw StartError(
             description:
-                "\(resource) is in use by another agent (\(process)): stop that agent first, or use another path"
+                "\(resource) is in use by another agent (\(process)): \(remedy ?? "stop that agent first, or use another path")"
         )
     }
 

@@ -8,6 +8,9 @@ package protocol Supervised: Sendable {
     /// Whether the status can change without an event of the engine.
     var needsPolling: Bool { get }
 
+    /// Why a command must not end this process, with the remedy. Nil if it may.
+    var reasonToKeepRunning: String? { get }
+
     /// Returns the path for the control socket as soon as it may be used, or nil for no socket. Called again while there is no socket.
     func socketPath() async throws -> String?
 
@@ -28,6 +31,8 @@ package protocol Supervised: Sendable {
 }
 
 extension Supervised {
+    package var reasonToKeepRunning: String? { "only holdfast-agent stops on request: send SIGTERM instead" }
+
     /// Returns immediately, so the watchdog checks only the engine's threads.
     package func respond() async {}
 

@@ -1,4 +1,5 @@
 import DependencyEngine
+import Glibc
 import HoldfastSystemd
 import HoldfastUtilities
 import Logging
@@ -16,6 +17,10 @@ struct SystemdReporter: Sendable {
     private let changes = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
     private var engine: Engine { self.agent.control.engine }
+
+    private var stackProgress: StackProgress? {
+        self.agent.control.runsStack ? StackProgress(logger: self.logger) : nil
+    }
 
     /// Starts tasks that run until the process ends. The engine's thread ends their sleeps, so they fall silent if it is blocked.
     /// Their only error is a cancellation.
@@ -46,10 +51,10 @@ struct SystemdReporter: Sendable {
                 result = .success(summary)
             } catch {
                 self.logger.error(
-                    "failed to reload the configuration, keeping the current one: \(error)",
+                    "failed to reload the configuration, keeping the current one: \("\(error)".asOneLine)",
                     metadata: ["event": "reload-failed"]
                 )
-                self.reloadError.withLock { $0 = KnownSecrets.hide(in: "\(error)") }
+                self.reloadError.withLock { $0 = KnownSecrets.hide(in: "\(error)").asOneLine }
                 result = .failure(error)
             }
         }
@@ -67,12 +72,14 @@ struct SystemdReporter: Sendable {
     private func reportStatus() async throws {
         var changes = self.changes.stream.makeAsyncIterator()
         var (wasReady, wasHealthy, lastText, pause) = (false, false, "", Duration.milliseconds(5))
+        var progress = self.stackProgress
         while true {
             try await self.engine.clock.sleep(for: pause)
             pause = min(pause * 1.25, .seconds(1))
             let report = await self.engine.report()
             if report.state == .idle { continue }
             guard report.state == .running else { return }
+            progress?.logSlowStarts(in: report, now: .sinceBoot())
             let status = await self.agent.status(report)
             let text = self.text(of: status)
             if status.isHealthy, !exchange(&wasHealthy, with: true) {
@@ -102,9 +109,16 @@ struct SystemdReporter: Sendable {
             if ![.idle, .running].contains(event.engineState) { break }
         }
         self.notifier.notify(.stopping, .status(""), .extendTimeout(Self.extraTime))
+        var progress = self.stackProgress
         while true {
             try await self.engine.clock.sleep(for: .seconds(1))
-            let names = await self.engine.endingWorkers
+            let (names, running) = await (self.engine.endingWorkers, self.engine.runningPrograms)
+            progress?.logStop(
+                awaiting: names.filter(running.contains),
+                running: running,
+                hasSignal: Engine.hasReceivedSignal,
+                hasTerminal: isatty(STDERR_FILENO) == 1
+            )
             self.notifier.notify(
                 .status(names.isEmpty ? "" : "stopping \(names.abbreviated())"),
                 .extendTimeout(Self.extraTime)

@@ -5,7 +5,11 @@ import HoldfastUtilities
 
 struct UnitCommand<Program: Agent>: ParsableCommand {
     static var configuration: CommandConfiguration {
-        .init(commandName: "unit", abstract: "Print a hardened systemd unit that runs this program with these options.")
+        .init(
+            commandName: "unit",
+            abstract:
+                "Print a hardened systemd unit that runs \(Program.runsStack ? "the stack" : "this program") with these options."
+        )
     }
 
     @OptionGroup var options: RunOptions<Program>
@@ -25,7 +29,8 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
         name: .customLong("credential"),
         help: ArgumentHelp(
             "Read a setting from a file that only root can read. Repeat for each.",
-            valueName: "key=file"
+            valueName: "key=file",
+            visibility: Program.advancedVisibility
         ),
         transform: { argument in
             guard let match = argument.wholeMatch(of: /([\w.\-]+)=(.+)/) else {

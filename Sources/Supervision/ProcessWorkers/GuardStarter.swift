@@ -94,13 +94,18 @@ struct GuardStarter {
         let starter = getppid()
         holdfast_become_guard(Self.guardName)
         holdfast_set_name(Self.guardName)
-        // Some watchers of files exit at the end of their input.
-        if isatty(output) == 1 { dup2(output, STDIN_FILENO) }
         dup2(output, STDOUT_FILENO)
         dup2(errors, STDERR_FILENO)
         // Let the program open its pipes as /dev/stdout and /dev/stderr after it has changed its user.
         for stream in [output, errors] where isatty(stream) == 0 { fchmod(stream, 0o666) }
         var agent = MessageSocket(closeDescriptors(except: socket))
+        // Some watchers of files exit at the end of their input, so the guard keeps a pipe open. A terminal would make programs
+        // expect a person, and with a socket, bash would read ~/.bashrc as it does for a remote log-in.
+        var input: [Int32] = [-1, -1]
+        if isatty(STDOUT_FILENO) == 1, holdfast_pipe(&input) == 0 {
+            dup2(input[0], STDIN_FILENO)
+            close(input[0])
+        }
         GuardedProgram.run(launch, supervisor: &agent) { program in
             // Without the starter, the program could outlive a killed guard. The agent restarts it under a new one.
             guard getppid() != starter else { return }

@@ -64,6 +64,7 @@ final class GuardedProcess: Sendable {
         outputLimit: Int? = nil
     ) async throws {
         try Task.checkCancellation()
+        try program.checkShellLine()
         let permits = Permits.current
         permits.programBegins()
         var hasGuard = false
@@ -76,11 +77,10 @@ final class GuardedProcess: Sendable {
         let margin = outputLimit == nil ? log.console?.terminalMargin : nil
         // Nobody can answer a pager in the pseudo-terminal.
         let defaults = margin == nil ? [:] : ["PAGER": "cat", "GIT_PAGER": "cat"]
-        var launch = Launch(
+        let launch = Launch(
             arguments: ([program.executable] + program.arguments).map { Array($0.utf8) },
             environment: defaults.merging(program.environment) { $1 }.merging(permits.environment) { $1 },
-            service: program.service,
-            stopTime: stopTime,
+            service: program.service(stopTime: stopTime),
             deadlines: permits.deadlines,
             usesNotifications: usesNotifications,
             isolation: .init(
@@ -90,7 +90,6 @@ final class GuardedProcess: Sendable {
                 fileLimit: holdfast_initial_file_limit()
             )
         )
-        launch.stopping.isShellLine = program.shellLine != nil
         let (requests, reports, streams) = try await Self.start(
             launch,
             separatesStreams: outputLimit != nil || log.console?.hasOneDestination == false,
@@ -104,7 +103,7 @@ final class GuardedProcess: Sendable {
         }
         let (state, setter) = Watched.make(State())
         (self.state, self.executable, self.permits, self.requests, self.log) = (
-            state, program.shellLine == nil ? program.executable : "the command", permits, requests, log
+            state, program.name, permits, requests, log
         )
         self.supervision = Task(executorPreference: Engine.threads) {
             async let logging: Void = log.write(logged, of: Self.firstProcess(in: state) ?? 0)
@@ -119,7 +118,7 @@ final class GuardedProcess: Sendable {
             if state.current.outcome == nil {
                 // Processes can be left if the starter was killed too.
                 if let id = state.current.id { Glibc.kill(-id, SIGKILL) }
-                program.service.floatingAddress?.remove()
+                program.service().floatingAddress?.remove()
                 NotifySocket.remove(state.current.notifySocket)
                 setter.update {
                     $0.outcome = ProgramOutcome(
@@ -142,6 +141,17 @@ final class GuardedProcess: Sendable {
 
     /// Why the guard has stopped the program, if a deadline has passed.
     var lateReason: String? { self.state.current.isLate ? self.permits.endReason : nil }
+
+    /// Why the guard has killed processes of the program, if it has.
+    var killCause: StopRules.KillCause? { self.state.current.outcome?.killCause }
+
+    /// The rest of a sentence about a program that has succeeded, but has left a process in the background.
+    var backgroundHint: String? {
+        guard let outcome = self.state.current.outcome, outcome.termination == .exited(0) else { return nil }
+        return outcome.leftBehind.map {
+            "left \($0) in the background, which was then stopped: keep it in the foreground, without '&' and with its daemon mode turned off"
+        }
+    }
 
     /// Waits until the program has started. Returns nil if it could not.
     private static func firstProcess(in state: Watched<State>) async -> pid_t? {
@@ -216,7 +226,8 @@ final class GuardedProcess: Sendable {
         let output = self.log.lastLine.map { "; its last output: \(KnownSecrets.hide(in: $0).prefix(300))" } ?? ""
         return ProgramError(
             status: status,
-            description: "\(self.executable) ended with status \(status)\(signal)\(output)",
+            description:
+                "\(self.executable) ended with status \(status)\(signal)\(self.backgroundHint.map { " and \($0)" } ?? output)",
             isEndOfBatch: status == 0 && self.state.current.outcome?.runTime ?? .zero >= .seconds(1)
         )
     }

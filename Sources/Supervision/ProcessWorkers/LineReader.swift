@@ -22,41 +22,49 @@ struct LineReader: Sendable {
     /// A zero byte also ends a line, as it does for journald.
     ///
     /// Reads at most 10,000 lines a second, so that a program cannot use all of the agent's time.
-    func forEachLine(splittingAt limit: Int, _ body: ([UInt8]) async -> Void) async {
-        var line: [UInt8] = []
+    ///
+    /// - Parameter line: collects the bytes of each line.
+    func forEachLine(splittingAt limit: Int, in line: UnfinishedLine = .init(), _ body: ([UInt8]) async -> Void) async {
         var rate = TokenBucket(capacity: 1_000, interval: .microseconds(100))
         try? await self.input.executeThenClose { buffers, _ in
             for try await buffer in buffers {
-                for byte in Array(buffer: buffer) {
-                    let isEnd = byte == UInt8(ascii: "\n") || byte == 0
-                    if !isEnd { line.append(byte) }
-                    guard isEnd || line.count == limit else { continue }
-                    if !line.isEmpty { await body(exchange(&line, with: [])) }
+                var rest = Array(buffer: buffer)[...]
+                while !rest.isEmpty {
+                    let piece = rest.prefix(limit - line.count).prefix { $0 != UInt8(ascii: "\n") && $0 != 0 }
+                    rest = rest.dropFirst(piece.count)
+                    let bytes: [UInt8]
+                    if line.count + piece.count < limit, rest.popFirst() != nil {
+                        bytes = line.take() + piece
+                    } else {
+                        line.append(piece)
+                        guard line.count == limit else { continue }
+                        bytes = line.split()
+                    }
+                    if !bytes.isEmpty { await body(bytes) }
                     let pause = rate.reserve(1, now: .sinceBoot())
                     if pause > .milliseconds(10) { try await EngineClock.real.sleep(for: pause) }
                 }
             }
         }
-        if !line.isEmpty { await body(line) }
+        if line.count > 0 { await body(line.take()) }
     }
 
     /// Calls `body` with one or more whole lines at a time, until the input ends. Each line ends with a line feed, which is added to the
     /// last one if necessary, and whenever a line exceeds `limit` bytes.
-    func forEachBatch(splittingAt limit: Int, _ body: ([UInt8]) async -> Void) async {
+    ///
+    /// - Parameter line: collects the bytes after the last line feed.
+    func forEachBatch(splittingAt limit: Int, in line: UnfinishedLine, _ body: ([UInt8]) async -> Void) async {
         let lineFeed = UInt8(ascii: "\n")
-        var rest: [UInt8] = []
         try? await self.input.executeThenClose { buffers, _ in
             for try await buffer in buffers {
                 let bytes = Array(buffer: buffer)
-                if let end = bytes.lastIndex(of: lineFeed) {
-                    await body(exchange(&rest, with: Array(bytes[(end + 1)...])) + bytes[...end])
-                } else {
-                    rest += bytes
-                    if rest.count > limit { await body(exchange(&rest, with: []) + [lineFeed]) }
-                }
+                let end = bytes.lastIndex(of: lineFeed) ?? -1
+                if end >= 0 { await body(line.take() + bytes[...end]) }
+                line.append(bytes[(end + 1)...])
+                if line.count > limit { await body(line.split() + [lineFeed]) }
             }
         }
-        if !rest.isEmpty { await body(rest + [lineFeed]) }
+        if line.count > 0 { await body(line.take() + [lineFeed]) }
     }
 
     /// Returns the whole input, or nil as soon as it has more than `limit` bytes.

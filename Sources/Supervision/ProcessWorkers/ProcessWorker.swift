@@ -1,10 +1,16 @@
 import DependencyEngine
+import Glibc
+import HoldfastProcesses
 import HoldfastUtilities
+import Logging
 
 /// Runs one program, and passes its notifications on to the engine. It is a standby while it waits for the program's permit.
 ///
 /// As a job, it becomes ready when the program has succeeded and its permit is released.
 struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
+    /// The guard kills a program after its stop time. The engine waits this much longer, so that it gets the guard's report.
+    private static let killTime = Duration.seconds(2)
+
     private var program: Program
     private let stopTime: Duration
     /// How long the engine needs to end a program that never works.
@@ -87,20 +93,32 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         async let _: Void = self.forwardReports(of: process, to: context)
         async let _: Void = {
             await context.stop.wait()
+            if context.stop.isRequested { context.extendTimeLimit(by: self.stopTime + Self.killTime) }
             process.requestStop()
         }()
-        let status = try await withTaskCancellationHandler {
-            try await process.status()
-        } onCancel: {
-            process.kill()
+        let status: Int32
+        do {
+            status = try await withTaskCancellationHandler {
+                try await process.status()
+            } onCancel: {
+                process.kill()
+            }
+        } catch is CancellationError where process.killCause != nil {
+            throw ProgramError(description: self.program.explain(.request))
         }
         // `forwardReports` requests a restart, for which the engine first stops the dependents.
         if process.state.current.isLate { await context.stop.wait() }
         // The engine does not count the end of a batch or of the whole stack as a failure, but other hosts must go first.
         if !context.stop.isDraining, status != 0 || self.isService { context.stop.followsFailure = true }
+        if self.isJob || self.program.onExit != nil, let hint = process.backgroundHint {
+            context.logger.warning("it has \(hint)")
+        }
         if let onExit = self.program.onExit, !context.stop.isDraining {
             try onExit(status)
             return await context.stop.wait()
+        }
+        if context.stop.isRequested, let cause = process.killCause {
+            throw ProgramError(status: 128 + SIGKILL, description: self.program.explain(cause))
         }
         // A job cannot finish after a stop request, so any status is a clean stop then.
         if self.isJob, status == 0 || context.stop.isRequested { return }
@@ -116,7 +134,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
             if let time = state.watchdogTime, time != previous.watchdogTime { context.expectHeartbeats(within: time) }
             if state.heartbeats != previous.heartbeats { context.heartbeat() }
             if state.extendedUntil != previous.extendedUntil {
-                context.extendTimeLimit(by: state.extendedUntil - .sinceBoot())
+                let time = state.extendedUntil - .sinceBoot()
+                context.extendTimeLimit(by: context.stop.isRequested ? max(time, self.stopTime) + Self.killTime : time)
             }
             if self.waitsForReady, state.isReady, !previous.isReady { context.ready() }
             if state.hasTriggeredWatchdog, !previous.hasTriggeredWatchdog { context.fail("it sent WATCHDOG=trigger") }

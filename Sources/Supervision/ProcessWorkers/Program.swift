@@ -38,7 +38,7 @@ public struct Program: Sendable {
     public var stopSignal: StopSignal
     /// Whether all processes get the stop signal at once, as with `KillMode=control-group`. Otherwise only the first one does.
     public var signalsAll: Bool
-    /// The name of the user as which the program runs, with all groups of this user. The agent must run as root for this.
+    /// The name or number of the user as which the program runs, with all groups of this user. The agent must run as root for this.
     public var user: String?
     /// How many lines of output are logged in the long run, from 1 to 10,000. A burst may have 50 times as many.
     /// Nil means 100 for the journal and other log handlers, and no limit for an agent's standard streams.
@@ -49,6 +49,10 @@ public struct Program: Sendable {
     public var floatingAddress: (address: String, device: String)?
     /// Set if the program is a line for the shell.
     private(set) var shellLine: String?
+    /// The program that the shell line runs, if it is known.
+    private var executableInLine: String?
+    /// Whether messages name the keys of a program file, instead of the properties of this type.
+    package var isFromFile = false
     /// If this is set, an end by itself is no failure. The function receives the exit status, and must shut the engine down.
     package var onExit: (@Sendable (Int32) throws -> Void)?
     /// Waits until the program may start.
@@ -77,24 +81,37 @@ public struct Program: Sendable {
         self.logLinesPerSecond = logLinesPerSecond
     }
 
-    /// Describes a line for `/bin/sh`. Signals also reach the programs that the shell has started.
+    /// Describes a line for `/bin/sh`. If the line is one simple command, that program replaces the shell.
     public init(shell line: String) {
-        self.init("/bin/sh", ["-c", line])
-        self.shellLine = line
+        let command = SimpleCommand(line)
+        self.init("/bin/sh", ["-c", command?.lineWithExec ?? line])
+        (self.shellLine, self.executableInLine) = (line, command?.executable)
     }
 
-    var service: ServiceOptions {
+    func service(stopTime: Duration? = nil) -> ServiceOptions {
         ServiceOptions(
             stopSignal: self.stopSignal.number,
             signalsAll: self.signalsAll,
+            stopTimeout: stopTime,
             address: self.floatingAddress?.address,
             device: self.floatingAddress?.device
         )
     }
 
+    /// What messages call the program.
+    var name: String { self.shellLine == nil ? self.executable : self.executableInLine ?? "the command" }
+
+    /// Says why the program was killed, and how to avoid that.
+    func explain(_ cause: StopRules.KillCause) -> String {
+        let properties = [
+            "stop-timeout": "the time in stopping(graceful:)", "stop-signal": "stopSignal", "signal-all": "signalsAll",
+        ]
+        return "it " + self.service().explain(cause) { self.isFromFile ? $0 : properties[$0] ?? $0 }
+    }
+
     /// Throws if the program could not run on this host, so that it does not take a lease from another one.
     func checkBeforeClaim() throws {
-        if let (option, text) = self.service.problem() { throw ProgramError(description: "the \(option) \(text)") }
+        if let (option, text) = self.service().problem() { throw ProgramError(description: "the \(option) \(text)") }
         guard self.acquirePermit != nil else {
             if self.floatingAddress != nil {
                 throw ProgramError(description: "a floating address needs a lease: add holding(_:)")
@@ -105,17 +122,37 @@ public struct Program: Sendable {
     }
 
     /// Why this host could not run the program now.
-    var hostProblem: String? { self.service.floatingAddress?.problem ?? self.missingFile }
+    var hostProblem: String? { self.service().floatingAddress?.problem ?? self.missingFile }
 
     /// Describes the directory or the executable if it cannot be used now.
     package var missingFile: String? {
-        let directory = self.directory ?? "."
-        if self.directory != nil, access("\(directory)/.", X_OK) != 0 { return "cannot use the directory \(directory)" }
-        let paths = possiblePaths(ofProgram: self.executable, searchPath: self.environment["PATH"])
-        guard !paths.contains(where: { isExecutableFile($0.hasPrefix("/") ? $0 : "\(directory)/\($0)") }) else {
+        if let directory = self.directory, access("\(directory)/.", X_OK) != 0 {
+            return "cannot use the directory \(directory)"
+        }
+        guard let (executable, paths) = self.executablePaths, !paths.contains(where: isExecutableFile) else {
             return nil
         }
-        return "\(self.executable) is missing or not executable: use a program in PATH, or a path such as ./NAME"
+        let remedy =
+            executable.contains("/")
+            ? "check the path and the permissions" : "use a program in PATH, or a path such as ./NAME"
+        return "\(executable) is missing or not executable: \(remedy)"
+    }
+
+    /// Throws if the program of a shell line does not exist. The shell would start, and so be ready for a moment.
+    func checkShellLine() throws {
+        guard self.executableInLine != nil, let (_, paths) = self.executablePaths,
+            paths.allSatisfy({ access($0, F_OK) != 0 && errno == ENOENT }), let problem = self.missingFile
+        else { return }
+        throw ProgramError(description: problem)
+    }
+
+    /// The executable, and where it can be. Nil if the shell would search its own default directories.
+    private var executablePaths: (executable: String, paths: [String])? {
+        let hasSearchPath = self.environment["PATH"] != nil || getenv("PATH") != nil
+        if self.executableInLine?.contains("/") == false, !hasSearchPath { return nil }
+        let executable = self.executableInLine ?? self.executable
+        let paths = possiblePaths(ofProgram: executable, searchPath: self.environment["PATH"])
+        return (executable, paths.map { $0.hasPrefix("/") ? $0 : "\(self.directory ?? ".")/\($0)" })
     }
 
     /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with `Logger.current`.

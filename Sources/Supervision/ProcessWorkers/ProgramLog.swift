@@ -60,6 +60,8 @@ struct ProgramLog: Sendable {
     private static let longestLine = 48 << 10
     private static let longestConsoleLine = 1 << 20
 
+    /// Receives unfinished lines, even if whole ones go to the journal.
+    private let display: (any ProgramConsole)?
     let console: (any ProgramConsole)?
     private let worker = Logger.current[metadataKey: "manifold"]?.description ?? Logger.current.label
     private let level: Logger.Level
@@ -72,7 +74,8 @@ struct ProgramLog: Sendable {
         guard linesPerSecond.map(Program.logRates.contains) ?? true else {
             throw ProgramError(description: "logLinesPerSecond must be from 1 to \(Program.logRates.upperBound)")
         }
-        self.console = level >= .info ? programConsole.withLock { $0 } : nil
+        self.display = level >= .info ? programConsole.withLock { $0 } : nil
+        self.console = self.display?.usesJournal == false ? self.display : nil
         self.level = level
         self.isRaw = isRaw
         self.hasLimit = linesPerSecond != nil
@@ -98,8 +101,13 @@ struct ProgramLog: Sendable {
         }
     }
 
+    private func unfinishedLine(of source: OutputSource) -> UnfinishedLine {
+        guard let display = self.display else { return UnfinishedLine() }
+        return UnfinishedLine { display.showUnfinished($0, from: source) }
+    }
+
     private func copy(_ reader: LineReader, from source: OutputSource, to console: any ProgramConsole) async {
-        await reader.forEachBatch(splittingAt: Self.longestConsoleLine) { lines in
+        await reader.forEachBatch(splittingAt: Self.longestConsoleLine, in: self.unfinishedLine(of: source)) { lines in
             console.write(lines, from: source)
             if let end = lines.lastIndex(where: { $0 > UInt8(ascii: " ") }) {
                 let start = lines[..<end].lastIndex(of: UInt8(ascii: "\n")) ?? -1
@@ -128,7 +136,7 @@ struct ProgramLog: Sendable {
                 repeat { try await EngineClock.real.sleep(for: .milliseconds(100)) } while self.flush()
             }
         }()
-        await reader.forEachLine(splittingAt: Self.longestLine) { bytes in
+        await reader.forEachLine(splittingAt: Self.longestLine, in: self.unfinishedLine(of: source)) { bytes in
             guard let line = ProgramLine(bytes, from: source) else { return }
             self.state.withLock {
                 $0.limiter.add(line)

@@ -6,6 +6,8 @@ package enum AgentMethod: String, Sendable {
     case reload = "Reload"
     /// Returns `RecentLines`. The optional parameters are the worker's `name`, and `after` with the cursor of an earlier response.
     case logs = "Logs"
+    /// Ends a stack. Returns when its programs have stopped, unless the parameter `wait` is `no`.
+    case stop = "Stop"
 }
 
 package struct AgentStatus: Codable, Sendable {
@@ -22,14 +24,22 @@ package struct RecentLines: Codable, Sendable {
         package let time: Double
         package let worker: String?
         package let message: String
+        /// True if the program has not written the end of this line yet. Otherwise nil.
+        package let isUnfinished: Bool?
+        /// True if the agent has written the line about the worker. Otherwise nil.
+        package let isEvent: Bool?
 
-        package init(time: Double, worker: String?, message: String) {
+        package init(time: Double, worker: String?, message: String, isUnfinished: Bool, isEvent: Bool) {
             (self.time, self.worker, self.message) = (time, worker, message)
+            self.isUnfinished = isUnfinished ? true : nil
+            self.isEvent = isEvent ? true : nil
         }
     }
 
     /// Nil if the agent writes to the journal.
     package var lines: [Line]?
+    /// The lines that the journal does not have yet, because they have no line feed so far.
+    package var unfinished: [Line]?
     package var cursor = 0
     /// The unit of an agent that writes to the journal.
     package var unit: String?

@@ -90,9 +90,13 @@ package struct WorkerList: Decodable, Sendable {
         package let abandoned: Int
         package let details: [String: String]?
         package let detailsMissing: String?
+        /// The state in the words of the command `status`. An agent of release 0.8 does not send this or the next value.
+        package let label: String?
+        package let unchangedForMilliseconds: Int?
 
         private enum CodingKeys: String, CodingKey {
-            case name, state, origin, reason, abandoned, details
+            case name, state, origin, reason, abandoned, details, label
+            case unchangedForMilliseconds = "unchanged-for-ms"
             case startCount = "start-count"
             case failureCount = "failure-count"
             case lastError = "last-error"

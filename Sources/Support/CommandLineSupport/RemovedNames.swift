@@ -1,8 +1,19 @@
-/// The options and programs that earlier releases had, and what to use instead.
+/// The options, commands, keys, kinds of files and programs that earlier releases had, and what to use instead.
 package enum RemovedNames {
     private static let successors = [
         "--deadline-file": "use --address and --device for a floating address",
         "holdfast-address": "use the options --address and --device of 'lease run'",
+        "engine bounce": "use 'restart'",
+        "engine park": "use 'stop'",
+        "engine resume": "use 'start'",
+        "lease-seconds": "use lease-duration with a unit, as in 30s",
+        "probe-seconds": "use probe-interval with a unit, as in 2s",
+        "ready-seconds": "use start-timeout with a unit, as in 30s",
+        "stop-seconds": "use stop-timeout with a unit, as in 10s",
+        "watchdog-seconds": "use watchdog with a unit, as in 15s",
+        "NAME.program.json": "rename the file to NAME.holdfast.yaml, and write 'NAME: ' before its first brace",
+        "NAME.so":
+            "only holdfastd loads shared objects, so remove the file, and list its plugin in Agent.plugins of your own agent",
     ]
 
     /// Returns the error message for a name that was removed, or nil for any other name.

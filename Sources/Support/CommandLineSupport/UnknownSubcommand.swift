@@ -5,7 +5,7 @@ extension ParsableCommand {
     /// Names an unknown subcommand and lists the known ones. ArgumentParser would only report "unexpected arguments".
     package static func exitIfSubcommandIsUnknown() {
         var subcommands = Self.configuration.subcommands
-        for word in CommandLine.arguments.dropFirst() {
+        for (index, word) in CommandLine.arguments.enumerated().dropFirst() {
             guard !subcommands.isEmpty, !word.hasPrefix("-"), word != "help" else { return }
             guard let known = subcommands.first(where: { $0.configuration.commandName == word }) else {
                 let names = subcommands.map { $0.configuration }.filter(\.shouldDisplay).compactMap(\.commandName)
@@ -13,7 +13,10 @@ extension ParsableCommand {
                     $0.subcommands.contains { $0.configuration.commandName == word }
                 }
                 let hint = group?.commandName.map { ", for example '\($0) \(word)'" } ?? ""
-                Terminal.printError("unknown command '\(word)': use one of \(names.joined(separator: ", "))\(hint)")
+                Terminal.printError(
+                    RemovedNames.problem(with: CommandLine.arguments[1...index].joined(separator: " "))
+                        ?? "unknown command '\(word)': use one of \(names.joined(separator: ", "))\(hint)"
+                )
                 Glibc.exit(EX_USAGE)
             }
             subcommands = known.configuration.subcommands

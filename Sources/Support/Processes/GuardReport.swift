@@ -32,6 +32,10 @@ package struct ProgramOutcome: Codable, Sendable {
     package var runTime = Duration.zero
     /// Whether a deadline had passed before all processes had ended.
     package var isLate = false
+    /// Set if the guard had to kill processes.
+    package var killCause: StopRules.KillCause?
+    /// The name of a process that was still running when the first one had ended by itself.
+    package var leftBehind: String?
     /// Why the program could not be started, or why its guard had to stop it.
     package var error: String?
 

@@ -80,8 +80,10 @@ package struct GuardedProgram {
         case .event(let event): self.handle(event)
         case .signal(let number):
             guard self.outcome.termination == nil else { return }
-            let programs = self.rules.behindShell(self.processes).filter { !$0.isShell }.map(\.id)
-            for process in programs.isEmpty ? [self.firstProcess] : programs { kill(process, number) }
+            let processes = StopRules.nearest(self.processes)
+            for process in SignalTargets.programs(behind: self.firstProcess, for: number, in: processes) {
+                kill(process, number)
+            }
         case .received(let number, let isForGroup):
             let isStop = number == SIGTERM || number == self.rules.options.signal && !isForGroup
             // If only background jobs are left, the exit status of the first process must not hide their interruption.
@@ -117,7 +119,9 @@ package struct GuardedProgram {
     package mutating func handle(_ event: StopRules.Event) { self.rules.handle(event, now: .sinceBoot()) }
 
     /// A search for the program's processes that ends when they must be killed.
-    private var processes: ProcessTree { ProcessTree(until: self.rules.isKilling ? nil : self.rules.killTime) }
+    private var processes: ProcessTree {
+        ProcessTree(until: self.rules.isKilling ? nil : self.rules.killTime, inspectsShells: true)
+    }
 
     /// Sends the signals that are due, and then waits for an event. Returns the supervisor's new requests.
     ///
@@ -129,6 +133,7 @@ package struct GuardedProgram {
             // The last messages can explain a failure.
             for _ in 0..<16 where self.canReport { self.forwardNotification() }
             NotifySocket.remove(self.notifications?.path)
+            (self.outcome.killCause, self.outcome.leftBehind) = (self.rules.killCause, self.rules.leftBehind)
             self.supervisor.send(GuardReport.ended(self.outcome))
             return nil
         }

@@ -44,18 +44,16 @@ package struct Launch: Codable, Sendable {
     /// Variables in addition to those of the guard.
     private let environment: [String: String]
     private let isolation: Isolation?
-    package var stopping: StopRules.Options
+    let stopping: StopRules.Options
     package let deadlines: ProgramDeadlines?
     let address: FloatingAddress?
     /// Whether the program gets a `NOTIFY_SOCKET` from the guard.
     let usesNotifications: Bool
 
-    /// - Parameter stopTime: the time from the stop signal until SIGKILL. Nil means no limit.
     package init(
         arguments: [[UInt8]],
         environment: [String: String],
         service: ServiceOptions,
-        stopTime: Duration?,
         deadlines: ProgramDeadlines?,
         usesNotifications: Bool,
         isolation: Isolation?
@@ -65,7 +63,7 @@ package struct Launch: Codable, Sendable {
         self.stopping = .init(
             signal: service.stopSignal ?? SIGTERM,
             signalsAll: service.signalsAll,
-            timeLimit: stopTime,
+            timeLimit: service.stopTimeout,
             waitsForJobs: isolation == nil
         )
         self.deadlines = deadlines
@@ -78,7 +76,7 @@ package struct Launch: Codable, Sendable {
 
     /// Changes the guard's environment, and starts the first process.
     func start(notifySocket: String?) throws(LaunchError) -> pid_t {
-        var user: String?
+        var user: Account?
         if let isolation = self.isolation { user = try Self.enter(isolation) }
         if let notifySocket { setenv("NOTIFY_SOCKET", notifySocket, 1) }
         for (name, value) in self.environment { setenv(name, value, 1) }
@@ -91,7 +89,9 @@ package struct Launch: Codable, Sendable {
             if self.isolation == nil {
                 holdfast_start_command(arguments, close(open("/dev/tty", O_RDONLY | O_NONBLOCK)) == 0, nil, nil)
             } else {
-                holdfast_start_command(arguments, false, user, &error)
+                withUnsafePointer(to: user?.credentials ?? holdfast_credentials()) {
+                    holdfast_start_command(arguments, false, user == nil ? nil : $0, &error)
+                }
             }
         guard first < 0 || error != 0 else { return first }
         let code = first < 0 ? errno : error
@@ -101,11 +101,11 @@ package struct Launch: Codable, Sendable {
             geteuid() == 0
             ? "the agent's sandbox forbids that; allow CAP_SETUID and CAP_SETGID, as the command 'unit --user root' does"
             : "run the agent as root, or leave out the user"
-        throw LaunchError("cannot run \(self.executable) as \(user): \(remedy)")
+        throw LaunchError("cannot run \(self.executable) as \(user.name): \(remedy)")
     }
 
     /// Sets what the program inherits. Returns its user if that differs from the guard's.
-    private static func enter(_ isolation: Isolation) throws(LaunchError) -> String? {
+    private static func enter(_ isolation: Isolation) throws(LaunchError) -> Account? {
         guard ProcessTree.isAvailable else { throw LaunchError("cannot read /proc/thread-self/children", errno) }
         if let directory = isolation.directory {
             guard chdir(directory) == 0 else { throw LaunchError("cannot use the directory \(directory)", errno) }
@@ -123,16 +123,40 @@ package struct Launch: Codable, Sendable {
         }
 
         guard let name = isolation.user else { return nil }
-        guard let user = getpwnam(name) else {
+        guard let user = Account(name) else {
             throw LaunchError("there is no user \(name): create it, or name another one")
         }
-        for variable in ["USER", "LOGNAME"] { setenv(variable, name, 1) }
-        setenv("HOME", user.pointee.pw_dir, 1)
-        setenv("SHELL", user.pointee.pw_shell, 1)
-        guard user.pointee.pw_uid != geteuid() else { return nil }
+        for variable in ["USER", "LOGNAME"] { setenv(variable, user.name, 1) }
+        setenv("HOME", user.home, 1)
+        setenv("SHELL", user.shell, 1)
+        guard user.credentials.user != geteuid() else { return nil }
         for variable in Self.privateVariables { unsetenv(variable) }
         // Let the program open its pseudo-terminal as /dev/stdout.
-        if isatty(STDOUT_FILENO) == 1 { _ = fchown(STDOUT_FILENO, user.pointee.pw_uid, .max) }
-        return name
+        if isatty(STDOUT_FILENO) == 1 { _ = fchown(STDOUT_FILENO, user.credentials.user, .max) }
+        return user
+    }
+}
+
+/// The user as which a program runs. Only a guard creates this value, once.
+private struct Account {
+    let name: String
+    let home: String
+    let shell: String
+    let credentials: holdfast_credentials
+
+    /// Looks up a name or a number. A number needs no entry in passwd(5), and is then also the id of the only group.
+    init?(_ text: String) {
+        let number = uid_t(text).flatMap { $0 == .max ? nil : $0 }
+        if let entry = (getpwnam(text) ?? number.flatMap { getpwuid($0) })?.pointee {
+            (self.name, self.home, self.shell) = (
+                String(cString: entry.pw_name), String(cString: entry.pw_dir), String(cString: entry.pw_shell)
+            )
+            self.credentials = .init(user: entry.pw_uid, group: entry.pw_gid, name: strdup(entry.pw_name))
+        } else if let number {
+            (self.name, self.home, self.shell) = (text, "/", "/bin/sh")
+            self.credentials = .init(user: number, group: number, name: nil)
+        } else {
+            return nil
+        }
     }
 }

@@ -15,10 +15,13 @@ package struct Descendant: CustomStringConvertible {
     package let isGuard: Bool
     /// The id of the parent process. Nil if this process is the parent.
     var parent: pid_t?
-    /// Whether standard input is a pipe.
-    var readsPipe = false
 
-    var isShell: Bool { self.name == "sh" }
+    // Only a search with `inspectsShells` sets the following properties.
+    var shell: Shell?
+    /// Whether standard input is a pipe that the program has created itself.
+    var readsPipe = false
+    /// Whether a script is known to have started the process with `&`.
+    var isBackgroundJob = false
 
     /// Whether the descendant runs as another user, so that this process may not send signals to it.
     package var isProtected: Bool { !self.isZombie && kill(self.id, 0) < 0 && errno == EPERM }
@@ -46,6 +49,11 @@ package struct ProcessTree: Sequence, IteratorProtocol {
 
     private let excluded: Set<pid_t>
     private let deadline: Uptime?
+    private let inspectsShells: Bool
+    /// The standard input of this process, which the program has inherited.
+    private var ownInput: String?
+    /// Whether this process looks like a background job itself. Its descendants then do too.
+    private var isInBackground = false
     /// The folders in `/proc` of the processes that the search has found, beginning with that of this process.
     private var folders: [String] = []
     private var foundFolders: Set<String> = []
@@ -67,7 +75,9 @@ package struct ProcessTree: Sequence, IteratorProtocol {
     /// - Parameters:
     ///   - excluded: processes to leave out, together with their descendants.
     ///   - deadline: when the search ends, even if it is incomplete.
-    package init(except excluded: Set<pid_t> = [], until deadline: Uptime? = nil) {
+    ///   - inspectsShells: whether to read the details that `SignalTargets` needs.
+    package init(except excluded: Set<pid_t> = [], until deadline: Uptime? = nil, inspectsShells: Bool = false) {
+        self.inspectsShells = inspectsShells
         self.excluded = excluded
         self.deadline = deadline
     }
@@ -125,11 +135,30 @@ package struct ProcessTree: Sequence, IteratorProtocol {
                 isChild: parent == self.folders[0],
                 isZombie: status["State"].first?.first == "Z",
                 isGuard: name == Self.leaseGuard && Self.program(of: folder) == Self.program(of: "thread-self"),
-                parent: self.ids[parent],
-                readsPipe: (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(folder)/fd/0"))?
-                    .hasPrefix("pipe:") == true
+                parent: self.ids[parent]
             )
             self.ids[folder] = id
+        }
+        if self.inspectsShells {
+            let input = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(folder)/fd/0")
+            let ignored = status.signals("SigIgn")
+            // A shell that reads the output of its command also wakes up without a signal.
+            let isWaiting =
+                status["State"].first?.first == "S"
+                && !String(decoding: contents(ofProcFile: "\(folder)/wchan"), as: UTF8.self).contains("pipe")
+            let shell = Shell(
+                name: Self.programName(of: folder),
+                caught: status.signals("SigCgt"),
+                ignored: ignored,
+                pending: status.signals("ShdPnd"),
+                waitCount: isWaiting ? status["voluntary_ctxt_switches"].first.flatMap { Int($0) } : nil
+            )
+            // A script starts a background job without input, and with SIGINT and SIGQUIT ignored. Many shells ignore SIGQUIT anyway.
+            let isInBackground = input == "/dev/null" && ignored.contains(shell == nil ? SIGQUIT : SIGINT)
+            if isOwn { (self.ownInput, self.isInBackground) = (input, isInBackground) }
+            process?.shell = shell
+            process?.readsPipe = input?.hasPrefix("pipe:") == true && input != self.ownInput
+            process?.isBackgroundJob = isInBackground && !self.isInBackground
         }
         let threads =
             status["Threads"] == ["1"]
@@ -170,6 +199,17 @@ package struct ProcessTree: Sequence, IteratorProtocol {
     private static func program(of process: String) -> String? {
         try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(process)/exe")
     }
+
+    /// The file name of a process's executable. For a script, this is the name of its interpreter.
+    private static func programName(of process: String) -> String {
+        func name(in path: String) -> String { String(path.split(separator: "/").last ?? "") }
+        if let path = Self.program(of: process), !path.hasSuffix("/busybox") {
+            return name(in: path.replacing(" (deleted)", with: ""))
+        }
+        // BusyBox is many programs in one file, and the executable of another user's process can be hidden.
+        let arguments = contents(ofProcFile: "\(process)/cmdline").split(separator: 0).prefix(2)
+        return arguments.map { name(in: String(decoding: $0, as: UTF8.self)) }.first { $0 != "busybox" } ?? ""
+    }
 }
 
 /// The file `status` of a process. It is empty if the process has ended.
@@ -177,6 +217,8 @@ private struct ProcessStatus {
     private let bytes: [UInt8]
 
     init(of process: String) { self.bytes = [UInt8(ascii: "\n")] + contents(ofProcFile: "\(process)/status") + [0] }
+
+    func signals(_ key: String) -> SignalSet { SignalSet(hexadecimal: self[key].first) }
 
     /// Returns the values in the line with this key.
     subscript(key: String) -> [String] {

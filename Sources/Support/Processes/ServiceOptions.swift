@@ -1,25 +1,37 @@
+import Glibc
 package import HoldfastUtilities
 
 /// The description of a service that `lease run`, program files and `Program` share, with the rules for its values.
+///
+/// Messages name each option by its key in a program file. A parameter `spell` converts that to what the user writes.
 package struct ServiceOptions: Sendable {
     /// The number of the stop signal. Nil if the user has named an unknown one.
     package var stopSignal: Int32?
     package var signalsAll: Bool
+    /// The time from the stop signal until SIGKILL. Nil means no limit.
+    package var stopTimeout: Duration?
+    /// The time in which the service must become ready. Nil means no limit.
+    package var startTimeout: Duration?
+    /// The interval and the time limit of the probe.
+    package var probeInterval = ProbeRules.defaultInterval
     package var address: String?
     package var device: String?
     /// Nil if there is no lease, or if an `Election` determines its terms.
     package var lease: ServiceLease?
 
+    package static let defaultStartTimeout = Duration.seconds(30)
+    package static let defaultStopTimeout = Duration.seconds(10)
+
     package init(
         stopSignal: Int32?,
         signalsAll: Bool,
+        stopTimeout: Duration?,
         address: String? = nil,
         device: String? = nil,
         lease: ServiceLease? = nil
     ) {
-        (self.stopSignal, self.signalsAll, self.address, self.device, self.lease) = (
-            stopSignal, signalsAll, address, device, lease
-        )
+        (self.stopSignal, self.signalsAll, self.stopTimeout) = (stopSignal, signalsAll, stopTimeout)
+        (self.address, self.device, self.lease) = (address, device, lease)
     }
 
     package var floatingAddress: FloatingAddress? {
@@ -27,11 +39,12 @@ package struct ServiceOptions: Sendable {
     }
 
     /// The first option that is not valid, with the rest of a sentence that begins with its name.
-    ///
-    /// - Parameter spell: returns the name of an option as the user writes it.
     package func problem(spell: (String) -> String = { $0 }) -> (option: String, text: String)? {
         var rules = [
             (self.stopSignal != nil, "stop-signal", "must be the name of a signal, such as SIGINT or SIGRTMIN+3"),
+            (self.startTimeout != .zero, "start-timeout", "must be longer than 0s"),
+            (self.stopTimeout != .zero, "stop-timeout", "must be longer than 0s"),
+            (self.probeInterval >= .milliseconds(500), "probe-interval", "must be at least 500ms"),
             (
                 self.address == nil || self.floatingAddress != nil, "address",
                 "must be an IP address, such as 192.0.2.100 or 2001:db8::100/64"
@@ -42,18 +55,40 @@ package struct ServiceOptions: Sendable {
         ]
         if let lease = self.lease {
             rules += [
+                (ServiceLease.durations.contains(lease.duration), "lease-duration", "must be from 2s to 24h"),
                 ((1...64).contains(lease.slots), "slots", "must be 1 to 64"),
                 ((0...100).contains(lease.priority), "priority", "must be 0 to 100"),
                 (lease.grace ?? .seconds(1) >= .milliseconds(200), "grace", "must be at least 200ms"),
+                (
+                    lease.grace ?? .zero <= lease.duration / 4, "grace",
+                    "must be at most a quarter of \(spell("lease-duration"))"
+                ),
                 (
                     !lease.requestsHandover || lease.priority > 0, "hand-over",
                     "requires a \(spell("priority")) of at least 1"
                 ),
                 (!lease.requestsHandover || lease.slots == 1, "hand-over", "does not work with \(spell("slots"))"),
                 (self.address == nil || lease.slots == 1, "address", "does not work with \(spell("slots"))"),
-                (self.address == nil || lease.duration >= .seconds(10), "address", "requires a lease of at least 10 s"),
+                (self.address == nil || lease.duration >= .seconds(10), "address", "requires a lease of at least 10s"),
             ]
         }
         return rules.first { !$0.0 }.map { ($1, $2) }
+    }
+
+    /// Says why the service was killed and how to avoid that, as the rest of a sentence that begins with its name.
+    package func explain(_ cause: StopRules.KillCause, spell: (String) -> String) -> String {
+        let signal = signalName(of: self.stopSignal ?? SIGTERM)
+        func remedy(raising option: String) -> String {
+            guard !self.signalsAll else { return "raise \(spell(option)), or change \(spell("stop-signal"))" }
+            return
+                "raise \(spell(option)), change \(spell("stop-signal")), or set \(spell("signal-all")) if a script does not pass the signal on"
+        }
+        return switch cause {
+        case .stopTime:
+            "was killed, because it had not stopped in time after \(signal): \(remedy(raising: "stop-timeout"))"
+        case .deadline:
+            "was killed, because it had not stopped before the end of its lease: \(remedy(raising: "grace"))"
+        case .request: "was killed without waiting for its stop"
+        }
     }
 }

@@ -14,8 +14,6 @@ package struct StopRules {
         let timeLimit: Duration?
         /// Whether background jobs may continue after the first process has exited by itself.
         let waitsForJobs: Bool
-        /// Whether the first process is a shell that runs one line, and would not pass a signal on.
-        package var isShellLine = false
 
         package init(signal: Int32, signalsAll: Bool, timeLimit: Duration?, waitsForJobs: Bool) {
             self.signal = signal
@@ -37,6 +35,13 @@ package struct StopRules {
         case kill
     }
 
+    /// Why the processes of a program are killed.
+    package enum KillCause: Codable, Sendable {
+        case stopTime, deadline, request
+    }
+
+    /// A search for shells ends after this many processes, so that it does not delay the stop of a large program.
+    static let longestSearch = 64
     /// After the end of the first process, others such as `tee` get this time to end without a signal.
     private static let signalDelay = Duration.milliseconds(100)
     /// If the first process of a worker ends by itself, the others are killed after this time.
@@ -49,12 +54,15 @@ package struct StopRules {
     private(set) var deadlines: ProgramDeadlines?
     private var isInterrupted = false
     private var firstEndedAt: Uptime?
-    private var consumersSparedUntil = Uptime.zero
+    private var signalledAt: Uptime?
     private var stopTimeEnd: Uptime?
     private var extendedUntil = Uptime.zero
     private var killingSince: Uptime?
-    /// The processes that have got the stop signal.
-    private var signalled: Set<pid_t> = []
+    private var targets: SignalTargets
+    private(set) var killCause: KillCause?
+    /// The name of a process that was still running shortly after the first one had ended without a stop request.
+    private(set) var leftBehind: String?
+    private var hasEndedByItself = false
     package private(set) var isStopping = false
     /// Whether a deadline has passed while the program was running.
     package private(set) var isLate = false
@@ -63,6 +71,7 @@ package struct StopRules {
         self.options = options
         self.firstProcess = firstProcess
         self.deadlines = deadlines
+        self.targets = SignalTargets(signal: options.signal)
     }
 
     package mutating func handle(_ event: Event, now: Uptime) {
@@ -71,13 +80,14 @@ package struct StopRules {
         case .interrupted: self.isInterrupted = true
         case .firstEnded(let termination):
             self.firstEndedAt = now
+            self.hasEndedByItself = !self.isStopping
             if case .signalled = termination { self.isInterrupted = true }
             if !self.options.waitsForJobs { self.beginStop(within: Self.killDelay, now: now) }
         case .deadlines(let new):
             // A program that ignores the stop signal must still end, so SIGKILL is no longer postponed after it.
             if !self.isLate || new.kill < self.deadlines?.kill ?? .zero { self.deadlines = new }
         case .extend(let time): if self.isStopping { self.extendedUntil = now + time }
-        case .kill: self.killingSince = self.killingSince ?? now
+        case .kill: self.beginKill(.request, now: now)
         }
         if self.isInterrupted, self.firstEndedAt != nil { self.beginStop(within: self.options.timeLimit, now: now) }
     }
@@ -88,7 +98,9 @@ package struct StopRules {
             self.isLate = true
             self.handle(.stop, now: now)
         }
-        if let time = self.killTime, now >= time { self.handle(.kill, now: now) }
+        if let time = self.killTime, now >= time {
+            self.beginKill(time == self.deadlines?.kill ? .deadline : .stopTime, now: now)
+        }
     }
 
     /// Whether all processes must be killed now, except those for which `spares` returns true.
@@ -105,51 +117,47 @@ package struct StopRules {
         process: pid_t, signal: Int32
     )] {
         guard self.isStopping else { return [] }
-        var targets: [pid_t] = []
-        if self.options.signalsAll, self.signalled.isEmpty {
-            targets = processes.map(\.id)
+        let due: [pid_t]
+        if self.signalledAt == nil, self.options.signalsAll {
+            let all = Array(processes)
+            self.noteLeftovers(in: self.firstEndedAt == nil ? [] : all)
+            due = self.targets.begin(with: all.map(\.id), in: [], now: now)
         } else if let end = self.firstEndedAt {
+            guard now >= end + Self.signalDelay else { return [] }
             // Signal only orphans, because a server usually stops its own processes in a certain order.
-            let orphans: [Descendant] = now < end + Self.signalDelay ? [] : processes.prefix(while: \.isChild)
-            targets = self.withoutConsumers(orphans).map(\.id)
-            if targets.count < orphans.count {
-                self.consumersSparedUntil = now + .seconds(1)
-            } else if now < self.consumersSparedUntil {
-                targets = []
-            }
-        } else if self.signalled.isEmpty {
-            targets = [self.firstProcess] + self.behindShell(processes).map(\.id)
+            let found = Self.nearest(processes)
+            self.noteLeftovers(in: found)
+            due = self.targets.next(adding: found.filter(\.isChild).map(\.id), in: found, now: now)
+        } else if self.signalledAt == nil {
+            due = self.targets.begin(with: [self.firstProcess], in: Self.nearest(processes), now: now)
+        } else {
+            due = self.targets.needsSearches ? self.targets.next(adding: [], in: Self.nearest(processes), now: now) : []
         }
+        self.signalledAt = self.signalledAt ?? now
         // A stopped process would not handle the signal without SIGCONT.
-        return targets.filter { self.signalled.insert($0).inserted }.flatMap {
-            [($0, self.options.signal), ($0, SIGCONT)]
-        }
+        return due.flatMap { [($0, self.options.signal), ($0, SIGCONT)] }
     }
 
-    /// The processes that the shell of a line and its subshells have started. Parents must come before their children in `processes`.
-    func behindShell(_ processes: some Sequence<Descendant>) -> [Descendant] {
-        guard self.options.isShellLine else { return [] }
-        var shells: Set<pid_t?> = []
-        let all = processes.filter { process in
-            let isBehind = shells.contains(process.parent)
-            // The shell may have replaced itself with the program.
-            if process.isShell, isBehind || process.id == self.firstProcess { shells.insert(process.id) }
-            return isBehind
-        }
-        return self.withoutConsumers(all)
+    /// The direct children, and the descendants after them up to `longestSearch`.
+    static func nearest(_ processes: some Sequence<Descendant>) -> [Descendant] {
+        processes.enumerated().prefix { $1.isChild || $0 < Self.longestSearch }.map(\.element)
     }
 
-    /// In a line such as `server | tee log`, the consumer must outlive the server, which would otherwise die from SIGPIPE.
-    private func withoutConsumers(_ processes: [Descendant]) -> [Descendant] {
-        let producers = processes.filter { !$0.readsPipe }
-        return self.options.isShellLine && !producers.isEmpty ? producers : processes
+    private mutating func noteLeftovers(in processes: [Descendant]) {
+        guard self.hasEndedByItself, self.leftBehind == nil else { return }
+        self.leftBehind = processes.first { !$0.isZombie && !$0.readsPipe }?.name
     }
 
     /// How long no signal becomes due without an event. Nil means no limit.
     package func pause(now: Uptime) -> Duration? {
         // No event announces new processes or orphans, so the caller has to keep looking for them.
         if let since = self.killingSince { return min(now - since, .milliseconds(50)) }
-        let nextSearch: Uptime? = self.isStopping && self.firstEndedAt != nil ? now + .milliseconds(50) : nil
+        var nextSearch: Uptime?
+        if self.isStopping, self.firstEndedAt != nil {
+            nextSearch = now + .milliseconds(50)
+        } else if let start = self.signalledAt, self.targets.needsSearches {
+            nextSearch = now + min(max((now - start) / 4, .milliseconds(10)), .milliseconds(500))
+        }
         let times: [Uptime?] = [nextSearch, self.killTime, self.isLate ? nil : self.deadlines?.stop]
         return times.compactMap(\.self).min().map { max($0 - now, .zero) }
     }
@@ -160,9 +168,18 @@ package struct StopRules {
         return times.compactMap(\.self).min()
     }
 
+    private mutating func beginKill(_ cause: KillCause, now: Uptime) {
+        if !self.isKilling { (self.killingSince, self.killCause) = (now, cause) }
+    }
+
     private mutating func beginStop(within limit: Duration?, now: Uptime) {
         if !exchange(&self.isStopping, with: true) { self.stopTimeEnd = limit.map { now + $0 } }
     }
+}
+
+/// Returns the name of a signal, such as `SIGTERM`.
+package func signalName(of number: Int32) -> String {
+    holdfast_signal_name(number).map { "SIG\(String(cString: $0))" } ?? "signal \(number)"
 }
 
 /// Returns the number of a signal such as `SIGWINCH`, `WINCH` or `SIGRTMIN+3`, or nil if there is no such signal. SIGSTOP cannot end a program, and gives nil too.

@@ -11,10 +11,23 @@ package final class Console: Sendable {
         package let time: Date
         package let worker: String?
         package let bytes: [UInt8]
+        package var isUnfinished = false
+        /// Whether the agent has written the line about the worker.
+        package var isEvent = false
+    }
+
+    /// Formatted lines.
+    struct Output: Sendable {
+        var bytes: [UInt8]
+        /// Nil for the agent's own lines.
+        var source: OutputSource?
+        /// How many bytes of the first line are its time and its name.
+        var prefixLength = 0
     }
 
     private struct Memory {
         var lastNumber = 0
+        var unfinished: [OutputSource: Batch] = [:]
         /// Each program has its own limit, so that it cannot displace the lines of others. The key nil stands for the agent.
         var recent: [String?: (batches: ArraySlice<Batch>, size: Int)] = [:]
     }
@@ -30,7 +43,8 @@ package final class Console: Sendable {
 
     let hasOneDestination: Bool
     private let terminals = Set([StandardStream.output, .errors].filter { isatty($0.rawValue) == 1 })
-    private let hasColours = getenv("NO_COLOR") == nil && getenv("TERM").map { String(cString: $0) } != "dumb"
+    private let hasColours = getenv("NO_COLOR") == nil && !Console.isDumb
+    private let cursors = Locked<[StandardStream: TerminalCursor]>([:])
     private let nameWidth = Locked(Console.ownName.count)
     private let memory = Locked(Memory())
 
@@ -41,6 +55,10 @@ package final class Console: Sendable {
             && (output.st_dev, output.st_ino) == (errors.st_dev, errors.st_ino)
     }
 
+    private static var isDumb: Bool { getenv("TERM").map { String(cString: $0) } == "dumb" }
+
+    private var terminalLineEnd: [UInt8] { Array((self.hasColours ? "\u{1B}[0m\n" : "\n").utf8) }
+
     var terminalMargin: Int? {
         self.terminals.contains(.output) ? "00:00:00  | ".count + self.nameWidth.withLock { $0 } : nil
     }
@@ -49,39 +67,70 @@ package final class Console: Sendable {
         self.nameWidth.withLock { $0 = max($0, min(names.map(\.count).max() ?? 0, 24)) }
     }
 
-    /// Returns the bytes to write for whole lines of a program.
-    func format(_ lines: [UInt8], from source: OutputSource, level: String = "info", at time: Date = Date()) -> [UInt8]
-    {
+    /// Returns the bytes to write next to a stream. Call this in the order of the writes.
+    func bytes(of output: Output, for stream: StandardStream) -> [UInt8] {
+        guard self.terminals.contains(stream) else { return output.bytes }
+        return self.cursors.withLock {
+            $0[stream, default: TerminalCursor(canRedraw: !Self.isDumb, lineEnd: self.terminalLineEnd)].bytes(
+                toShow: output
+            )
+        }
+    }
+
+    /// Remembers an unfinished line, whose secrets are already hidden, or forgets it if `line` is empty. Returns nil unless a terminal must show it.
+    func format(unfinished line: [UInt8], from source: OutputSource, at time: Date = Date()) -> Output? {
+        self.memory.withLock { memory in
+            memory.lastNumber += 1
+            let batch = Batch(
+                number: memory.lastNumber,
+                time: time,
+                worker: source.worker,
+                bytes: line + [Self.lineFeed],
+                isUnfinished: true
+            )
+            memory.unfinished[source] = line.isEmpty ? nil : batch
+        }
+        guard !line.isEmpty, self.terminals.contains(source.stream) else { return nil }
+        let prefix = Array(self.terminalPrefix(source.worker, at: time).utf8)
+        let text = line[...].visibleText(keepingColours: self.hasColours)
+        return Output(bytes: prefix + text, source: source, prefixLength: prefix.count)
+    }
+
+    /// Formats whole lines of a program.
+    func format(_ lines: [UInt8], from source: OutputSource, level: String = "info", at time: Date = Date()) -> Output {
         let lines = KnownSecrets.hide(inBytes: lines)
         self.remember(lines, of: source.worker, isOwn: false, at: time)
         let isTerminal = self.terminals.contains(source.stream)
-        guard isTerminal || !source.isRaw else { return lines }
+        guard isTerminal || !source.isRaw else { return Output(bytes: lines, source: source) }
         let prefix = Array(
             (isTerminal
                 ? self.terminalPrefix(source.worker, at: time)
                 : "\(time.logText) \(level) \(source.worker)[\(source.process)]: ").utf8
         )
+        let lineEnd = self.terminalLineEnd
         var (result, start) = ([UInt8](), 0)
         for end in lines.indices where lines[end] == Self.lineFeed {
             result += prefix
             if isTerminal {
                 result += lines[start..<end].visibleText(keepingColours: self.hasColours)
-                result += (self.hasColours ? "\u{1B}[0m\n" : "\n").utf8
+                result += lineEnd
             } else {
                 result += lines[start...end]
             }
             start = end + 1
         }
-        return result
+        return Output(bytes: result, source: source, prefixLength: prefix.count)
     }
 
-    /// Returns the bytes to write for a line of the log, whose secrets are already hidden.
-    func format(_ line: LogLine) -> [UInt8] {
+    /// Formats a line of the log, whose secrets are already hidden.
+    func format(_ line: LogLine) -> Output {
         let (isEvent, worker) = (line.metadata["event"] != nil, line.metadata["manifold"])
         let text = line.shortText(omitting: isEvent ? Self.repeatedKeys : ["manifold", "generation", "attempt"])
-        self.remember(Array(text.utf8), of: worker, isOwn: true, at: line.time)
-        guard self.terminals.contains(.errors) else { return Array(line.text.utf8) }
-        return Array((self.terminalPrefix(isEvent ? nil : worker, at: line.time) + text).utf8)
+        self.remember(Array(text.utf8), of: worker, isOwn: true, isEvent: isEvent, at: line.time)
+        guard self.terminals.contains(.errors) else { return Output(bytes: Array(line.text.utf8)) }
+        // The line about a shutdown overwrites the ^C that the terminal has printed.
+        let start = line.metadata["event"] == "engine" ? "\r" : ""
+        return Output(bytes: Array((start + self.terminalPrefix(isEvent ? nil : worker, at: line.time) + text).utf8))
     }
 
     private func terminalPrefix(_ worker: String?, at time: Date) -> String {
@@ -94,7 +143,7 @@ package final class Console: Sendable {
         return self.hasColours ? "\u{1B}[\(style)m\(prefix)\u{1B}[0m " : "\(prefix) "
     }
 
-    private func remember(_ lines: [UInt8], of worker: String?, isOwn: Bool, at time: Date) {
+    private func remember(_ lines: [UInt8], of worker: String?, isOwn: Bool, isEvent: Bool = false, at time: Date) {
         let start = lines.dropLast(Self.rememberedBytes).lastIndex(of: Self.lineFeed) ?? -1
         let (bytes, key) = (Array(lines[(start + 1)...]), isOwn ? nil : worker)
         // Each batch also needs some memory of its own.
@@ -102,7 +151,9 @@ package final class Console: Sendable {
         self.memory.withLock { memory in
             var own = memory.recent.removeValue(forKey: key) ?? ([], 0)
             memory.lastNumber += 1
-            own.batches.append(Batch(number: memory.lastNumber, time: time, worker: worker, bytes: bytes))
+            own.batches.append(
+                Batch(number: memory.lastNumber, time: time, worker: worker, bytes: bytes, isEvent: isEvent)
+            )
             own.size += size(bytes)
             while let first = own.batches.first, own.size - size(first.bytes) >= Self.rememberedBytes {
                 own.size -= size(own.batches.removeFirst().bytes)
@@ -113,8 +164,8 @@ package final class Console: Sendable {
     }
 
     /// The remembered lines of one worker or of all, oldest first.
-    package func recent(of worker: String?, after number: Int) -> [Batch] {
-        self.memory.withLock { $0.recent.values.flatMap(\.batches) }
+    package func recent(of worker: String?, after number: Int, onlyUnfinished: Bool = false) -> [Batch] {
+        self.memory.withLock { (onlyUnfinished ? [] : $0.recent.values.flatMap(\.batches)) + $0.unfinished.values }
             .filter { $0.number > number && (worker == nil || $0.worker == worker) }.sorted { $0.number < $1.number }
     }
 }

@@ -143,20 +143,21 @@ public final class LogSink: Sendable {
         }
         if self.destination == .journal, sendToJournal(self.journalFields(of: line)) { return true }
         guard let output = line.output else { return self.write(self.console.format(line), to: .errors) }
-        let bytes = self.console.format(
+        let formatted = self.console.format(
             output.bytes + [UInt8(ascii: "\n")],
             from: output.source,
             level: line.level.rawValue,
             at: line.time
         )
-        return self.write(bytes, to: self.streamOf(output.source))
+        return self.write(formatted, to: self.streamOf(output.source))
     }
 
     /// If both streams have one destination, everything uses one of them, so that it stays in order.
     private func streamOf(_ source: OutputSource) -> StandardStream { self.hasOneDestination ? .errors : source.stream }
 
     /// Returns whether all bytes were written.
-    private func write(_ all: [UInt8], to stream: StandardStream) -> Bool {
+    private func write(_ output: Console.Output, to stream: StandardStream) -> Bool {
+        let all = self.console.bytes(of: output, for: stream)
         // A pipe or a terminal gets small pieces, so that `finishOutput` sees the progress of a slow reader.
         let limit = all.count > 4_096 && lseek(stream.rawValue, 0, SEEK_CUR) < 0 ? 4_096 : all.count
         var bytes = all[...]
@@ -216,6 +217,7 @@ extension LogSink: ProgramConsole {
     /// A stalled reader of standard output must not delay the agent's log on standard error.
     private static let outputQueue = DispatchQueue(label: "holdfast.output")
 
+    package var usesJournal: Bool { self.destination == .journal }
     package var hasOneDestination: Bool { self.console.hasOneDestination }
     package var terminalMargin: Int? { self.console.terminalMargin }
 
@@ -224,12 +226,23 @@ extension LogSink: ProgramConsole {
     package func backlog(of stream: StandardStream) -> Int { self.backlogs.withLock { $0[stream] ?? 0 } }
 
     package func write(_ lines: [UInt8], from source: OutputSource) {
-        let (bytes, stream) = (self.console.format(lines, from: source), self.streamOf(source))
-        guard self.backlog(of: source.stream) < Self.largestBacklog else { return self.drop(bytes) }
-        let size = max(bytes.count, 256)
+        self.enqueue(self.console.format(lines, from: source), from: source)
+    }
+
+    package func showUnfinished(_ line: [UInt8], from source: OutputSource) {
+        // A terminal that is behind does not need every state of a progress bar.
+        guard let output = self.console.format(unfinished: line, from: source), !self.usesJournal,
+            self.backlog(of: source.stream) < 1 << 20
+        else { return }
+        self.enqueue(output, from: source)
+    }
+
+    private func enqueue(_ output: Console.Output, from source: OutputSource) {
+        guard self.backlog(of: source.stream) < Self.largestBacklog else { return self.drop(output.bytes) }
+        let (size, stream) = (max(output.bytes.count, 256), self.streamOf(source))
         self.backlogs.withLock { $0[source.stream, default: 0] += size }
         (stream == .errors ? Self.queue : Self.outputQueue).async {
-            if !self.write(bytes, to: stream) { self.drop(bytes) }
+            if !self.write(output, to: stream) { self.drop(output.bytes) }
             self.backlogs.withLock { $0[source.stream, default: 0] -= size }
         }
     }

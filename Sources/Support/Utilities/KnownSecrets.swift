@@ -37,6 +37,11 @@ package enum KnownSecrets {
     package static func hide(inBytes bytes: [UInt8]) -> [UInt8] {
         Self.finder.withLock { $0 }?.hide(in: bytes) ?? bytes
     }
+
+    /// How many of these bytes can be shown before the following ones are known, without revealing a part of a secret.
+    package static func safeLength(of bytes: [UInt8]) -> Int {
+        Self.finder.withLock { $0 }?.safeLength(of: bytes) ?? bytes.count
+    }
 }
 
 /// Finds any number of secrets in one pass over a text. It looks them up by a hash of their first bytes.
@@ -53,6 +58,19 @@ private struct SecretFinder {
     mutating func add(_ secret: [UInt8]) {
         let index = Self.bucket(of: secret, at: 0)
         if !self.buckets[index].contains(secret) { self.buckets[index].append(secret) }
+    }
+
+    func safeLength(of text: [UInt8]) -> Int {
+        let secrets = self.buckets.flatMap(\.self)
+        var length = text.count
+        func mayBegin(_ secret: [UInt8], at start: Int) -> Bool { zip(secret, text[start...]).allSatisfy(==) }
+        // A shorter length can split another secret that overlaps the first one.
+        while let start = secrets.compactMap({ secret in
+            (max(length - secret.count + 1, 0)..<length).first { mayBegin(secret, at: $0) }
+        }).min() {
+            length = start
+        }
+        return length
     }
 
     /// Returns nil if the text contains no secret. Secrets that overlap get one placeholder.

@@ -5,7 +5,7 @@ package enum StandardStream: Int32, Sendable {
 }
 
 /// Where some output of an external program comes from.
-package struct OutputSource: Sendable {
+package struct OutputSource: Hashable, Sendable {
     package let worker: String
     package let process: Int32
     package let stream: StandardStream
@@ -17,8 +17,10 @@ package struct OutputSource: Sendable {
     }
 }
 
-/// The standard streams of an agent without a journal, as its programs use them. Thread-safe, and no method blocks.
+/// The standard streams of an agent and its memory of recent lines, as its programs use them. Thread-safe, and no method blocks.
 package protocol ProgramConsole: Sendable {
+    /// Whether whole lines must go to the journal instead of `write`.
+    var usesJournal: Bool { get }
     /// Whether both streams lead to the same terminal, pipe or file.
     var hasOneDestination: Bool { get }
     /// The width of the prefix of each line, if standard output is a terminal.
@@ -28,11 +30,13 @@ package protocol ProgramConsole: Sendable {
     func align(_ names: [String])
     /// Queues whole lines, including their line feeds.
     func write(_ lines: [UInt8], from source: OutputSource)
+    /// Shows the beginning of a line in a terminal and to the command `logs`, until the next call for this source replaces it.
+    func showUnfinished(_ line: [UInt8], from source: OutputSource)
     /// How many bytes of programs are queued.
     func backlog(of stream: StandardStream) -> Int
 }
 
-/// An agent sets this if the output of programs does not go to the journal or to a log handler of its own.
+/// An agent sets this unless it has a log handler of its own.
 package let programConsole = Locked<(any ProgramConsole)?>(nil)
 
 extension ArraySlice<UInt8> {

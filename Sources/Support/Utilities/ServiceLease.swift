@@ -1,5 +1,8 @@
 /// How a service competes for its lease. The options of `lease run` and the keys of program files both create this value.
 package struct ServiceLease: Sendable {
+    package static let defaultDuration = Duration.seconds(30)
+    package static let durations = Duration.seconds(2)...Duration.seconds(86_400)
+
     package var duration: Duration
     /// The name under which the service holds the lease. Nil means the default name.
     package var holder: String?

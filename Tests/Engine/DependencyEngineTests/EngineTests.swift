@@ -275,7 +275,7 @@ import Testing
         try await withManualEngine([manifold]) { engine, _ in
             await journal.wait(for: "waits")
             let explanation = try await engine.why("shard")
-            #expect(explanation.reason == "has not called ready() yet; waits for its lease")
+            #expect(explanation.reason == "has not reported that it is ready; waits for its lease")
         }
     }
 

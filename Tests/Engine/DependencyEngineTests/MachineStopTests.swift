@@ -205,7 +205,7 @@ import Testing
         rig.started("a")
         _ = rig.take()
         rig.send(.worker(rig.id("a"), generation: 1, .waits(for: "something")))
-        #expect(rig.machine.reason(rig.id("a"), now: rig.now) == "has not called ready() yet")
+        #expect(rig.machine.reason(rig.id("a"), now: rig.now) == "has not reported that it is ready")
         rig.send(.worker(rig.id("a"), generation: 1, .requestsBounce("changed")))
         #expect(rig.take() == [])
         rig.send(.shutdown(.graceful))

@@ -41,7 +41,8 @@ private struct Serving: Service {
         rig.advance(.seconds(5))
         #expect(rig.take() == ["stop a"])
         #expect(
-            rig.node("a").failures.lastError == "it was not ready within 5.0 seconds: the worker never called ready()"
+            rig.node("a").failures.lastError
+                == "it was not ready within 5.0 seconds: it never reported that it is ready"
         )
         rig.ended("a")
         rig.advance(.seconds(1))

@@ -67,7 +67,7 @@ import Testing
             clock.advance(by: .seconds(60))
             let error = await #expect(throws: EngineError.self) { try await waiting.value }
             #expect(
-                error?.description == "web is not ready: database (started: has not called ready() yet; "
+                error?.description == "web is not ready: database (started: has not reported that it is ready; "
                     + "waits for the disk) after 60.0 seconds"
             )
         }

@@ -17,7 +17,7 @@ import Testing
         #expect(a.readyForMilliseconds == 250)
         #expect(a.declaredAt == "Graph/a.swift:1")
         let b = try #require(report["b"])
-        #expect(b.state == .started && b.readyForMilliseconds == nil && b.reason == "has not called ready() yet")
+        #expect(b.state == .started && b.readyForMilliseconds == nil && b.reason == "has not reported that it is ready")
     }
 
     @Test("a report is available after the end, and shows all manifolds as down")
@@ -108,7 +108,7 @@ import Testing
         rig.send(.worker(rig.id("a"), generation: 2, .waits(for: "the disk")))
         #expect(
             rig.machine.explain(rig.id("a"), now: rig.now).text
-                == "a: started: has not called ready() yet; waits for the disk; attempt 2, last error: broken"
+                == "a: started: has not reported that it is ready; waits for the disk; attempt 2, last error: broken"
         )
     }
 

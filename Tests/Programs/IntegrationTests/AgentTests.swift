@@ -42,7 +42,7 @@ import Testing
             shop engine park database
             await 'shop engine why tenants/web | head -n 1 | grep "^database: parked"'
             get /health | grep 503
-            await 'journalctl -x EVENT=parked | grep "shop engine resume database"'
+            await 'journalctl -x EVENT=parked | grep "shop start database"'
             echo '{"savingSeconds": 5}' >/etc/shop.json
             kill -STOP $(show MainPID shop)
             await '[ $(show NRestarts shop) = 1 ] && systemctl is-active shop'
@@ -145,12 +145,14 @@ import Testing
         )
     }
 
-    @Test("the template for plugins compiles for any agent, gets its settings, and can use a library with C modules")
+    @Test(
+        "the template for plugins gets its settings, can use a library with C modules, and only a controller loads it"
+    )
     func plugin() async throws {
         let folder = program("plugin-\(UUID())")
         defer { try? FileManager.default.removeItem(at: folder) }
         let build = """
-            Scripts/plugin-sdk --build "${0%/*}" --program holdfast-shop --output "$0/first" --modules NIOPosix
+            Scripts/plugin-sdk --build "${0%/*}" --output "$0/first" --modules NIOPosix
             mv "$0/first" "$0/sdk"
             echo 'import NIOPosix; public func group() -> Any { MultiThreadedEventLoopGroup.singleton }' >"$0/Group.swift"
             Examples/PluginTemplate/build --sdk "$0/sdk" --output "${0%/*}" --debug -- "$0/Group.swift"
@@ -160,12 +162,15 @@ import Testing
         try await self.run(
             #"""
             install -D Greeter.so /plugins/Greeter.so
-            echo '{"plugins": {"Greeter": {"name": "Ada"}}}' >/etc/shop.json
-            shop --plugins /plugins 2>log &
-            await 'grep "Hello, Ada" log'
-            sed -i s/Ada/Bob/ /etc/shop.json
-            kill -HUP $!
-            await 'grep "Hello, Bob" log'
+            fails shop check --plugins /plugins 2>log
+            grep 'only holdfastd loads shared objects' log
+            cluster 1
+            setting '"plugin-directory": "\/plugins", "plugins": {"Greeter": {"name": "Ada"}}'
+            systemctl start holdfastd@1
+            logged 'Hello, Ada'
+            sed -i s/Ada/Bob/ 1/holdfastd.json
+            systemctl reload holdfastd@1
+            logged 'Hello, Bob'
             """#,
             with: ["Greeter.so"]
         )
@@ -199,7 +204,7 @@ import Testing
             for _ in 1 2 3; do SWIFT_BACKTRACE=enable=no fails shop --state state 2>log; done
             grep 'the worker import has crashed' log
             mkdir /plugins
-            echo '{"command": ["sh", "-c", "setsid sleep 999 & echo $! >/daemon; wait"], "probe": ["test", "-s", "/daemon"]}' >/plugins/job.program.json
+            echo 'job: {command: setsid sleep 999 & echo $! >/daemon; wait, probe: test -s /daemon}' >/plugins/holdfast.yaml
             shop --state state --plugins /plugins 2>log &
             await 'shop engine why job | grep ": ready"'
             shop engine why import | grep quarantined

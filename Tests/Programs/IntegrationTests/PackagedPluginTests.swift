@@ -84,7 +84,7 @@ import Testing
             controllers: 1,
             #"""
             echo 'setsid -f sleep 777; echo "<3>token $HOLDFAST_TOKEN"; exec sleep 777' >/plugins/job.sh
-            job() { echo '{"command": ["sh", "job.sh"], "lease": "db", "lease-seconds": '$1'}' >/plugins/job.program.json; }
+            job() { echo 'job: {"command": ["sh", "job.sh"], "lease": "db", "lease-duration": '$1's}' >/plugins/holdfast.yaml; }
             runs() { await '[ $(pgrep -cfx "sleep 777") = 2 ]'; }
             job 86400
             systemctl reload holdfastd@1
@@ -119,7 +119,7 @@ import Testing
             mkdir /one /two
             ln -s one /current
             echo 'free && grep -q . /proc/cpuinfo && ip address && echo $(umask) $(ulimit -n) $(pwd -P); sleep 999' >/plugins/job.sh
-            echo '{"command": ["sh", "/plugins/job.sh"], "directory": "../current"}' >/plugins/job.program.json
+            echo 'job: {"command": ["sh", "/plugins/job.sh"], "directory": "../current"}' >/plugins/holdfast.yaml
             systemctl restart holdfastd@1
             logged '0027 900 /one'
             # As under systemd, the permissions of the working directory do not matter.
@@ -145,10 +145,10 @@ import Testing
             echo "stuck despite $WATCHDOG_USEC"
             sleep 999 & wait
             END
-            echo '{"command": ["sh", "job.sh"], "needs": ["audit", "leadership"], "notify": true, "watchdog-seconds": 2}' >/plugins/job.program.json
+            echo 'job: {"command": ["sh", "job.sh"], "needs": ["audit", "leadership"], "notify": true, "watchdog": "2s"}' >/plugins/holdfast.yaml
             systemctl reload holdfastd@1
             for line in 'job ready' 'stuck despite 2000000' 'no heartbeat' saved; do logged "$line" WORKER=job; done
-            rm /plugins/job.*
+            rm /plugins/{job.sh,holdfast.yaml}
 
             : >/plugins/Audit.so
             fails systemctl reload holdfastd@1

@@ -17,14 +17,14 @@ class Unit:
     def __init__(self, name, command, options):
         self.name = name
         settings = {"Type": "notify" if options.get("notify") else "exec", "KillMode": "mixed", "SyslogIdentifier": name, "User": options.get("user", ""),
-                    "TimeoutStartSec": options.get("ready-seconds", 60), "WatchdogSec": options.get("watchdog-seconds", 0)}
+                    "TimeoutStartSec": options.get("start-timeout", "60s"), "WatchdogSec": options.get("watchdog", "0s")}
         lines = [f"{key}={value}" for key, value in (settings | self.settings(command, options)).items()]
         pathlib.Path(f"/etc/systemd/system/{name}.service").write_text("\n".join(["[Service]", *lines, ""]))
         run("systemctl", "start", "--no-block", name)
 
     def settings(self, command, options):
         return {"ExecStart": shlex.join(command), "NotifyAccess": "all" if options.get("notify") else "none",
-                "KillSignal": options.get("stop-signal", "SIGTERM"), "TimeoutStopSec": options.get("stop-seconds", 60),
+                "KillSignal": options.get("stop-signal", "SIGTERM"), "TimeoutStopSec": options.get("stop-timeout", "60s"),
                 "KillMode": "control-group" if options.get("signal-all") else "mixed"}
 
     def show(self, key): return run("systemctl", "show", "--value", "--property", key, self.name)
@@ -40,7 +40,7 @@ class Unit:
 class LeaseRun(Unit):
     def settings(self, command, options):
         prefix = ["holdfast", "lease", "run", self.name, "--stop-signal", options.get("stop-signal", "SIGTERM"),
-                  "--stop-timeout", f"{options.get('stop-seconds', 60)}s", *["--signal-all"] * options.get("signal-all", 0)]
+                  "--stop-timeout", options.get("stop-timeout", "60s"), *["--signal-all"] * options.get("signal-all", 0)]
         return {"ExecStart": shlex.join([*prefix, "--", *command]), "LoadCredential": "client:/var/lib/holdfast/client.json",
                 "Environment": "HOLDFAST_CONFIG=%d/client"}
 
@@ -48,8 +48,8 @@ class LeaseRun(Unit):
 class Worker:
     def __init__(self, name, command, options):
         self.name, draft = name, pathlib.Path(f"/etc/holdfast-agent/{name}")
-        draft.write_text(json.dumps({"command": command, "ready-seconds": 60, "stop-seconds": 60} | options))
-        draft.rename(f"{draft}.program.json")
+        draft.write_text(json.dumps({name: {"command": command, "start-timeout": "60s", "stop-timeout": "60s"} | options}))
+        draft.rename(f"{draft}.holdfast.yaml")
         run("systemctl", "kill", "--kill-who=main", "--signal=HUP", "holdfast-agent")
 
     def why(self):
@@ -65,8 +65,9 @@ class Worker:
         run("holdfast-agent", "stop", "--no-wait", self.name)
         wait(f"{self.name} stops", lambda: self.why().get("state") == "parked")
         def log(): return run("journalctl", "--output=cat", f"WORKER={self.name}")
-        wait(f"the end of {self.name} is logged", lambda: f"{self.name} stopped" in log() or f"{self.name} failed" in log())
-        return not any(text in log() for text in ["ended with status", "did not end in time", f"{self.name} failed"])
+        failures = [f"{self.name} failed", f"{self.name} did not stop cleanly"]
+        wait(f"the end of {self.name} is logged", lambda: any(text in log() for text in [f"{self.name} stopped", *failures]))
+        return not any(text in log() for text in ["ended with status", *failures])
 
 
 class LeasedPlugin(Worker):

@@ -16,8 +16,8 @@ import Testing
         mkdir(directory, 0o700)
         defer { try? FileManager.default.removeItem(atPath: directory) }
         func write(_ text: String) throws {
-            try text.write(toFile: "\(directory)/job.program.json", atomically: false, encoding: .utf8)
-            chmod("\(directory)/job.program.json", 0o644)
+            try "job: \(text)".write(toFile: "\(directory)/holdfast.yaml", atomically: false, encoding: .utf8)
+            chmod("\(directory)/holdfast.yaml", 0o644)
         }
         try write(Self.valid)
         return try await withEngine { engine in
@@ -31,7 +31,7 @@ import Testing
                 logger: logger
             ) { _ in [.constant(Resource<Int>("port"), 1)] }
             try await engine.ready(["job"])
-            if let text { try write(text) } else { unlink("\(directory)/job.program.json") }
+            if let text { try write(text) } else { unlink("\(directory)/holdfast.yaml") }
             _ = try await agent.reload(settings)
             try await engine.settled()
             return (await engine.report()["job"]?.generation, agent.control.plugins?.rejections ?? [])
@@ -42,7 +42,7 @@ import Testing
     func changes() async throws {
         #expect(try await self.reload(with: Self.valid).generation == 1)
         #expect(try await self.reload(with: Self.valid.replacing("999", with: "998")).generation == 2)
-        let equivalent = #"{"needs":["port"], "command":["sleep","999"], "ready-seconds":30, "essential":true}"#
+        let equivalent = #"{"needs":["port"], "command":["sleep","999"], "start-timeout":"30s", "essential":true}"#
         #expect(try await self.reload(with: equivalent).generation == 1)
         #expect(try await self.reload(with: nil).generation == nil)
     }
@@ -51,19 +51,19 @@ import Testing
         "an invalid file is reported with its key, and the running worker stays",
         arguments: [
             (#"{"command": ["true"], "lease": "\#(String(repeating: "x", count: 513))"}"#, "1 to 512 bytes"),
-            (#"{"command": ["true"], "lease": "db", "lease-seconds": 1}"#, "from 2 to 86400"),
-            (#"{"command": ["true"], "lease-seconds": 5}"#, #"needs "lease""#),
+            (#"{"command": ["true"], "lease": "db", "lease-duration": "1s"}"#, "from 2s to 24h"),
+            (#"{"command": ["true"], "lease-duration": "5s"}"#, #"needs "lease""#),
             (#"{"command": ["true"], "stop-signal": "SIGNAL"}"#, "the name of a signal"),
             (#"{"command": ["true"], "log-lines-per-second": 10001}"#, "from 1 to 10000"),
             (#"{"command": ["true"], "job": true, "notify": true}"#, #""job" is ready when it has ended"#),
             (#"{"command": ["true"], "after": ["prot"]}"#, #""after" contains the unknown worker prot"#),
             (#"{"command": ["true"], "after": ["job"]}"#, "this cycle"),
-            (#"{"command": ["true"], "ready-seconds": 86401}"#, "from 1 to 86400"),
+            (#"{"command": ["true"], "start-timeout": "0s"}"#, "longer than 0s"),
             ("{}", #""command" must be a line"#),
             (#"{"command": ["true"], "need": []}"#, #"unknown setting "need""#),
             (#"{"command": ["true"], "needs": ["prot"]}"#, #""needs" contains the unknown worker prot"#),
             (#"{"command": ["true"], "needs": ["job"]}"#, "this cycle"),
-            (#"{"command": ["true"], "stop-seconds": 86401}"#, #""stop-seconds" must be from 1 to 86400"#),
+            (#"{"command": ["true"], "stop-timeout": 10}"#, #""stop-timeout" must be a duration"#),
         ]
     )
     func invalid(text: String, message: String) async throws {
@@ -71,9 +71,9 @@ import Testing
         #expect(generation == 1 && rejections.first?.contains(message) == true, "\(rejections)")
     }
 
-    @Test("a file may have 32 KiB", arguments: [0, 1])
+    @Test("a file may have 256 KiB", arguments: [0, 1])
     func size(excess: Int) async throws {
-        let padding = String(repeating: " ", count: 32 << 10 - Self.valid.count + excess)
+        let padding = String(repeating: " ", count: 256 << 10 - "job: ".count - Self.valid.count + excess)
         #expect(try await self.reload(with: Self.valid + padding).rejections.count == excess)
     }
 }

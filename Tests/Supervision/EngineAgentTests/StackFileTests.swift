@@ -1,4 +1,5 @@
 import DependencyEngine
+import FoundationEssentials
 import Testing
 
 @testable import EngineAgent
@@ -15,10 +16,13 @@ import Testing
     @Test("the type of a key decides what a scalar means, and anchors supply defaults")
     func scalars() throws {
         let programs = try self.read(
-            "x-all: &all {job: yes, stop-seconds: 5}\na: {stop-seconds: 7, <<: *all, command: [true, 1.10], environment: {A: no, B: 010}}\nb: true"
+            "x-all: &all {job: yes, stop-timeout: 5s}\na: {stop-timeout: 7s, <<: *all, command: [true, 1.10], environment: {A: no, B: 010}}\nb: true"
         )
         #expect(programs.map(\.command) == [.words(["true", "1.10"]), .line("true")])
-        #expect(programs[0].job && programs[0].stopSeconds == 7 && programs[0].environment == ["A": "no", "B": "010"])
+        #expect(
+            programs[0].job && programs[0].stopTimeout == .seconds(7)
+                && programs[0].environment == ["A": "no", "B": "010"]
+        )
     }
 
     @Test(
@@ -31,11 +35,44 @@ import Testing
             ("a:\n  hand-over: true\n  command: x", #"requires a "priority""#),
             ("a: {command: x, lease: l}\nb: {command: x, lease: l, after: a}", "remove the key"),
             ("a: {command: x, manual: true}\nb: {command: x, needs: a}", "both programs manual"),
+            ("a:\n  depends_on: {b: {}}\n  command: x", #"use "needs""#), ("a:\n  restart: always", "job: true"),
+            ("a: x\nservices: {web: {command: x}}", "at the top of the file"),
+            ("a:\n  probe-interval: 499ms\n  command: x", "at least 500ms"),
         ]
     )
     func errors(text: String, remedy: String) {
         let message = #expect(throws: ConfigurationError.self) { try self.read(text) }?.description ?? ""
         #expect(message.hasPrefix("stack:2: ") && message.contains(remedy), "\(message)")
+    }
+
+    @Test("one error names all removed keys and their successors")
+    func removedKeys() {
+        let text =
+            "a: {command: x, lease-seconds: 1, probe-seconds: 1}\nb: {ready-seconds: 1, stop-seconds: 1, watchdog-seconds: 1}"
+        let message = #expect(throws: ConfigurationError.self) { try self.read(text) }?.description ?? ""
+        let successors = message.matches(of: /use ([a-z-]+)/).map(\.1)
+        #expect(successors == ["lease-duration", "probe-interval", "start-timeout", "stop-timeout", "watchdog"])
+    }
+
+    @Test("the priority of another host makes no difference on this one")
+    func otherHost() throws {
+        let programs = try self.read(
+            (1...2).map { "p\($0): {command: x, lease: l, priority: {other.invalid: \($0)}}\n" }.joined()
+        )
+        #expect(programs[0].behaviour == programs[1].behaviour)
+    }
+
+    @Test("the guide lists each key, and a default that it shows as code is the decoder's")
+    func guide() throws {
+        let page = URL(filePath: #filePath).appending(path: "../../../../docs/agents/holdfast-agent.md").standardized
+        let text = try String(contentsOf: page, encoding: .utf8)
+        let rows = text.split(separator: "## The keys")[1].matches(of: /\n\| `([a-z-]+)` \| ?(?:`([^`]+)`)?/)
+        #expect(rows.map { String($0.1) }.sorted() == ProgramPlugin.CodingKeys.allCases.map(\.rawValue).sorted())
+        for row in rows {
+            guard let value = row.2 else { continue }
+            let programs = try self.read("a: {command: x, lease: l}\nb: {command: x, lease: l, \(row.1): \(value)}")
+            #expect(programs[0].behaviour == programs[1].behaviour, "\(row.1)")
+        }
     }
 
     @Test("the depth, the expansion of aliases and the number of programs are limited", arguments: [0, 1])

@@ -69,6 +69,18 @@ import Testing
         #expect(!self.lines.contains("missing ready"))
     }
 
+    @Test("a line whose only program is missing never becomes ready")
+    func missingInLine() async throws {
+        try await withEngine(
+            [.process("line") { Program(shell: "A=1 ./missing") }],
+            clock: ManualClock(),
+            failing: ["line"]
+        ) { engine in
+            try await until(engine) { $0["line"]?.state == .backingOff }
+            #expect(await engine.report()["line"]?.startCount == 0)
+        }
+    }
+
     @Test("a server behind a wrapper gets the stop signal, and its last lines are logged")
     func wrapper() async throws {
         let manifold = self.shell(
@@ -81,21 +93,21 @@ import Testing
         }
     }
 
-    @Test("a daemon that ignores the stop signal is killed after the declared time")
+    @Test("a daemon that ignores the stop signal is killed after the declared time, and the error names the remedy")
     func daemon() async throws {
-        let clock = ManualClock()
         try await withEngine(
-            [self.shell("trap '' TERM; setsid sleep 999 & echo $!; wait")],
-            clock: clock,
+            [self.shell("trap '' TERM; setsid sleep 999 & echo $!; wait").stopping(graceful: .milliseconds(100))],
+            clock: ManualClock(),
             failing: ["shell"],
             logger: self.logger
         ) { engine in
             let daemon = try await self.printedID()
             try await engine.ready(["shell"])
             try await engine.park("shell")
-            clock.advance(by: .seconds(10))
             try await until(engine) { $0["shell"]?.state == .parked }
             #expect(kill(daemon, 0) != 0)
+            let error = await engine.detailedReport(within: .zero)["shell"]?.stopError ?? ""
+            #expect(error.hasPrefix("it was killed") && error.contains("signalsAll"))
         }
     }
 

@@ -119,7 +119,14 @@ extension Engine {
             }
         }
         self.events.send(engineEvent)
-        if isLogged { self.events.log(LogEntry(event: engineEvent, recorded: lines)) }
+        if isLogged {
+            var entry = LogEntry(event: engineEvent, recorded: lines)
+            if self.machine.speaksOfPrograms {
+                entry.message = self.machine.programLine(for: event, engineEvent)
+                if entry.message == nil { entry.level = .debug }
+            }
+            self.events.log(entry)
+        }
         self.count(engineEvent)
     }
 }

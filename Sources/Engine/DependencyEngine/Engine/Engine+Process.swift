@@ -3,7 +3,7 @@ import Logging
 import UnixSignals
 
 extension Engine {
-    /// Runs the engine as the main part of a program, and then ends the process. SIGTERM and SIGINT shut the engine down.
+    /// Runs the engine as the main part of a program, and then ends the process. SIGTERM, SIGINT and SIGQUIT shut the engine down.
     /// After another signal at least a second later, workers stop without finishing their current work.
     ///
     /// The exit status is 0 after a clean shutdown. After a failed stop or an error that ends the engine, it is `EngineError.exitStatus`.
@@ -21,6 +21,11 @@ extension Engine {
     /// The threads of the workers. Tasks on them continue even if other code blocks all of Swift's threads.
     package static var threads: any TaskExecutor { WorkerThreads.shared }
 
+    /// Whether `runAndExit` has received a signal, so that another one forces the shutdown.
+    package static var hasReceivedSignal: Bool { Self.firstSignal.withLock { $0 != nil } }
+
+    private static let firstSignal = Locked<ContinuousClock.Instant?>(nil)
+
     /// - Parameter flush: called before `finish`, without a time limit. A signal cancels it.
     /// - Parameter finish: called when the engine has ended. Returns the exit status.
     package nonisolated func runAndExit(
@@ -29,16 +34,16 @@ extension Engine {
     ) async -> Never {
         reportCrashes()
         Task(executorPreference: Self.threads) {
-            let signals = await UnixSignalsSequence(trapping: .sigterm, .sigint)
+            let signals = await UnixSignalsSequence(trapping: .sigterm, .sigint, .sigquit)
             let flushing = Locked<Task<Void, Never>?>(nil)
             Task.detached(executorPreference: Self.threads) {
-                var first: ContinuousClock.Instant?
                 for await _ in signals {
+                    let first = Self.firstSignal.withLock { $0 }
+                    Self.firstSignal.withLock { $0 = first ?? .now }
                     // Programs such as `timeout` signal both the process and its group, which is still one request.
                     let isRepeated = .now - (first ?? .now) >= .seconds(1)
                     if isRepeated || first == nil { flushing.withLock { $0 }?.cancel() }
                     self.post(.shutdown(isRepeated ? .cancelled : .graceful))
-                    first = first ?? .now
                 }
             }
             var failure: EngineError?

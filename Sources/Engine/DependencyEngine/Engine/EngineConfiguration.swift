@@ -21,6 +21,8 @@ public struct EngineConfiguration: Sendable, Hashable {
     /// The lowest level of the lines that are kept for a failure. With `trace`, this includes the many lines that some
     /// libraries write at this level.
     public var flightRecorderLevel: Logger.Level
+    /// Whether the log and the reports are for people who run programs, and know nothing about engines and workers.
+    package var speaksOfPrograms = false
 
     /// Creates a configuration.
     public init(

@@ -74,7 +74,8 @@ extension EngineEvent {
         self.kind.logLevel(hasError: self.error != nil, willRetry: self.retryIn != nil)
     }
 
-    func log(to logger: Logger) {
+    /// - Parameter message: replaces the usual text.
+    func log(to logger: Logger, level: Logger.Level? = nil, message: String? = nil) {
         var metadata: Logger.Metadata = ["event": "\(self.nameInLog)"]
         if !self.manifold.isEmpty {
             metadata["manifold"] = "\(self.manifold)"
@@ -94,7 +95,7 @@ extension EngineEvent {
             metadata["retry-in-ms"] = "\(retryIn)"
             text += " (next attempt in \(retryIn) ms)"
         }
-        logger.log(level: self.logLevel, "\(text)", metadata: metadata)
+        logger.log(level: level ?? self.logLevel, "\(message ?? text)", metadata: metadata)
     }
 
     private var nameInLog: String {

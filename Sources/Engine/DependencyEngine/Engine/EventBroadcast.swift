@@ -79,6 +79,9 @@ final class EventBroadcast: Sendable {
 struct LogEntry: Sendable {
     let event: EngineEvent
     let recorded: [FlightLine]
+    /// These replace the event's own level and text.
+    var level: Logger.Level?
+    var message: String?
 
     func write(to logger: Logger) {
         if !self.recorded.isEmpty {
@@ -88,6 +91,6 @@ struct LogEntry: Sendable {
             handler.logLevel = .trace
             for line in self.recorded { line.write(to: handler, before: self.event.at) }
         }
-        self.event.log(to: logger)
+        self.event.log(to: logger, level: self.level, message: self.message)
     }
 }

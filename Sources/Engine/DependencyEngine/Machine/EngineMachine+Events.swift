@@ -32,6 +32,8 @@ package struct MachineEvent: Sendable {
     let generation: Int
     let attempt: Int
     let details: Details
+    /// Whether the manifold is a job whose work is done.
+    var isDone = false
 
     var isRepeated: Bool { if case .texts(let texts) = self.details { texts.isRepeated } else { false } }
 
@@ -77,7 +79,8 @@ extension EngineMachine {
             manifold: id,
             generation: generation,
             attempt: self.nodes[id].failures.inARow + 1,
-            details: details
+            details: details,
+            isDone: self.speaksOfPrograms && self.nodes[id].isJob && self.nodes[id].readySince != nil
         )
         self.actions.append(.event(event))
     }
@@ -127,7 +130,8 @@ extension EngineMachine {
     }
 
     func text(of reason: StopReason, includingCauses: Bool = true) -> String {
-        switch reason {
+        if self.speaksOfPrograms, let text = self.programText(of: reason) { return text }
+        return switch reason {
         case .bounceRequested: "bounced on request"
         case .bounceRequestedByWorker: "its worker asked for a restart"
         case .inputStopped(let id):

@@ -160,6 +160,7 @@ extension EngineMachine {
         bare.abandonedCount = old.abandonedCount
         // Some workers that have used the output may still stop, and their events contain this reason.
         bare.endReason = old.endReason
+        bare.stopError = old.stopError
         self.changeNode(id) { $0 = bare }
     }
 }

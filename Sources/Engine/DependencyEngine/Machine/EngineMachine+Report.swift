@@ -132,7 +132,9 @@ extension EngineMachine {
         let failures = self.nodes[id].failures
         switch self.nodes[id].state {
         case .running(.ready): return nil
-        case .running(.starting): return "its start function runs" + self.earlierFailures(id)
+        case .running(.starting):
+            return (self.speaksOfPrograms ? "it is being started" : "its start function runs")
+                + self.earlierFailures(id)
         case .running(.started(let waitingFor)) where self.nodes[id].manifold?.isJob == true:
             if let waitingFor { return "waits for \(waitingFor)" + self.earlierFailures(id) }
             return "its work is not done yet" + self.earlierFailures(id)
@@ -144,9 +146,10 @@ extension EngineMachine {
                 return answer + self.earlierFailures(id)
             }
             let waits = waitingFor.map { "; waits for \($0)" } ?? ""
-            return "has not called ready() yet" + waits + self.earlierFailures(id)
+            return "has not reported that it is ready" + waits + self.earlierFailures(id)
         case .stopping(_, let stop):
-            let reason = self.text(of: stop.reason)
+            let ownReason = stop.reason == .bounceRequestedByWorker ? self.nodes[id].endReason : nil
+            let reason = ownReason ?? self.text(of: stop.reason)
             return stop.progress == .waitingForDependents ? "\(reason); \(self.waitingForUsersText(id))" : reason
         case .down(.backingOff):
             return "attempt \(failures.inARow + 1) in \(self.retryIn(id, now: now) ?? 0) ms"
@@ -154,7 +157,7 @@ extension EngineMachine {
         case .down(.parkedByVerdict(let reason)): return reason
         case .down(.failedTooOften):
             return "failed \(failures.inARow) times, last error: \(failures.lastError ?? "none")"
-        case .down(.parkedOnRequest): return self.parkReasons[id] ?? "parked on request"
+        case .down(.parkedOnRequest): return self.parkReasons[id] ?? self.text(of: .parked)
         case .down(.finished): return "ended by itself"
         case .down(nil): return self.waitingText(id)
         }
@@ -168,13 +171,17 @@ extension EngineMachine {
     }
 
     private func waitingText(_ id: ManifoldID) -> String {
-        guard self.state == .running else { return "the engine is \(self.state.rawValue)" }
+        guard self.state == .running else {
+            return self.speaksOfPrograms ? "the stack is not running" : "the engine is \(self.state.rawValue)"
+        }
         let missing = self.nodes[id].inputs.filter { $0.kind == .required && !self.nodes[$0.provider].isReady }
         if !missing.isEmpty {
             return "waits for " + missing.map { self.nodes[$0.provider].name }.abbreviated()
         }
         if self.nodes[id].userCount > 0 { return self.waitingForUsersText(id) }
-        if !self.hasRequiredInputs(id) { return "waits for the workers of the old declarations to end" }
+        if !self.hasRequiredInputs(id) {
+            return "waits for the \(self.speaksOfPrograms ? "programs" : "workers") of the old declarations to end"
+        }
         return "waits for its optional inputs to settle"
     }
 

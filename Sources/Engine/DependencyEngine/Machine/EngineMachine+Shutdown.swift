@@ -145,8 +145,9 @@ extension EngineMachine {
         for id in self.nodes.indices where self.nodes[id].hasInstance { self.stopFailed(id, reason) }
     }
 
-    /// Makes `Engine.run` throw an error, if a shutdown has begun.
+    /// Records the problem for reports, and makes `Engine.run` throw an error if a shutdown has begun.
     mutating func stopFailed(_ id: ManifoldID, _ problem: String) {
+        if self.nodes[id].isStopRequested { self.nodes[id].stopError = problem }
         if self.state != .running { self.failedStops[self.nodes[id].name] = problem }
     }
 

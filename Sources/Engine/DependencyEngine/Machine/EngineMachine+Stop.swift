@@ -13,6 +13,7 @@ extension EngineMachine {
     /// Moves a running manifold to the state `stopping`, in which it waits for its turn.
     mutating func beginStop(_ id: ManifoldID, in phase: MachineNode.Phase, _ reason: StopReason) {
         self.endSettling(id)
+        self.nodes[id].stopError = nil
         // Nobody can use a worker that has not become ready.
         self.setState(id, .stopping(phase, MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady)))
         self.waitingStops.append(id)
@@ -149,6 +150,7 @@ extension EngineMachine {
     /// Stops waiting for a worker or start function that does not end, and continues as if it had ended.
     mutating func abandon(_ id: ManifoldID) {
         self.nodes[id].abandonedCount += 1
+        self.nodes[id].stopError = "it did not end in time and may still run"
         let what = self.nodes[id].phase == .starting ? "its start" : "its worker"
         self.report(.abandoned, id, reason: "\(what) did not end in time and may still run")
         self.actions.append(.abandon(id))
@@ -163,6 +165,7 @@ extension EngineMachine {
     /// use its output must stop, and may restart too.
     mutating func endedByItself(_ id: ManifoldID, _ failure: MachineFailure?) {
         self.actions.append(.ended(id))
+        self.nodes[id].stopError = nil
         let readySince = self.nodes[id].readySince
         let unusedProviders = self.releaseInstance(id)
         self.handleExit(id, failure, readySince: readySince)

@@ -205,7 +205,7 @@ extension EngineMachine {
         let readiness = self.nodes[id].readiness
         let text = "it was not ready within \(readiness.deadline ?? .zero)"
         if readiness.isSignalled {
-            return text + (waitingFor.map { ", it waits for \($0)" } ?? ": the worker never called ready()")
+            return text + (waitingFor.map { ", it waits for \($0)" } ?? ": it never reported that it is ready")
         }
         return text + (waitingFor.map { ", its probe last failed with: \($0)" } ?? ", its probe never returned")
     }

@@ -123,6 +123,8 @@ package struct MachineNode: Sendable {
     var failures = FailureRecord()
     /// Why a worker or start function last failed, ended by itself or asked for a restart. Nil if that never happened.
     var endReason: String?
+    /// What went wrong when the previous worker had to stop. Nil if it stopped cleanly, or ended by itself.
+    var stopError: String?
 
     init(name: String) {
         self.name = name

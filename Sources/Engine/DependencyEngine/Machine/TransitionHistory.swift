@@ -22,6 +22,7 @@ package struct TransitionHistory: Sendable {
         /// How long the latest completed start took, from the call of the start function until the manifold was ready.
         @CompactDuration package var startDuration: Duration?
         @CompactDuration package var stopDuration: Duration?
+        @CompactDuration package var lastTransition: Duration?
     }
 
     package static let capacity = 4_096
@@ -76,6 +77,7 @@ package struct TransitionHistory: Sendable {
         case .started, .failed, .bounced, .finished, .parked, .resumed, .abandoned, .uninstalled, .warning, .engine:
             break
         }
+        self.times[id].lastTransition = at
     }
 
     /// Removes everything about manifolds whose names are no longer used, so that other names can have their indices.

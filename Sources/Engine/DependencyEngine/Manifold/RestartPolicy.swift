@@ -94,8 +94,8 @@ public enum Readiness: Sendable, Hashable {
     case signalled(within: Duration?)
     /// The manifold is ready when the closure that was declared as `ready:` returns without an error.
     ///
-    /// The engine calls this closure repeatedly until it succeeds. `every` is the minimum time from the beginning of
-    /// one call to the beginning of the next. If the closure does not succeed within the time `within`, counted from
+    /// The engine calls this closure repeatedly until it succeeds. The first pause is 50 ms, and the pauses grow until
+    /// the calls begin `every` apart. If the closure does not succeed within the time `within`, counted from
     /// the return of the start function, the manifold has failed.
     case probed(every: Duration = .milliseconds(500), within: Duration = .seconds(30))
 

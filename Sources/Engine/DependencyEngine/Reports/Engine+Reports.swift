@@ -28,6 +28,14 @@ extension Engine {
     /// The workers that were asked to stop, and have not ended yet.
     package var endingWorkers: [String] { self.machine.nodes.filter(\.isStopRequested).map(\.name).sorted() }
 
+    /// The programs that a forced shutdown would kill.
+    package var runningPrograms: [String] {
+        self.machine.nodes.filter {
+            $0.hasInstance && $0.manifold?.isFromFile == true && !($0.isJob && $0.readySince != nil)
+        }
+        .map(\.name).sorted()
+    }
+
     /// Explains why a manifold is in its current state. If some of its inputs are not available, the result also
     /// explains each of them, down to the root causes.
     ///
@@ -37,6 +45,15 @@ extension Engine {
     public func why(_ name: String) throws(EngineError) -> Explanation {
         guard let id = self.machine.ids[name] else { throw .unknownManifold(name) }
         return self.machine.explain(id, now: self.clock.elapsed)
+    }
+
+    /// Returns the text of an explanation for operators.
+    package func text(of explanation: Explanation) -> String {
+        guard self.machine.speaksOfPrograms else { return explanation.text }
+        return explanation.text { cause in
+            let label = self.machine.ids[cause.name].map(self.machine.label) ?? cause.state.rawValue
+            return "\(cause.name): \(cause.reason.hasPrefix(label) ? "" : "\(label): ")\(cause.reason)"
+        }
     }
 
     /// Explains why the manifold that provides `resource` is in its current state, like the method that takes a name.
@@ -125,7 +142,17 @@ extension Engine {
     }
 
     private func reportAndHandles() -> (EngineReport, [(String, WorkerHandle)]) {
-        (self.report(), self.slots.compactMap(\.handle).map { ($0.log.manifold, $0) })
+        var report = self.report()
+        let now = self.clock.elapsed
+        for (index, manifold) in report.manifolds.enumerated() {
+            guard let id = self.machine.ids[manifold.name] else { continue }
+            report.manifolds[index].label = self.machine.label(id)
+            report.manifolds[index].stopError = self.machine.nodes[id].stopError
+            report.manifolds[index].unchangedForMilliseconds = self.machine.history[id].lastTransition.map {
+                max(now - $0, .zero).inMilliseconds
+            }
+        }
+        return (report, self.slots.compactMap(\.handle).map { ($0.log.manifold, $0) })
     }
 
     private static func limited(_ details: [String: String]) -> [String: String] {

@@ -82,6 +82,14 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     /// The prefix of the manifold's graph, such as `models/shop`. Nil if there is none.
     public var prefix: String?
 
+    // Only `Engine.detailedReport(within:)` sets the following values, for the commands of an agent.
+    /// The state in the words of the command `status`, such as `done` for a finished job.
+    package var label: String?
+    /// The time since the state last changed, in milliseconds.
+    package var unchangedForMilliseconds: Int?
+    /// What went wrong when the previous worker had to stop.
+    package var stopError: String?
+
     /// Whether the manifold is down after an error, or because a required input is not installed.
     public var isFailing: Bool {
         self.state != .ready && self.standby != true
@@ -89,7 +97,7 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     }
 
     enum CodingKeys: String, CodingKey {
-        case name, state, reason, inputs, groups, generation, attempt, abandoned, origin, standby, details
+        case name, state, reason, inputs, groups, generation, attempt, abandoned, origin, standby, details, label
         case prefix = "parent"
         case memberOf = "member-of"
         case startCount = "start-count"
@@ -99,6 +107,8 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
         case readyForMilliseconds = "ready-for-ms"
         case declaredAt = "declared-at"
         case detailsMissing = "details-missing"
+        case unchangedForMilliseconds = "unchanged-for-ms"
+        case stopError = "stop-error"
     }
 }
 

@@ -38,14 +38,17 @@ public struct Explanation: Sendable, Hashable, Codable {
     public var rootCauses: [Explanation] { self.causes().map(\.cause) }
 
     /// The first ten root causes as text, each with the shortest chain of dependents that leads to this manifold. Has no final newline.
-    public var text: String {
+    public var text: String { self.text(describing: \.line) }
+
+    /// - Parameter line: describes the state of one manifold.
+    func text(describing line: (Explanation) -> String) -> String {
         let causes = self.causes()
         var lines = causes.prefix(10).flatMap { cause, path in
             let shown = path.count > 8 ? Array(path.prefix(4)) + ["…"] + path.suffix(3) : path
-            return [cause.line] + (path.isEmpty ? [] : ["└─ affects " + shown.joined(separator: " → ")])
+            return [line(cause)] + (path.isEmpty ? [] : ["└─ affects " + shown.joined(separator: " → ")])
         }
         if causes.count > 10 { lines.append("and \(causes.count - 10) more causes") }
-        if causes.first?.cause.name != self.name { lines.append(self.line) }
+        if causes.first?.cause.name != self.name { lines.append(line(self)) }
         return lines.joined(separator: "\n")
     }
 

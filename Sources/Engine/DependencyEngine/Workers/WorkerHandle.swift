@@ -140,7 +140,9 @@ final class WorkerHandle: TaskExecutor {
     private func reportReady() {
         guard self.readiness.isSignalled else { return }
         guard !self.manifold.isJob else {
-            return self.sendUnlessEnded(.warns("called ready(), but a job is ready only when its work is done"))
+            return self.sendUnlessEnded(
+                .warns("reported that it is ready, but a job is ready only when its work is done")
+            )
         }
         self.tasks.state.withLock { $0.hasCalledReady = true }
         if let started = self.started { self.sendUnlessEnded(.ready(output: started.output())) }

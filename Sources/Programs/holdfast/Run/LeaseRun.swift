@@ -121,25 +121,20 @@ struct LeaseRun: ClusterCommand {
 
     private var names: [String] { self.namesAndCommand.dropLast(self.command.count) }
 
-    private var stopTime: Duration? {
-        self.stopTimeout?.duration
-            ?? (self.isService ? .seconds(ProbeRules.stopSeconds) : nil)
-    }
-
     private var commandProbe: CommandProbe? {
         self.probe.map {
             CommandProbe(
                 script: $0,
-                interval: self.probeInterval?.duration ?? .seconds(ProbeRules.intervalSeconds),
-                startTime: self.startTimeout?.duration ?? .seconds(ProbeRules.readySeconds)
+                interval: self.service.probeInterval,
+                startTime: self.service.startTimeout ?? .zero
             )
         }
     }
 
     /// How long a command that never works can keep the lease.
     private var timeToFail: Duration {
-        let probing = self.commandProbe.map { $0.startTime + $0.interval * ProbeRules.failureLimit }
-        return (probing ?? self.startTimeout?.duration ?? .zero) + (self.stopTime ?? .zero)
+        let probing = self.probe == nil ? .zero : self.service.probeInterval * ProbeRules.failureLimit
+        return (self.service.startTimeout ?? .zero) + probing + (self.service.stopTimeout ?? .zero)
     }
 
     private var terms: ServiceLease {
@@ -154,14 +149,21 @@ struct LeaseRun: ClusterCommand {
     }
 
     private var service: ServiceOptions {
-        ServiceOptions(
+        var service = ServiceOptions(
             stopSignal: signalNumber(named: self.stopSignal),
             signalsAll: self.signalAll,
+            stopTimeout: self.stopTimeout?.duration ?? (self.isService ? ServiceOptions.defaultStopTimeout : nil),
             address: self.address,
             device: self.device,
             lease: self.terms
         )
+        service.startTimeout = self.startTimeout?.duration ?? self.probe.map { _ in ServiceOptions.defaultStartTimeout }
+        if let interval = self.probeInterval { service.probeInterval = interval.duration }
+        return service
     }
+
+    /// Returns the option for a key of `ServiceOptions`.
+    private static func option(for key: String) -> String { key == "lease-duration" ? "--for" : "--\(key)" }
 
     private var stopSignalNumber: Int32 { signalNumber(named: self.stopSignal) ?? SIGTERM }
 
@@ -179,8 +181,8 @@ struct LeaseRun: ClusterCommand {
         try require((1...Self.mostLeases).contains(self.names.count), "name 1 to \(Self.mostLeases) leases")
         try require(Set(self.names).count == self.names.count, "name each lease only once")
         try require(self.slots == 1 || self.names.count == 1, "--slots works only with one name")
-        if let (option, text) = self.service.problem(spell: { "--\($0)" }) {
-            throw ValidationError("--\(option) \(text)")
+        if let (option, text) = self.service.problem(spell: Self.option) {
+            throw ValidationError("\(Self.option(for: option)) \(text)")
         }
         try require(
             self.startTimeout == nil || self.probe != nil || UnitReporter(startTime: nil) != nil,
@@ -188,7 +190,6 @@ struct LeaseRun: ClusterCommand {
         )
         try require(self.probe?.allSatisfy(\.isWhitespace) != true, "--probe needs a command")
         try require(self.probeInterval == nil || self.probe != nil, "--probe-interval requires --probe")
-        try require(self.probeInterval?.milliseconds ?? .max >= 500, "--probe-interval must be at least 500ms")
         try require(!self.noWait || self.timeout == nil, "use either --no-wait or --timeout")
         try require(
             !self.handOver || !self.noWait,
@@ -355,7 +356,6 @@ struct LeaseRun: ClusterCommand {
                 arguments: self.command,
                 environment: Self.environment(held, slot: slot),
                 service: self.service,
-                stopTime: self.stopTime,
                 deadlines: Self.deadlines(of: held),
                 usesNotifications: unit != nil,
                 isolation: nil
@@ -389,10 +389,11 @@ struct LeaseRun: ClusterCommand {
 
         (status.state, status.commandStatus) = (.released, outcome?.termination?.exitStatus)
         var termination = outcome?.termination ?? .exited(ExitStatus.failure)
+        let kill = outcome?.killCause.map { "the command \(self.service.explain($0, spell: Self.option))" }
         if outcome?.isLate == true {
             let lost = held.min { $0.commandDeadlines.stop < $1.commandDeadlines.stop } ?? held[0]
             (status.state, termination) = (.lost, .exited(ExitStatus.lost))
-            status.reason = "\(lost.lossDescription); the command has ended"
+            status.reason = "\(lost.lossDescription); \(kill ?? "the command has ended")"
         } else if let problem = try? await probing.value {
             (status.state, termination) = (.unhealthy, .exited(ExitStatus.unhealthy))
             status.reason = "the command was stopped, because \(problem)"
@@ -400,6 +401,7 @@ struct LeaseRun: ClusterCommand {
             (status.state, termination) = (.failed, .exited(ExitStatus.failure))
             status.reason = outcome?.error ?? "the process \(CommandGuard.name) was killed; the command was ended"
         }
+        if status.state != .lost, let kill { status.reason = (status.reason.map { "\($0); " } ?? "") + kill }
         terminal?.restore(includingModes: status.state != .released)
         self.report(status)
         if status.state == .lost, case .running(isStopping: false) = lastStage {

@@ -1,5 +1,6 @@
 import DependencyEngine
 import EnginePlugins
+import HoldfastCommandLineSupport
 import HoldfastJSON
 
 /// The declaration of a program, and where it is written.
@@ -24,30 +25,36 @@ struct ProgramEntry: Sendable {
 /// Reads the files that declare programs. It checks only their content, and nothing else on the machine.
 enum ProgramFiles {
     static let stackName = "holdfast.yaml"
-    static let jsonSuffix = ".program.json"
-    static let suffixes = [Self.jsonSuffix, Self.stackName]
+    static let largestSize = 256 << 10
+    private static let removedSuffix = ".program.json"
+    /// This includes the kind of file that was removed, so that it gets an error.
+    static let suffixes = [Self.stackName, Self.removedSuffix]
     private static let mostPrograms = 256
 
-    static func largestSize(of name: String) -> Int { name.hasSuffix(".json") ? 32 << 10 : 256 << 10 }
-
-    /// The name of the program in a file `NAME.program.json`.
-    static func worker(ofFile name: String) -> String? {
-        name.hasSuffix(Self.jsonSuffix) ? String(name.dropLast(Self.jsonSuffix.count)) : nil
+    /// Returns the names of a file's programs and whether each one is essential, even if other keys are invalid.
+    static func outline(_ bytes: [UInt8], path: String) -> [(name: String, isEssential: Bool)] {
+        guard let root = (try? YAMLDocument(bytes))?.root else { return [] }
+        let members = Self.program(ofRemovedFile: path).map { [($0, root)] } ?? root.object?.map { ($0.key, $0.value) }
+        return (members ?? []).filter { !$0.0.hasPrefix("x-") }.map { name, keys in
+            let essential = try? SettingsDecoder(SettingsSources(untyped: keys.object ?? JSONObject()))
+                .part("essential", given: keys["essential"]).decode(Bool.self)
+            return (name, essential == true)
+        }
     }
 
-    /// Returns one value of a JSON file, even if others are invalid.
-    static func value(of key: ProgramPlugin.CodingKeys, in file: PluginFile) -> JSONValue? {
-        (try? JSONValue.parse(file.bytes))?[key.rawValue]
+    private static func program(ofRemovedFile path: String) -> String? {
+        guard path.hasSuffix(Self.removedSuffix) else { return nil }
+        return String((path.split(separator: "/").last ?? "").dropLast(Self.removedSuffix.count))
     }
 
+    /// Throws an error with one line for each program or key that is not valid.
+    ///
     /// - Parameter directory: the base of relative paths. It keeps its links, so that each start follows them.
     static func read(_ bytes: [UInt8], path: String, directory: String) throws -> [ProgramEntry] {
-        if let name = Self.worker(ofFile: String(path.split(separator: "/").last ?? "")) {
-            return [
-                try Self.decode(ProgramEntry(name: name, path: path), in: directory) {
-                    try SettingsSources(file: bytes)
-                }
-            ]
+        if path.hasSuffix(Self.removedSuffix) {
+            let keys = (try? JSONValue.parse(bytes))?.object?.map(\.key) ?? []
+            let problems = (["NAME\(Self.removedSuffix)"] + keys).compactMap { RemovedNames.problem(with: $0) }
+            throw ConfigurationError(problems.map { "\(path): \($0)" }.joined(separator: "\n"))
         }
         let document: YAMLDocument
         do { document = try YAMLDocument(bytes) } catch {
@@ -63,13 +70,15 @@ enum ProgramFiles {
         guard programs.count <= Self.mostPrograms else {
             throw ConfigurationError("\(path): it has more than \(Self.mostPrograms) programs: remove some")
         }
-        return try programs.map { member in
-            try Self.decode(ProgramEntry(name: member.key, path: path, lines: document.lines), in: directory) {
-                var short = JSONObject()
-                short["command"] = member.value
-                return SettingsSources(untyped: member.value.object ?? short)
+        var (entries, problems) = ([ProgramEntry](), [String]())
+        for member in programs {
+            let entry = ProgramEntry(name: member.key, path: path, lines: document.lines)
+            do { entries.append(try Self.decode(entry, from: member.value, in: directory)) } catch {
+                problems.append(error.description)
             }
         }
+        guard problems.isEmpty else { throw ConfigurationError(problems.joined(separator: "\n")) }
+        return entries
     }
 
     /// Warnings about valid declarations that other supervisors would treat differently.
@@ -91,12 +100,28 @@ enum ProgramFiles {
         }
     }
 
-    private static func decode(_ entry: ProgramEntry, in directory: String, sources: () throws -> SettingsSources)
-        throws -> ProgramEntry
+    private static func decode(_ entry: ProgramEntry, from value: JSONValue, in directory: String)
+        throws(ConfigurationError) -> ProgramEntry
     {
         var entry = entry
-        do { entry.declaration = try SettingsDecoder(sources()).decode(ProgramPlugin.self) } catch {
-            throw ConfigurationError("\(entry.site(of: (error as? SettingsError)?.key ?? [])): \(entry.name): \(error)")
+        func message(_ problem: String, at key: SettingKey) -> String {
+            "\(entry.site(of: key)): \(entry.name): \(problem)"
+        }
+        guard !ForeignKeys.isSection(entry.name, value) else {
+            throw ConfigurationError(
+                message("remove this line, and declare each program at the top of the file", at: [])
+            )
+        }
+        var short = JSONObject()
+        short["command"] = value
+        let keys = value.object ?? short
+        let wrongKeys = keys.map(\.key).compactMap { key in
+            (RemovedNames.problem(with: key) ?? ForeignKeys.problem(with: key)).map { message($0, at: [key]) }
+        }
+        guard wrongKeys.isEmpty else { throw ConfigurationError(wrongKeys.joined(separator: "\n")) }
+        do { entry.declaration = try SettingsDecoder(SettingsSources(untyped: keys)).decode(ProgramPlugin.self) } catch
+        {
+            throw ConfigurationError(message("\(error)", at: (error as? SettingsError)?.key ?? []))
         }
         if !entry.declaration.directory.hasPrefix("/") {
             entry.declaration.directory = "\(directory)/\(entry.declaration.directory)"

@@ -6,10 +6,8 @@ import HoldfastUtilities
 import Logging
 import ProcessWorkers
 
-/// The declaration of an external program: an entry of `holdfast.yaml`, or the content of `NAME.program.json`.
+/// The declaration of an external program: an entry of `holdfast.yaml` or `NAME.holdfast.yaml`.
 struct ProgramPlugin: AgentSettings {
-    private static let defaultLeaseSeconds = 30
-
     var command = CommandSetting.words([])
     var needs: [String] = []
     var after: [String] = []
@@ -21,17 +19,17 @@ struct ProgramPlugin: AgentSettings {
     var directory = "."
     var notify = false
     var probe = CommandSetting.words([])
-    @InRange(1...86_400) var probeSeconds = ProbeRules.intervalSeconds
-    var readySeconds: Int?
-    var watchdogSeconds: Int?
+    var probeInterval = ProbeRules.defaultInterval
+    var startTimeout: Duration?
+    var watchdog: Duration?
     var stopSignal = "SIGTERM"
-    @InRange(1...86_400) var stopSeconds = ProbeRules.stopSeconds
+    var stopTimeout = ServiceOptions.defaultStopTimeout
     var signalAll = false
     var user: String?
     var logLinesPerSecond: Int?
     var rawOutput = false
     var lease: String?
-    var leaseSeconds: Int?
+    var leaseDuration: Duration?
     var holder: String?
     var priority = PrioritySetting.number(0)
     var handOver = false
@@ -42,39 +40,47 @@ struct ProgramPlugin: AgentSettings {
 
     enum CodingKeys: String, CodingKey, CaseIterable {
         case command, needs, after, job, essential, environment, directory, notify, probe, user, lease
-        case manual, holder, priority, slots, grace, address, device
+        case manual, holder, priority, slots, grace, address, device, watchdog
         case endsStack = "ends-stack"
         case handOver = "hand-over"
-        case probeSeconds = "probe-seconds"
-        case readySeconds = "ready-seconds"
-        case watchdogSeconds = "watchdog-seconds"
+        case probeInterval = "probe-interval"
+        case startTimeout = "start-timeout"
         case stopSignal = "stop-signal"
-        case stopSeconds = "stop-seconds"
+        case stopTimeout = "stop-timeout"
         case signalAll = "signal-all"
         case logLinesPerSecond = "log-lines-per-second"
         case rawOutput = "raw-output"
-        case leaseSeconds = "lease-seconds"
+        case leaseDuration = "lease-duration"
     }
 
-    /// In seconds. By default, a job may take any time.
-    private var readyLimit: Int? { self.readySeconds ?? (self.job ? nil : ProbeRules.readySeconds) }
-
-    /// In seconds, or 0 for none. By default, a program that keeps failing its probe gives up its lease.
-    private var watchdogLimit: Int {
-        self.watchdogSeconds
-            ?? (self.lease == nil || self.probe.isEmpty ? 0 : self.probeSeconds * ProbeRules.failureLimit)
+    /// Zero means none. By default, a program that keeps failing its probe gives up its lease.
+    private var watchdogLimit: Duration {
+        self.watchdog
+            ?? (self.lease == nil || self.probe.isEmpty ? .zero : self.probeInterval * ProbeRules.failureLimit)
     }
 
-    /// A copy without the differences that need no restart.
+    /// A copy without the differences that need no restart on this host.
     var behaviour: Self {
         var copy = self
         (copy.essential, copy.manual) = (false, false)
-        copy.readySeconds = self.readyLimit
-        copy.watchdogSeconds = self.watchdogLimit
+        copy.startTimeout = self.service.startTimeout
+        copy.watchdog = self.watchdogLimit
         copy.needs.sort()
         copy.after.sort()
         copy.stopSignal = String(self.stopSignal.trimmingPrefix("SIG"))
-        copy.leaseSeconds = self.leaseSeconds ?? Self.defaultLeaseSeconds
+        let terms = self.terms
+        (copy.leaseDuration, copy.priority, copy.handOver) = (
+            terms.duration, .number(terms.priority), terms.requestsHandover
+        )
+        return copy
+    }
+
+    /// The program as it runs if somebody starts it in a running stack, which it must not end.
+    var onRequest: Self {
+        guard self.endsStack else { return self }
+        var copy = self
+        // A program that reports its readiness is a server.
+        (copy.endsStack, copy.manual, copy.job) = (false, true, !self.notify && self.probe.isEmpty)
         return copy
     }
 
@@ -82,7 +88,7 @@ struct ProgramPlugin: AgentSettings {
 
     private func terms(priority: Int) -> ServiceLease {
         ServiceLease(
-            duration: .seconds(self.leaseSeconds ?? Self.defaultLeaseSeconds),
+            duration: self.leaseDuration ?? ServiceLease.defaultDuration,
             holder: self.holder,
             priority: priority,
             requestsHandover: self.handOver && (priority > 0 || self.priority.highest == 0),
@@ -92,13 +98,18 @@ struct ProgramPlugin: AgentSettings {
     }
 
     private var service: ServiceOptions {
-        ServiceOptions(
+        var service = ServiceOptions(
             stopSignal: signalNumber(named: self.stopSignal),
             signalsAll: self.signalAll,
+            stopTimeout: self.stopTimeout,
             address: self.address,
             device: self.device,
             lease: self.terms(priority: self.priority.highest)
         )
+        // By default, a job may take any time.
+        service.startTimeout = self.startTimeout ?? (self.job ? nil : ServiceOptions.defaultStartTimeout)
+        service.probeInterval = self.probeInterval
+        return service
     }
 
     func validate() throws {
@@ -120,7 +131,7 @@ struct ProgramPlugin: AgentSettings {
         try Self.require(
             !self.after.contains(where: self.needs.contains),
             .after,
-            "repeats a worker of \"needs\": name it only once"
+            "repeats a name of \"needs\": name it only once"
         )
         try Self.require(
             !self.environment.keys.contains { $0.isEmpty || $0.contains("=") },
@@ -136,16 +147,13 @@ struct ProgramPlugin: AgentSettings {
             "must be from 1 to 10000"
         )
         try Self.require(
-            self.grace ?? .zero <= self.terms.duration / 4,
-            .grace,
-            "must be at most a quarter of \"lease-seconds\""
+            self.watchdogLimit == .zero || self.watchdogLimit >= .milliseconds(500),
+            .watchdog,
+            "must be at least 500ms, or 0s to turn it off"
         )
-        try Self.require((2...86_400).contains(self.leaseSeconds ?? 2), .leaseSeconds, "must be from 2 to 86400")
-        try Self.require((1...86_400).contains(self.readySeconds ?? 1), .readySeconds, "must be from 1 to 86400")
-        try Self.require((0...86_400).contains(self.watchdogSeconds ?? 0), .watchdogSeconds, "must be from 0 to 86400")
         guard let lease = self.lease else {
             let unset: [(Bool, CodingKeys)] = [
-                (self.leaseSeconds == nil, .leaseSeconds), (self.holder == nil, .holder),
+                (self.leaseDuration == nil, .leaseDuration), (self.holder == nil, .holder),
                 (self.priority.highest == 0, .priority),
                 (self.slots == 1, .slots), (self.grace == nil, .grace), (self.address == nil, .address),
             ]
@@ -172,6 +180,7 @@ struct ProgramPlugin: AgentSettings {
         (program.environment, program.directory, program.user) = (self.environment, self.directory, self.user)
         (program.stopSignal, program.signalsAll) = (.init(number: self.service.stopSignal ?? SIGTERM), self.signalAll)
         (program.logLinesPerSecond, program.hasRawOutput) = (self.logLinesPerSecond, self.rawOutput)
+        program.isFromFile = true
         return program
     }
 
@@ -185,8 +194,8 @@ struct ProgramPlugin: AgentSettings {
     }
 
     private var readiness: Readiness {
-        let limit = self.readyLimit.map { Duration.seconds($0) }
-        if let limit, !self.probe.isEmpty { return .probed(every: .seconds(self.probeSeconds), within: limit) }
+        let limit = self.service.startTimeout
+        if let limit, !self.probe.isEmpty { return .probed(every: self.probeInterval, within: limit) }
         return self.notify || self.job ? .signalled(within: limit) : .started
     }
 
@@ -208,15 +217,15 @@ struct ProgramPlugin: AgentSettings {
             try await self.program(self.probe).run(logLevel: .debug, stopTime: .zero)
         }
         .readiness(self.readiness)
-        .stopping(graceful: .seconds(self.stopSeconds))
+        .stopping(graceful: self.stopTimeout)
         // Such a program has no exit status if it cannot start or misses a time limit.
         .restart(self.endsStack ? RestartPolicy(budget: 1, exhausted: .endEngine(code: EXIT_FAILURE)) : .standard)
         manifold.form = self.job ? .job : .worker
         manifold.hasProbe = !self.probe.isEmpty
         manifold.isManualJob = self.manual && self.job && !self.endsStack
-        guard self.watchdogLimit > 0 else { return manifold }
-        guard manifold.hasProbe else { return manifold.liveness(.heartbeat(within: .seconds(self.watchdogLimit))) }
-        let interval = min(self.probeSeconds, self.watchdogLimit)
-        return manifold.liveness(.probed(every: .seconds(interval), failures: (self.watchdogLimit - 1) / interval + 1))
+        guard self.watchdogLimit > .zero else { return manifold }
+        guard manifold.hasProbe else { return manifold.liveness(.heartbeat(within: self.watchdogLimit)) }
+        let interval = min(self.probeInterval, self.watchdogLimit)
+        return manifold.liveness(.probed(every: interval, failures: Int((self.watchdogLimit / interval).rounded(.up))))
     }
 }

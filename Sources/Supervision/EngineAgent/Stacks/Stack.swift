@@ -50,16 +50,17 @@ struct ProgramSet {
 
     func manifold(for entry: ProgramEntry, in engine: Engine) throws(ConfigurationError) -> Manifold {
         try self.check(entry)
-        var manifold = entry.declaration.manifold(entry.name, hasCluster: self.hasCluster) {
-            [stack, weak engine] status in
-            Logger.current.notice("\(entry.name) ended with status \(status), so the stack stops")
+        let selection = self.stack?.selection ?? []
+        let startsOnRequest =
+            selection.isEmpty
+            ? entry.declaration.manual : !self.inputs(of: selection).union(selection).contains(entry.name)
+        let declaration = startsOnRequest ? entry.declaration.onRequest : entry.declaration
+        var manifold = declaration.manifold(entry.name, hasCluster: self.hasCluster) { [stack, weak engine] status in
+            Logger.current.notice("\(entry.name) ended with status \(status)", metadata: ["event": "finished"])
             stack?.exitStatus.withLock { $0 = $0 ?? status }
             engine?.shutdown()
         }
-        let selection = self.stack?.selection ?? []
-        manifold.startsOnRequest =
-            selection.isEmpty
-            ? entry.declaration.manual : !self.inputs(of: selection).union(selection).contains(entry.name)
+        manifold.startsOnRequest = startsOnRequest
         // Otherwise, `run tests` would wait forever for a migration that always fails.
         let awaited = self.inputs(of: selection.filter { self.programs[$0]?.endsStack == true })
         if awaited.contains(entry.name), !entry.declaration.endsStack {
@@ -78,9 +79,10 @@ struct ProgramSet {
         for name in program.needs + program.after {
             let key: ProgramPlugin.CodingKeys = program.needs.contains(name) ? .needs : .after
             guard self.workers.contains(name) else {
+                let (noun, known) = self.stack == nil ? ("worker", self.workers) : ("program", Set(self.programs.keys))
                 throw entry.error(
                     key,
-                    "contains the unknown worker \(name): declare it, or correct the name. There are only \(self.workers.sorted().abbreviated(to: 40))"
+                    "contains the unknown \(noun) \(name): declare it, or correct the name. There are only \(known.sorted().abbreviated(to: 40))"
                 )
             }
             if self.inputs(of: [name]).contains(entry.name) {

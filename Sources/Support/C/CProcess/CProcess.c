@@ -7,7 +7,6 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <poll.h>
-#include <pwd.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -123,15 +122,14 @@ void holdfast_handle_crashes(void) {
     /* The first call loads a library, which is not allowed in a signal handler. */
     void *frame;
     backtrace(&frame, 1);
-    static const int crashes[] = {SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGQUIT, SIGSEGV, SIGTRAP};
+    static const int crashes[] = {SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGTRAP};
     struct sigaction action = {.sa_sigaction = report_crash, .sa_flags = SA_SIGINFO | SA_RESETHAND | SA_NODEFER | SA_ONSTACK};
     for (size_t i = 0; i < sizeof crashes / sizeof *crashes; i++) sigaction(crashes[i], &action, NULL);
 }
 
-static bool become(const char *name) {
-    struct passwd *user = getpwnam(name);
-    errno = EINVAL;
-    return user && initgroups(user->pw_name, user->pw_gid) == 0 && setgid(user->pw_gid) == 0 && setuid(user->pw_uid) == 0;
+static bool become(const holdfast_credentials *user) {
+    int result = user->name ? initgroups(user->name, user->group) : setgroups(0, NULL);
+    return result == 0 && setgid(user->group) == 0 && setuid(user->user) == 0;
 }
 
 /* The variable that addresses activated sockets to a process; see sd_listen_fds(3). The child fills in its own id. */
@@ -152,7 +150,7 @@ static void fill_in_listen_variable(void) {
 }
 
 /* Runs in the child. If the parent has several threads, only async-signal-safe functions are allowed. */
-static void execute(char *const arguments[], const char *user, pid_t parent, int ready[2], int returns_error) {
+static void execute(char *const arguments[], const holdfast_credentials *user, pid_t parent, int ready[2], int returns_error) {
     /* A change of the user clears the parent-death signal, so it must come first. */
     int user_error = user && !become(user) ? errno : 0;
     prctl(PR_SET_PDEATHSIG, SIGKILL);
@@ -175,7 +173,7 @@ static void execute(char *const arguments[], const char *user, pid_t parent, int
     _exit(missing ? 127 : 126);
 }
 
-pid_t holdfast_start_command(char *const arguments[], bool shares_group, const char *user, int *error) {
+pid_t holdfast_start_command(char *const arguments[], bool shares_group, const holdfast_credentials *user, int *error) {
     int ready[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ready) != 0) return -1;
     pass_sockets_on();

@@ -31,16 +31,22 @@ void holdfast_set_name(const char *name);
 /* Returns a non-blocking descriptor that is readable when a child has ended, or -1. All threads must block SIGCHLD. */
 int holdfast_child_events(void);
 
+typedef struct {
+    unsigned user, group;
+    /* The name by which the user's further groups are found, or null for none. */
+    const char *name;
+} holdfast_credentials;
+
 /*
  * Starts a program in the caller's process group or in a session of its own, and moves the caller to a new session. The caller must
- * block all signals. If `user` is not null, the program runs as the user of this name, and the caller must have only one thread.
+ * block all signals. If `user` is not null, the program runs as that user, and the caller must have only one thread.
  *
  * The kernel kills the program when the calling thread ends. Like a shell, the child exits with 127 if the program does not exist,
  * and with 126 if it cannot be executed. Returns the process id, or -1 and errno.
  *
  * If `error` is not null, waits until the program runs. If it cannot be executed, stores the errno there instead of printing a message.
  */
-int holdfast_start_command(char *const arguments[], bool shares_group, const char *user, int *error);
+int holdfast_start_command(char *const arguments[], bool shares_group, const holdfast_credentials *user, int *error);
 
 /* Calls pidfd_open. Returns a descriptor, or -1 and errno. */
 int holdfast_open_process(int process);

@@ -1,0 +1,67 @@
+import HoldfastUtilities
+import Logging
+
+/// The texts for people who run programs; see `EngineConfiguration.speaksOfPrograms`.
+extension EngineMachine {
+    var speaksOfPrograms: Bool { self.configuration.speaksOfPrograms }
+
+    /// See `ManifoldReport.label`.
+    func label(_ id: ManifoldID) -> String {
+        let (node, state) = (self.nodes[id], self.manifoldState(id))
+        if node.isFinishedJob { return "done" }
+        guard self.speaksOfPrograms else { return state.rawValue }
+        return switch state {
+        case .started where node.isStandby: node.isActiveElsewhere ? "standby" : "waiting"
+        case .starting, .started: node.isJob ? "running" : "starting"
+        case .backingOff: node.failures.inARow > 0 ? "failed" : "waiting"
+        case .parked where node.hold != .parkedOnRequest: "failed"
+        case .parked where node.isManualJob && node.failures.inARow > 0: "failed"
+        case .parked: "stopped"
+        default: state.rawValue
+        }
+    }
+
+    /// Returns nil if the text for workers also suits programs.
+    func programText(of reason: StopReason) -> String? {
+        switch reason {
+        case .bounceRequested: "it restarts on request"
+        case .bounceRequestedByWorker: "its lease has ended"
+        case .inputStopped(let id): "it needs \(self.nodes[id].name)"
+        case .settingsChanged, .replaced: "its declaration has changed"
+        case .parked: "on request"
+        case .uninstalled: "it is no longer declared"
+        case .shutdown: "the stack stops"
+        case .inputRedeclared, .optionalInputsChanged, .failed, .startTooSlow, .readyTooSlow: nil
+        }
+    }
+
+    /// Returns the line for an event, so that the log has one for each start, failure and stop. Nil for the other events.
+    func programLine(for event: MachineEvent, _ texts: EngineEvent) -> String? {
+        guard let id = event.manifold else {
+            return event.engineState == .draining ? "stopping the stack" : nil
+        }
+        // The connection to the cluster is no program, and matters only if it fails.
+        guard self.nodes[id].manifold?.isFromFile != false || texts.error != nil else { return nil }
+        let name = texts.manifold
+        let delay = texts.retryIn.map { "\($0.inMilliseconds / 1_000).\($0.inMilliseconds / 100 % 10)s" }
+        switch event.kind {
+        case .ready: return "\(name) is \(event.isDone ? "done" : "ready")"
+        case .failed: return "\(name) failed: \(texts.error ?? "")" + (delay.map { " (next attempt in \($0))" } ?? "")
+        case .bounced: return "\(name) restarts\(delay.map { " in \($0)" } ?? ""): \(texts.reason ?? "")"
+        case .abandoned: return "\(name) cannot be killed, and may still run"
+        case .warning: return "\(name) \(texts.reason ?? "")" + (texts.error.map { ": \($0)" } ?? "")
+        case .parked: return texts.error.map { "\(name) failed, and is not restarted: \($0)" }
+        case .stopped:
+            if let error = texts.error { return "\(name) did not stop cleanly: \(error)" }
+            guard !event.isDone, case .stop(let reason) = event.details else { return nil }
+            return switch reason {
+            // The line about the failure is enough.
+            case .failed, .startTooSlow, .readyTooSlow: nil
+            case .shutdown, .bounceRequestedByWorker: "\(name) stopped"
+            case .parked: "\(name) stopped on request"
+            default: "\(name) stopped: \(self.text(of: reason))"
+            }
+        case .installed, .uninstalled, .starting, .started, .stopping, .finished, .resumed, .engine: return nil
+        }
+    }
+}

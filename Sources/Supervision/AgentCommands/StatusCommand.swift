@@ -1,0 +1,55 @@
+package import ArgumentParser
+import FoundationEssentials
+import HoldfastAPIMessages
+import HoldfastCommandLineSupport
+import HoldfastJSON
+import HoldfastSystemd
+
+package struct AgentStatusCommand<Address: EngineAddress>: AsyncParsableCommand {
+    package static var configuration: CommandConfiguration {
+        .init(
+            commandName: "status",
+            abstract: "List the \(Address.noun)s and their states. The exit status is 1 if the agent is not healthy."
+        )
+    }
+
+    @OptionGroup var options: EngineOptions<Address>
+
+    package init() {}
+
+    @concurrent package func run() async throws {
+        let (report, _) = try await self.options.address.response(.report, EngineRequest())
+        let status: AgentStatus = try await self.options.address.response(to: .health)
+        let table = Self.table(try report.decoded(), now: Date())
+        let json: JSONValue = [
+            "healthy": .bool(status.healthy), "text": .string(status.text), "manifolds": report["manifolds"] ?? [],
+        ]
+        try self.options.output.print(
+            json: json.description,
+            text: "\(table)\n\(status.healthy ? "healthy" : "not healthy"): \(status.text)"
+        )
+        if !status.healthy { throw ExitCode.failure }
+    }
+
+    private static func table(_ report: WorkerList, now: Date) -> String {
+        // In a stack, the connection to the cluster is not a program, and matters only if it fails.
+        let workers = report.manifolds.filter { !(Address.runsStack && $0.origin == "built in" && $0.state == "ready") }
+        let rows = workers.map { worker in
+            let since = worker.unchangedForMilliseconds.map { now - Double($0) / 1_000 }
+            return [
+                worker.name, worker.label ?? worker.state,
+                since.map { $0.localText($0.localText("%F") == now.localText("%F") ? "%T" : "%F %R") } ?? "",
+                worker.details?["pid"] ?? "", "\(worker.failureCount)", Self.details(of: worker),
+            ]
+        }
+        return Terminal.table([Address.noun.uppercased(), "STATE", "SINCE", "PID", "FAILURES", "DETAILS"], rows)
+    }
+
+    private static func details(of worker: WorkerList.Worker) -> String {
+        if let reason = worker.reason { return reason }
+        let reported = (worker.details ?? [:]).filter { $0.key != "pid" }.map { $0 == "status" ? $1 : "\($0) \($1)" }
+            .sorted()
+        let failure = worker.lastError.map { "last failure: \($0)" }
+        return (reported + [worker.detailsMissing, failure].compactMap(\.self)).joined(separator: "; ")
+    }
+}

@@ -1,0 +1,126 @@
+import EnginePlugins
+import FoundationEssentials
+import Glibc
+import HoldfastAPIMessages
+import HoldfastAgentCommands
+
+/// Where a stack is declared.
+struct StackLocation {
+    /// The folder at the agent's start, without links.
+    let folder: String
+    /// The path of the file, with its links. It can later lead to another folder.
+    let file: String
+}
+
+/// The places where the agents with one name have their sockets.
+///
+/// An agent outside a service has its socket in a directory that only its user can access. The socket's name is derived from the
+/// folder of its stack, and the link `NAME.socket.file` leads to the stack's file.
+struct AgentSockets {
+    let program: String
+
+    var service: String { "/run/\(self.program)/engine.socket" }
+
+    private func runtimeDirectory(of user: uid_t) -> String {
+        (user == geteuid() ? ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"] : nil) ?? "/run/user/\(user)"
+    }
+
+    /// The possible directories of a user's agents, best first.
+    /// A job of cron has no `XDG_RUNTIME_DIR`, and a read-only container can often write only to /dev/shm.
+    func directories(of user: uid_t = geteuid()) -> [String] {
+        // The containers of a pod share /dev/shm, but each has its own files.
+        var mounts = stat()
+        let container = stat("/proc/self/ns/mnt", &mounts) == 0 ? "-\(mounts.st_ino)" : ""
+        let name = "\(self.program)-\(user)"
+        return [
+            "\(self.runtimeDirectory(of: user))/\(name)", "/tmp/\(name)",
+            "/dev/shm/\(name)\(container)",
+        ]
+    }
+
+    /// Whether a directory belongs to this user, and no other user can access it.
+    static func isPrivate(_ directory: String, to user: uid_t = geteuid()) -> Bool {
+        var status = stat()
+        return lstat(directory, &status) == 0 && status.st_uid == user && status.st_mode & 0o077 == 0
+    }
+
+    /// The socket for the stack in a folder. The path of a socket can have only about 100 bytes, so it contains a hash.
+    static func socket(in directory: String, stack folder: String?) -> String {
+        "\(directory)/\(folder.map { String(PluginFile.checksum(of: Array($0.utf8)), radix: 36) } ?? "engine").socket"
+    }
+
+    /// The sockets of a user's agents that were started in this folder, or whose file is in this folder now.
+    private func sockets(of user: uid_t, stack folder: String?) -> [String] {
+        self.directories(of: user).filter { Self.isPrivate($0, to: user) }.flatMap { directory in
+            let links = ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).filter {
+                folder != nil && $0.hasSuffix(".socket.file") && Self.folder(ofLink: "\(directory)/\($0)") == folder
+            }
+            return [Self.socket(in: directory, stack: folder)]
+                + links.sorted().map { "\(directory)/\($0.dropLast(".file".count))" }
+        }
+    }
+
+    private static func folder(ofLink link: String) -> String? {
+        guard let file = try? FileManager.default.destinationOfSymbolicLink(atPath: link) else { return nil }
+        return realPath(of: URL(filePath: file).deletingLastPathComponent().path)
+    }
+
+    /// Whether this user runs a stack in this folder, or has run one from a file with any name that still exists.
+    func hasStack(in folder: String) -> Bool {
+        self.sockets(of: geteuid(), stack: folder).contains { access($0, F_OK) == 0 || access("\($0).file", F_OK) == 0 }
+    }
+
+    /// Finds a user's agent for the stack in a folder, which can also be a service. Without a folder, finds the service.
+    func runningAgent(of user: uid_t = geteuid(), stack folder: String?) async -> String? {
+        let isOwn = user == geteuid()
+        let services =
+            (isOwn ? [self.service] : []) + ["\(self.runtimeDirectory(of: user))/\(self.program)/engine.socket"]
+        for path in services where access(path, W_OK) == 0 {
+            guard folder != nil else { return path }
+            let plugins = try? await JSONDecoder().decode(
+                PluginReport.self,
+                from: Data(callEngine(at: path, owner: isOwn ? nil : user, EngineMethod.plugins.rawValue, [:]))
+            )
+            if plugins?.directory.flatMap(realPath) == folder { return path }
+        }
+        return self.sockets(of: user, stack: folder).first(where: Self.isListening)
+    }
+
+    /// Lets root find the agent of another user for the first of these folders that has one.
+    func agentOfOtherUser(stacks folders: [String?]) async -> (socket: String, user: uid_t, folder: String?)? {
+        guard geteuid() == 0 else { return nil }
+        func names(in path: String) -> [String] { (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? [] }
+        let numbers = (names(in: "/tmp") + names(in: "/dev/shm")).filter { $0.hasPrefix("\(self.program)-") }.map {
+            String($0.dropFirst(self.program.count + 1).prefix(while: \.isNumber))
+        }
+        let users = Set((numbers + names(in: "/run/user")).compactMap { uid_t($0) }).subtracting([0]).sorted()
+        for folder in folders {
+            for user in users {
+                if let socket = await self.runningAgent(of: user, stack: folder) {
+                    return (socket, user, folder)
+                }
+            }
+        }
+        return nil
+    }
+
+    /// A killed agent leaves its socket behind, which then refuses connections.
+    private static func isListening(_ path: String) -> Bool {
+        var (address, status) = (sockaddr_un(), stat())
+        guard lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFSOCK,
+            path.utf8.count < MemoryLayout.size(ofValue: address.sun_path)
+        else { return false }
+        let descriptor = Glibc.socket(
+            AF_UNIX,
+            Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue),
+            0
+        )
+        defer { close(descriptor) }
+        address.sun_family = sa_family_t(AF_UNIX)
+        withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.utf8) }
+        return withUnsafeBytes(of: address) {
+            connect(descriptor, $0.bindMemory(to: sockaddr.self).baseAddress, socklen_t($0.count)) == 0
+                || errno == EAGAIN
+        }
+    }
+}

@@ -1,0 +1,66 @@
+import DependencyEngine
+import HoldfastUtilities
+import Logging
+
+/// Logs what a stack waits for, because a slow start or stop causes no event.
+struct StackProgress {
+    /// How long a program may start before the log says what it waits for.
+    private static let patience = Duration.seconds(3)
+
+    private let logger: Logger
+    /// For each program that is not ready: which start this is, when it was first seen, and whether it was logged.
+    private var starts: [String: (generation: Int, isStandby: Bool, since: Uptime, isLogged: Bool)] = [:]
+    private var stopMessage: String?
+
+    init(logger: Logger) { self.logger = logger }
+
+    /// Logs each standby, and each start that takes long, once.
+    mutating func logSlowStarts(in report: EngineReport, now: Uptime) {
+        let previous = exchange(&self.starts, with: [:])
+        for program in report.manifolds where program.state == .started {
+            let isStandby = program.standby == true
+            var start = (generation: program.generation, isStandby: isStandby, since: now, isLogged: false)
+            if let old = previous[program.name], old.generation == start.generation, old.isStandby == isStandby {
+                start = old
+            }
+            if isStandby || now - start.since >= Self.patience, !exchange(&start.isLogged, with: true) {
+                let reason = program.reason ?? ""
+                self.log(
+                    isStandby ? "\(program.name) \(reason)" : "waiting for \(program.name): \(reason)",
+                    about: program.name
+                )
+            }
+            self.starts[program.name] = start
+        }
+    }
+
+    /// Logs the programs that delay the stop of the stack, and what another signal would do, whenever that changes.
+    mutating func logStop(awaiting programs: [String], running: [String], hasSignal: Bool, hasTerminal: Bool) {
+        guard !programs.isEmpty else { return }
+        var message = "waiting for \(programs.abbreviated()) to stop"
+        if hasSignal {
+            message += ". Another \(hasTerminal ? "Ctrl-C" : "SIGTERM") kills \(running.abbreviated()) at once"
+        }
+        if exchange(&self.stopMessage, with: message) != message { self.log(message) }
+    }
+
+    private func log(_ message: String, about program: String? = nil) {
+        var metadata: Logger.Metadata = ["event": "waiting"]
+        metadata["manifold"] = program.map { "\($0)" }
+        self.logger.info("\(message)", metadata: metadata)
+    }
+}
+
+extension EngineError {
+    /// The description in the words of people who run programs.
+    var descriptionForStack: String {
+        switch self {
+        case .fatal(let program, let error): "\(program) failed: \(error)"
+        case .budgetSpent(let program, _, let error): "\(program) failed, so the stack has ended: \(error)"
+        case .failedStops(let problems):
+            problems.map { "\($0) did not stop cleanly: \($1)" }.sorted().joined(separator: "\n")
+        case .ended: "the stack is stopping"
+        default: self.description
+        }
+    }
+}

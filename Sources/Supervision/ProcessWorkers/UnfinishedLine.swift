@@ -1,0 +1,81 @@
+import DependencyEngine
+import HoldfastUtilities
+
+/// Collects the bytes of a line, and shows them if the program takes long to finish it, as with a question or a progress bar. Thread-safe.
+final class UnfinishedLine: Sendable {
+    private struct State {
+        var bytes: [UInt8] = []
+        /// When the line has been unfinished for long enough.
+        var showTime: EngineClock.Instant?
+        var isShown = false
+        var hasTimer = false
+    }
+
+    /// How long a line must be unfinished before it is shown, and the shortest time between two updates.
+    private static let delay = Duration.milliseconds(200)
+    /// Only the beginning of longer lines is shown.
+    private static let longest = 4_096
+
+    private let clock: EngineClock
+    private let show: (@Sendable ([UInt8]) -> Void)?
+    private let state = Locked(State())
+
+    /// - Parameter show: receives the line so far, or no bytes when it has ended. It must not block.
+    init(clock: EngineClock = .real, show: (@Sendable ([UInt8]) -> Void)? = nil) {
+        (self.clock, self.show) = (clock, show)
+    }
+
+    /// Adds bytes without a line feed.
+    func append(_ bytes: some Collection<UInt8>) {
+        guard !bytes.isEmpty else { return }
+        let needsTimer = self.state.withLock { state in
+            if state.bytes.isEmpty { state.showTime = self.clock.now.advanced(by: Self.delay) }
+            state.bytes += bytes
+            return !exchange(&state.hasTimer, with: true)
+        }
+        if needsTimer, self.show != nil { self.update(at: self.clock.now.advanced(by: Self.delay)) }
+    }
+
+    var count: Int { self.state.withLock { $0.bytes.count } }
+
+    /// Ends the line, and returns it.
+    func take() -> [UInt8] {
+        self.state.withLock { state in
+            if exchange(&state.isShown, with: false) { self.show?([]) }
+            return exchange(&state.bytes, with: [])
+        }
+    }
+
+    /// Ends a line that has become too long, and returns it. Bytes that may be the beginning of a secret stay for the next line.
+    func split() -> [UInt8] {
+        let line = self.take()
+        let length = KnownSecrets.safeLength(of: line)
+        guard length > 0 else { return line }
+        self.append(line[length...])
+        return Array(line[..<length])
+    }
+
+    private func update(at time: EngineClock.Instant) {
+        _ = self.clock.call(at: time) {
+            // The text is prepared on another thread, because that of the clock must not wait for it.
+            Task.detached(executorPreference: Engine.threads) { self.showIfDue() }
+        }
+    }
+
+    /// The lock keeps the calls of `show` in order.
+    private func showIfDue() {
+        let later = self.state.withLock { state -> EngineClock.Instant? in
+            if let time = state.showTime, !state.bytes.isEmpty, self.clock.now < time { return time }
+            state.hasTimer = false
+            let safe = KnownSecrets.hide(inBytes: Array(state.bytes.prefix(KnownSecrets.safeLength(of: state.bytes))))
+            var text = safe[...].visibleText(keepingColours: true).prefix(Self.longest)
+            // The last character can be incomplete.
+            for _ in 0..<3 where String(validating: text, as: UTF8.self) == nil { text = text.dropLast() }
+            guard !text.visibleText(keepingColours: false).isEmpty else { return nil }
+            state.isShown = true
+            self.show?(Array(text))
+            return nil
+        }
+        if let later { self.update(at: later) }
+    }
+}

@@ -1,0 +1,23 @@
+import HoldfastUtilities
+
+/// Remembers the unfinished line at the bottom of a terminal, so that its program can continue it and others begin a new line.
+struct TerminalCursor {
+    /// Whether the terminal can erase a line.
+    let canRedraw: Bool
+    /// Ends the colours of an unfinished line.
+    let lineEnd: [UInt8]
+    private var unfinished: (source: OutputSource, text: [UInt8])?
+
+    init(canRedraw: Bool, lineEnd: [UInt8]) { (self.canRedraw, self.lineEnd) = (canRedraw, lineEnd) }
+
+    /// Returns the bytes to write so that the terminal shows this output. If it has no line feed at its end, it must be a single line.
+    mutating func bytes(toShow output: Console.Output) -> [UInt8] {
+        let text = output.bytes.dropFirst(output.prefixLength)
+        let previous = self.unfinished.take()
+        if let source = output.source, text.last != UInt8(ascii: "\n") { self.unfinished = (source, Array(text)) }
+        guard let previous else { return output.bytes }
+        guard previous.source == output.source else { return self.lineEnd + output.bytes }
+        if text.starts(with: previous.text) { return Array(text.dropFirst(previous.text.count)) }
+        return (self.canRedraw ? Array("\r\u{1B}[K".utf8) : self.lineEnd) + output.bytes
+    }
+}
