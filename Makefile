@@ -152,6 +152,8 @@ test-processes: build-tests
 	@# The scripts stop at each error, and their names contain no spaces.
 	shellcheck --shell bash --severity warning --exclude SC2046,SC2164 Tests/Programs/*/*.sh
 	/usr/bin/python3 Tests/Programs/Stacks/schema.py .build/debug/holdfast-agent
+	@Tests/Programs/Stacks/install-uv
+	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --manifest compose --ipv6 --rounds 2
 	@Scripts/test-setup

@@ -6,7 +6,7 @@ import Testing
         "a stack behaves as its script describes",
         arguments: [
             "example", "commands", "output", "container", "keys", "journal", "leases",
-            "interrupted-job", "one-address-family",
+            "interrupted-job", "one-address-family", "stops", "addresses", "upgrade",
         ]
     )
     func script(name: String) async throws {

@@ -20,13 +20,22 @@ mkdir deep
 (cd deep; holdfast-agent stop web 2>&1 | grep -x 'stack /blog')
 fails holdfast-agent status
 (cd /shop; holdfast-agent status)
-fails holdfast-agent restart web
-holdfast-agent start web | grep -x 'web is ready'
+holdfast-agent restart web | grep -x 'web is ready'
+holdfast-agent status | grep -E '^build +done +[0-9:]{8} '
+fails holdfast-agent engine park web 2>error
+grep "use 'stop'" error
+# A program with ends-stack is only a job if the run has not included it.
+fails holdfast-agent run tests 2>error
+grep 'start tests' error
+fails holdfast-agent start tests 2>error
+grep 'tests has failed: .*status 7' error
+[ $(seq 100 | xargs -P 100 -I {} holdfast-agent status 2>&1 | grep -cE '^web +ready +[0-9:]+ +[0-9]+ +0') = 100 ]
 holdfast-agent logs mail | grep 'mail: sending'
+holdfast-agent logs mail | grep 'holdfast-agent: mail is ready'
 fails holdfast-agent logs nothing
 
 holdfast-agent start seed
-holdfast-agent start seed
+holdfast-agent start seed | grep -x 'seed is done'
 sed -i 's/server, 999/server, 998/' holdfast.yaml
 holdfast-agent reload | grep -x 'restarted web'
 [ $(wc -l <seeded) = 2 ]

@@ -8,12 +8,15 @@ mkfifo /lines; exec 3<>/lines; echo "no servers" >&3
 holdfast-agent reload
 await "holdfast-agent logs | grep 'resolver: no servers'"
 logged '^{"a": 1}$' -t json
+program question 'printf "Continue? "; exec sleep 999'
+holdfast-agent reload
+await "holdfast-agent logs question | grep 'question: Continue?'"
 kill -STOP $(show MainPID systemd-journald)
 touch /go
 await '[ -e /done ]'
-engine bounce json
+holdfast-agent restart json
 kill -CONT $(show MainPID systemd-journald)
-logged 'bounce the worker json'
+logged 'asked to restart json'
 logged dropped EVENT=lines-dropped
 systemctl stop holdfast-agent
 rm /etc/holdfast-agent/noise.*

@@ -15,13 +15,15 @@ program a 'exec sleep 999' '"needs": ["b"], "essential": true'
 fails holdfast-agent reload
 started a 1
 program b 'exec sleep 999'
-cp /etc/holdfast-agent/{a.program,misnamed}.json
+cp /etc/holdfast-agent/{a.holdfast.yaml,holdfast.yml}
 systemctl reload holdfast-agent
-logged "ignoring misnamed.json"
+logged "ignoring holdfast.yml"
 logged "restarted a, b" EVENT=reloaded
-logged 'batch ready' GENERATION=3 ATTEMPT=1
+logged 'batch is ready' GENERATION=3 ATTEMPT=1
 [ -z "$(journalctl -q EVENT=backing-off WORKER=batch)" ]
 
 holdfast-agent stop b
 systemctl restart holdfast-agent
-holdfast-agent status | grep 'not healthy.*b: parked'
+holdfast-agent status | grep 'not healthy.*b: stopped on request'
+fails holdfast-agent stop 2>error
+grep systemctl error

@@ -4,7 +4,7 @@ systemctl start holdfastd@1
 await holdfast account add app --role user --save /etc/holdfast/client.json
 program migration 'flock -n /migration sleep 1 || touch /overlap; echo >>/migrated' '"job": true, "lease": "migration"'
 program scheduler 'exec 9>/scheduler; flock -n 9 || touch /overlap; echo $HOST >>/hosts; exec sleep 999' \
-    '"needs": ["migration"], "lease": "scheduler", "lease-seconds": 10, "essential": true'
+    '"needs": ["migration"], "lease": "scheduler", "lease-duration": "10s", "essential": true'
 for host in a b c; do systemd-run --unit $host --service-type notify -E HOST=$host holdfast-agent --socket /run/$host & done
 wait
 [ $(wc -l </migrated) = 3 ]

@@ -15,12 +15,33 @@ wait $!
 grep 'nobody reads it' errors
 
 stack /terminal <<'END'
-a: {command: 'test -t 0 -a -t 1 && seq 5000 && printf "\033[2J\033[31mred"', job: true}
+a: {command: 'test ! -t 0 -a -t 1 && seq 5000 && printf "\033[2J\033[31mred"', job: true}
 longer-name: {command: echo last, needs: a, ends-stack: true}
 END
 TERM=xterm script --quiet --return --command holdfast-agent screen >/dev/null
 grep -F $' a           |\e[0m \e[31mred\e[0m' screen
 [ $(grep -c ' a  *|' screen) = 5001 ]
+
+# An unfinished line appears, and its program continues it in place. Pipes get only whole lines.
+stack /unfinished <<'END'
+ask: printf 'Delete? '; until [ -e go ]; do sleep 0.1; done; printf '\r50%%'; until [ -e end ]; do sleep 0.1; done; echo ' done'; read -r answer
+END
+mkfifo keys
+NO_COLOR=1 TERM=xterm script --quiet --flush --return --command holdfast-agent screen <>keys >/dev/null &
+await "grep 'ask *| Delete? ' screen && holdfast-agent logs ask | grep 'ask: Delete? ' && grep ' ready: ' screen"
+touch go
+await "grep '| 50%' screen"
+touch end
+await "grep '| 50% done' screen"
+holdfast-agent stop
+wait $!
+fails grep -e failed -e engine -e worker screen
+rm go end
+holdfast-agent >lines &
+await "holdfast-agent logs ask | grep 'ask: Delete? '"
+[ ! -s lines ]
+holdfast-agent stop
+wait $!
 
 stack /limited <<<'lines: {command: seq 20000, raw-output: true, ends-stack: true, log-lines-per-second: 1000}'
 holdfast-agent | (sleep 3; cmp - <(seq 20000))

@@ -5,7 +5,7 @@ mkdir example; mv holdfast.yaml web.py example
 # Declares the program $1 with the script $2, and the further keys $3.
 program() {
     echo "$2" >/etc/holdfast-agent/$1.sh
-    echo "{\"command\": [\"sh\", \"$1.sh\"]${3:+, $3}}" >/etc/holdfast-agent/$1.program.json
+    echo "$1: {command: [sh, $1.sh]${3:+, $3}}" >/etc/holdfast-agent/$1.holdfast.yaml
 }
 engine() { holdfast-agent engine "$@"; }
 # Waits until the worker $1 is ready after $2 starts.

@@ -1,4 +1,4 @@
-"""Checks that the schema and `holdfast-agent check` agree on the keys and their values: schema.py AGENT"""
+"""Checks that the guide, the schema and `holdfast-agent check` agree on the keys and their values: schema.py AGENT"""
 import json, pathlib, re, subprocess, sys, tempfile
 
 import jsonschema, yaml
@@ -18,11 +18,14 @@ def check(text):
 
 
 assert check("a: {command: x, zzzzzzzz: 1}").stderr.split("such as ")[1].strip().split(", ") == sorted(keys)
-assert re.findall(r"(?m)^\| `([a-z-]+)` \|", guide.split("## The keys")[1]) == list(keys)
-for text in re.findall(r"(?s)```yaml\n(.*?)```", guide) + [(root / "Examples/Stack/holdfast.yaml").read_text()]:
+meanings = re.findall(r"(?m)^\| `([a-z-]+)` \|[^|]*\| (.*) \|$", guide.split("## The keys")[1])
+assert [key for key, _ in meanings] == list(keys)
+for key, meaning in meanings: assert keys[key]["description"] == meaning, key
+for text in re.findall(r"(?s)```yaml\n(.*?)```", guide) + [file.read_text() for file in root.glob("Examples/Stack/*.yaml")]:
     assert check(text).returncode == 0
 for key, rule in keys.items():
     values = [[{}]]
     if "minimum" in rule: values += [rule["minimum"] - 1, rule["minimum"], rule["maximum"], rule["maximum"] + 1]
     if rule.get("type") == "boolean": values += [True, "perhaps"]
+    if rule.get("$ref", "").endswith("duration"): values += ["2s", "2500ms", "0m4.5s", 5, "5", "5 seconds"]
     for value in values: check(json.dumps({"a": {"command": "x", "lease": "a", "priority": 1, key: value}}))

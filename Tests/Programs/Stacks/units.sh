@@ -6,7 +6,7 @@ systemctl start holdfast-agent
 systemctl reload holdfast-agent
 await 'holdfast-agent logs web | grep "web: system as nobody"'
 [ $(holdfast-agent logs web -n 2 | wc -l) = 2 ]
-await 'engine history web -n 1 | grep "web ready"'
+await 'engine history web -n 1 | grep "web is ready"'
 [ -z "$(journalctl -q --namespace agent -p warning -u holdfast-agent)" ]
 kill -ABRT $(show MainPID holdfast-agent)
 await 'holdfast-agent logs | grep "error: ended by SIGABRT"'
