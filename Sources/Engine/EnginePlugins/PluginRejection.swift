@@ -55,7 +55,7 @@ package struct PluginRejection: Error, Sendable, Hashable, CustomStringConvertib
     /// One sentence that says what is wrong and what to do.
     package var description: String { "plugin \(self.plugin) \(self.problem)" }
 
-    /// The rest of that sentence after the name of the file.
+    /// The same as `description`, without the words "plugin NAME" at its beginning.
     package var problem: String {
         let rebuild = "build it again with this program's plugin SDK"
         return switch self.reason {

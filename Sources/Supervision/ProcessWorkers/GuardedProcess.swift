@@ -145,7 +145,7 @@ final class GuardedProcess: Sendable {
     /// Why the guard has killed processes of the program, if it has.
     var killCause: StopRules.KillCause? { self.state.current.outcome?.killCause }
 
-    /// The rest of a sentence about a program that has succeeded, but has left a process in the background.
+    /// Advice for a program that has exited with 0, but has left a process in the background. It begins with "left".
     var backgroundHint: String? {
         guard let outcome = self.state.current.outcome, outcome.termination == .exited(0) else { return nil }
         return outcome.leftBehind.map {

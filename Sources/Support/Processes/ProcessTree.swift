@@ -206,7 +206,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         if let path = Self.program(of: process), !path.hasSuffix("/busybox") {
             return name(in: path.replacing(" (deleted)", with: ""))
         }
-        // BusyBox is many programs in one file, and the executable of another user's process can be hidden.
+        // Use the command line instead. BusyBox has one executable for all its programs, and the kernel can hide
+        // the executable of another user's process.
         let arguments = contents(ofProcFile: "\(process)/cmdline").split(separator: 0).prefix(2)
         return arguments.map { name(in: String(decoding: $0, as: UTF8.self)) }.first { $0 != "busybox" } ?? ""
     }

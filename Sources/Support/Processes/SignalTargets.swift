@@ -75,7 +75,7 @@ struct SignalTargets {
         return self.dueProcesses(in: processes, now: now)
     }
 
-    /// Chooses the commands of a shell, unless its script can forward the signal to them.
+    /// Marks the children of a shell to get the signal. Does nothing if its script has a trap that can forward it.
     private mutating func passOver(_ process: Descendant, in processes: [Descendant]) {
         guard let shell = process.shell, !self.shellsWithTraps.contains(process.id) else { return }
         // With a trap for its exit, bash catches SIGTERM.

@@ -32,7 +32,7 @@ enum ForeignKeys {
         Self.equivalents.first { $0.keys.contains(key) }.map { "\"\(key)\" is not a key of Holdfast: \($0.advice)" }
     }
 
-    /// Whether an entry at the top of a file contains programs, instead of being one.
+    /// Whether a top-level entry is another tool's list of programs, such as `services` in a Compose file.
     static func isSection(_ name: String, _ value: JSONValue) -> Bool {
         let parts = value.object?.map(\.value) ?? value.array ?? []
         return Self.sections.contains(name) && value["command"] == nil && parts.contains { $0.object != nil }

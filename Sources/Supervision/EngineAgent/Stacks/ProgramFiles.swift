@@ -27,7 +27,7 @@ enum ProgramFiles {
     static let stackName = "holdfast.yaml"
     static let largestSize = 256 << 10
     private static let removedSuffix = ".program.json"
-    /// This includes the kind of file that was removed, so that it gets an error.
+    /// The agent also looks for the removed `NAME.program.json`, so that it can report such a file instead of ignoring it.
     static let suffixes = [Self.stackName, Self.removedSuffix]
     private static let mostPrograms = 256
 
