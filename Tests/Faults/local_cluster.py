@@ -21,6 +21,18 @@ def in_background(function, *arguments):
     threading.Thread(target=run, daemon=True).start()
 
 
+@contextlib.contextmanager
+def reserved_port():
+    """Provides a port that the kernel gives to no other test, even while its server is not running.
+
+    The socket does not listen, so a server that sets SO_REUSEADDR can still use the port.
+    """
+    with socket.socket() as reservation:
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reservation.bind(("", 0))
+        yield reservation.getsockname()[1]
+
+
 class Link:
     """Forwards connections to one controller. Its mode is up, slow, silent or reset."""
 
@@ -61,8 +73,7 @@ class Cluster:
         self.folder, self.cleanup, self.controllers = folder, cleanup, [None] * 3
         self.name = name or pathlib.Path(sys.argv[0]).name
         cleanup.callback(self.keep_logs)
-        with contextlib.ExitStack() as sockets:
-            ports = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(6)]
+        ports = [cleanup.enter_context(reserved_port()) for _ in range(6)]
         self.ports, self.peer_ports = ports[:3], ports[3:]
         members = [f"--controller={n + 1}={host}:{ports[n]},{host}:{ports[n + 3]}" for n, host in enumerate(hosts)]
         # With fault injection, the cluster begins at a global time of days.

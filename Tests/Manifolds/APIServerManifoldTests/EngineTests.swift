@@ -3,6 +3,7 @@ import HoldfastClusterIdentity
 import HoldfastJSON
 import HoldfastRPC
 import HoldfastResources
+import HoldfastTestSupport
 import Logging
 import NIOCore
 import NIOPosix
@@ -63,15 +64,6 @@ import Testing
 
     private static let inputNames = ["data-directory", "identity", "operation-hub", "lease-manager", "raft"]
 
-    /// Returns a free port. The test needs a fixed port, because the restarted API server must use the same one.
-    private func freePort() async throws -> Int {
-        let listener = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-            .bind(host: "127.0.0.1", port: 0).get()
-        let port = try #require(listener.localAddress?.port)
-        try await listener.close()
-        return port
-    }
-
     private func connect(_ agent: TestServices, port: Int) async throws -> RPCClient {
         let client = try await RPCClient.connect(
             host: "127.0.0.1",
@@ -86,7 +78,7 @@ import Testing
     @Test("connections stay open when an input fails, and a failed API server restarts on the same port")
     func failures() async throws {
         let agent = try TestServices()
-        let port = try await self.freePort()
+        let port = try reservePort()
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         var options = APIServerOptions(
             host: "127.0.0.1",

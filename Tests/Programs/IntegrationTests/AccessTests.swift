@@ -150,7 +150,7 @@ import Testing
     @Test("metrics need a log-in or a certificate, pass promtool, and can be public on a port of their own")
     func metrics() async throws {
         try await Shell.with { shell in
-            let (main, own) = (shell.cluster.controllers[0].address, "127.0.0.1:\(try freePorts(1)[0])")
+            let (main, own) = (shell.cluster.controllers[0].address, "127.0.0.1:\(try reservePort())")
             let get = "curl --silent --fail --cacert authority/ca.pem"
             try await shell.expect(
                 """

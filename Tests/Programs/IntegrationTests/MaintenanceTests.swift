@@ -25,7 +25,7 @@ extension TestCluster {
     /// Adds a controller with a join token and starts it. Returns the token.
     @discardableResult
     fileprivate func add(_ id: UInt64) async throws -> String {
-        let addresses = try freePorts(2).map { "127.0.0.1:\($0)" }.joined(separator: ",")
+        let addresses = try (0..<2).map { _ in "127.0.0.1:\(try reservePort())" }.joined(separator: ",")
         let token = try await self.succeed("cluster", "add", addresses)
         try await self.succeed("cluster", "join", token, "--directory", "\(self.directory)/\(id)")
         self.controllers.append(ClusterController(id: id, addresses: addresses[...]))
@@ -369,7 +369,7 @@ extension TestCluster {
         .enabled("needs permission to mount a file system") { await canCreateNamespaces() }
     )
     func fullDisk() async throws {
-        let ports = try freePorts(2)
+        let ports = try [reservePort(), reservePort()]
         let script = """
             set -e
             mount -t tmpfs -o size=8m disk /mnt

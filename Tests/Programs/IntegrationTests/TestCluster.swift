@@ -34,7 +34,7 @@ final class TestCluster {
     /// Creates the files of the cluster. Also starts all controllers, unless `start` is `false`.
     init(size: Int = 3, start: Bool = true) throws {
         let directory = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString)"
-        let addresses = try freePorts(2 * size).map { "127.0.0.1:\($0)" }
+        let addresses = try (0..<2 * size).map { _ in "127.0.0.1:\(try reservePort())" }
         self.controllers = (0..<size).map {
             ClusterController(
                 id: UInt64($0 + 1),
@@ -208,34 +208,4 @@ final class TestCluster {
         let environment = ["HOLDFAST_CONFIG": self.clientFile, "PATH": "/usr/bin:/bin"]
         return try await run(program("holdfast"), arguments, environment: environment)
     }
-}
-
-/// The ports that tests have received. The kernel can offer one of them again while its controller is not running.
-private let assignedPorts = Locked<Set<Int>>([])
-
-/// Returns the numbers of free ports. `Bootstrap` writes the addresses of all controllers to files, so the ports must
-/// be known before the controllers start.
-func freePorts(_ count: Int) throws -> [Int] {
-    var sockets: [Int32] = []
-    defer { for socket in sockets { close(socket) } }
-    var ports: [Int] = []
-    while ports.count < count {
-        let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        sockets.append(socket)
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
-        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let port: UInt16? = withUnsafeMutablePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                guard bind(socket, $0, length) == 0, getsockname(socket, $0, &length) == 0 else { return nil }
-                return $0.withMemoryRebound(to: sockaddr_in.self, capacity: 1) {
-                    UInt16(bigEndian: $0.pointee.sin_port)
-                }
-            }
-        }
-        let number = Int(try #require(port))
-        if assignedPorts.withLock({ $0.insert(number).inserted }) { ports.append(number) }
-    }
-    return ports
 }
