@@ -105,7 +105,7 @@ struct AgentSockets {
     }
 
     /// A killed agent leaves its socket behind, which then refuses connections.
-    private static func isListening(_ path: String) -> Bool {
+    static func isListening(_ path: String) -> Bool {
         var (address, status) = (sockaddr_un(), stat())
         guard lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFSOCK,
             path.utf8.count < MemoryLayout.size(ofValue: address.sun_path)

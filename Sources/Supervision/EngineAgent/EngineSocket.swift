@@ -32,8 +32,7 @@ struct EngineSocket: Sendable {
             guard status.st_mode & S_IFMT == S_IFSOCK else {
                 throw ConfigurationError("\(self.path) is not a socket: use another path")
             }
-            if let other = try? await ClientBootstrap(group: group).connect(unixDomainSocketPath: self.path).get() {
-                try? await other.close()
+            if AgentSockets.isListening(self.path) {
                 throw ConfigurationError("another agent uses \(self.path): stop that agent first")
             }
             unlink(self.path)
