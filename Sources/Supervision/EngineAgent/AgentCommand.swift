@@ -225,8 +225,6 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         }
         var configuration = Program.engineConfiguration
         configuration.speaksOfPrograms = Program.runsStack
-        // The recorded output of a probe would look like that of its program. A failure already names the probe's last line.
-        if Program.runsStack { configuration.flightRecorderLines = 0 }
         let engine = Engine(configuration: configuration, logger: logger, metrics: metrics)
         return try await ConfiguredEngine(
             engine,

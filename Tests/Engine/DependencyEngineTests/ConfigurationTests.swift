@@ -9,7 +9,6 @@ import Testing
         let bad = [
             (EngineConfiguration(settleWindow: .seconds(-1)), "the settle window of -1.0 seconds is negative"),
             (EngineConfiguration(startDeadline: .zero), "the start deadline of 0.0 seconds is not above zero"),
-            (EngineConfiguration(shutdownDeadline: .seconds(-1)), "the shutdown deadline of -1.0 seconds is negative"),
         ]
         for (configuration, message) in bad {
             let engine = Engine(configuration: configuration, clock: ManualClock())
@@ -30,8 +29,7 @@ import Testing
     func edges() async throws {
         let configuration = EngineConfiguration(
             settleWindow: .zero,
-            startDeadline: .seconds(1),
-            shutdownDeadline: .zero
+            startDeadline: .seconds(1)
         )
         let engine = Engine(configuration: configuration, clock: ManualClock())
         engine.shutdown()
@@ -45,8 +43,7 @@ import Testing
         let engine = Engine(
             configuration: EngineConfiguration(
                 settleWindow: endless,
-                startDeadline: endless,
-                shutdownDeadline: endless
+                startDeadline: endless
             ),
             logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
         )

@@ -251,10 +251,10 @@ import Testing
             try await engine.ready(.a, .b, .c)
             try await engine.bounce(.a)
             await journal.wait(for: "run c", count: 2)
-            try await engine.park(.b)
+            try await engine.park("b")
             try await until(engine) { $0["b"]?.state == .parked }
-            #expect(try await engine.why(.b).reason == "parked on request")
-            try await engine.resume(.b)
+            #expect(try await engine.why("b").reason == "parked on request")
+            try await engine.resume("b")
             try await engine.ready(.a, .b, .c)
             try await engine.uninstall("c")
             try await until(engine) { $0["c"] == nil }

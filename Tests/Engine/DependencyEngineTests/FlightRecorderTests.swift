@@ -19,9 +19,8 @@ import Testing
     @Test("the last lines below the log level are written before the failure of their worker, with their time")
     func thrown() async throws {
         let log = Journal()
-        let configuration = EngineConfiguration(seed: 1, flightRecorderLines: 3, flightRecorderLevel: .trace)
         let logger = Logger.writing(to: log, level: .info)
-        try await withManualEngine([self.talkative], configuration: configuration, logger: logger) { engine, clock in
+        try await withManualEngine([self.talkative], logger: logger) { engine, clock in
             try await engine.ready(["x"])
             clock.advance(by: .seconds(2))
             try await engine.fail("x", Broken())
@@ -33,10 +32,9 @@ import Testing
         let labels = "attempt=1 before-failure-ms=2000 generation=1 manifold=x"
         let start = try #require(log.lines.firstIndex { $0.hasPrefix("debug") })
         #expect(
-            Array(log.lines[start...].prefix(4)) == [
+            Array(log.lines[start...].dropFirst(3).prefix(3)) == [
                 "debug line 4 {\(labels) n=4 recorded-at-ms=0}",
                 "debug line 5 {\(labels) n=5 recorded-at-ms=0}",
-                "trace and a trace {\(labels) recorded-at-ms=0}",
                 "warning x failed: broken (next attempt in 1000 ms) "
                     + "{attempt=2 error=broken event=backing-off generation=1 manifold=x retry-in-ms=1000}",
             ]
@@ -84,9 +82,9 @@ import Testing
         #expect(lines[index + 1] == "error x parked: the error is permanent: broken")
     }
 
-    @Test("recorded lines are written if a start fails, but not after a planned stop or with a limit of 0")
+    @Test("recorded lines are written if a start fails, but not after a planned stop or in a stack")
     func plannedStop() async throws {
-        for (lines, recorded) in [(64, ["debug opening"]), (0, [])] {
+        for (isStack, recorded) in [(false, ["debug opening"]), (true, [])] {
             let log = Journal()
             let manifolds = [
                 Manifold("quiet") {
@@ -101,7 +99,8 @@ import Testing
                     throw Broken()
                 },
             ]
-            let configuration = EngineConfiguration(seed: 1, flightRecorderLines: lines)
+            var configuration = EngineConfiguration(seed: 1)
+            configuration.speaksOfPrograms = isStack
             let logger = Logger.writing(to: log, level: .info)
             try await withManualEngine(manifolds, configuration: configuration, logger: logger) { engine, _ in
                 try await until(engine) { $0["x"]?.state == .backingOff }

@@ -49,13 +49,12 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
         let grown = graph.adding { named("z") }
         #expect(grown.names == ["x", "y", "z"])
         #expect(graph.names == ["x", "y"])
-        #expect(try grown.removing("y").names == ["x", "z"])
         #expect(grown.manifolds.allSatisfy { $0.site == graph.manifolds[0].site })
         let replaced = try graph.replacing(.constant(Resource<Int>("y"), 1, fileID: "Other/File.swift", line: 7))
         #expect(replaced.manifolds.map(\.site) == [graph.manifolds[0].site, "Other/File.swift:7"])
     }
 
-    @Test("replacing or removing an unknown name throws an error with the existing names")
+    @Test("replacing an unknown name throws an error with the existing names")
     func misspelt() {
         let graph = Graph {
             named("database")
@@ -64,7 +63,6 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
         let expected = GraphError.notInGraph("databose", among: ["cache", "database"])
         #expect(throws: expected) { try graph.replacing(Resource<Int>("databose"), with: 1) }
         #expect(throws: expected) { try graph.replacing(named("databose")) }
-        #expect(throws: expected) { try graph.removing("databose") }
         #expect("\(expected)" == "no manifold of this graph is called databose; it has cache, database")
         #expect("\(GraphError.notInGraph("a", among: []))".hasSuffix("it has none"))
     }

@@ -154,7 +154,7 @@ private final class Token: Sendable {
         let job = Manifold.job("job", needs: token) { _ in journal.append("work") }
         try await withManualEngine([.computed(token) { Token(journal) }, job]) { engine, _ in
             try await engine.ready(["job"])
-            try await engine.park(token)
+            try await engine.park(token.name)
             await journal.wait(for: "token released")
             #expect(await engine.report()["job"]?.state == .ready)
         }

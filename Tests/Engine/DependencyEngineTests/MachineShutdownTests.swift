@@ -72,16 +72,15 @@ import Testing
         #expect(rig.take() == ["finished"])
     }
 
-    @Test("a shutdown with a deadline ends in time, and reports the workers that ignored it")
+    @Test("a shutdown ends after the time limits of its workers, and reports the workers that ignored it")
     func deadline() throws {
         let names = (0..<10).map { "m\($0)" }
         var rig = try MachineRig(
-            names.indices.map { declare(names[$0], needs: $0 == 0 ? [] : [names[$0 - 1]]) },
-            shutdownDeadline: .seconds(20)
+            names.indices.map { declare(names[$0], needs: $0 == 0 ? [] : [names[$0 - 1]]) }
         )
         for name in names { rig.started(name) }
         rig.send(.shutdown(.graceful))
-        rig.advance(.seconds(20))
+        rig.advance(.seconds(15 * names.count))
         #expect(rig.outcome == .completed)
         #expect(names.allSatisfy { rig.node($0).abandonedCount == 1 })
         #expect(rig.events.filter { $0.kind == .abandoned }.count == 10)
@@ -133,23 +132,6 @@ import Testing
         #expect(!rig.take().contains { $0.hasPrefix("start ") })
     }
 
-    @Test("a late cancellation does not extend a graceful shutdown")
-    func lateCancellation() throws {
-        var rig = try MachineRig(
-            [
-                declare("a", deadlines: StopDeadlines(graceful: .seconds(60), cancelled: .seconds(60)))
-            ],
-            shutdownDeadline: .seconds(20)
-        )
-        rig.started("a")
-        rig.send(.shutdown(.graceful))
-        rig.advance(.seconds(14))
-        rig.send(.shutdown(.cancelled))
-        rig.advance(.seconds(6))
-        #expect(rig.outcome == .completed)
-        #expect(rig.node("a").abandonedCount == 1)
-    }
-
     @Test("an engine that has ended counts as settled, even if a manifold was waiting for its settle window")
     func settles() throws {
         var rig = try MachineRig([declare("a"), declare("b", optional: ["a"])])
@@ -182,22 +164,6 @@ import Testing
         _ = rig.take()
         rig.send(.worker(rig.id("a"), generation: 1, .requestsBounce("lost")))
         #expect(rig.take() == ["retract b", "stop b"])
-    }
-
-    @Test("in the last quarter of a shutdown, all remaining workers are cancelled at the same time")
-    func lastQuarter() throws {
-        let slow = StopDeadlines(graceful: .seconds(60), cancelled: .seconds(60))
-        var rig = try MachineRig(
-            [declare("a", deadlines: slow), declare("b", needs: ["a"], deadlines: slow)],
-            shutdownDeadline: .seconds(20)
-        )
-        #expect(rig.events.count { $0.reason?.contains("raise or remove shutdownDeadline") == true } == 2)
-        rig.started("a", "b")
-        rig.send(.shutdown(.graceful))
-        _ = rig.take()
-        rig.advance(.seconds(15))
-        #expect(rig.take().contains("stop a"))
-        #expect(rig.machine.failedStops.count == 2)
     }
 
     @Test("each worker gets its declared time, even after a dependent has hung")

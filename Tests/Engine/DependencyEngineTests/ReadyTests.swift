@@ -32,7 +32,7 @@ import Testing
 
     @Test("after an update, ready waits for the new declaration while the old worker still stops")
     func replaced() async throws {
-        let (oldMayEnd, _, letOldEnd) = StopSignal.standalone()
+        let (oldMayEnd, letOldEnd) = StopSignal.standalone()
         let cache = Manifold("cache") { ClosureWorker { await $0.stop.wait() } }
         let web = Manifold("web", needs: Resource<Void>("cache")) { _ in
             ClosureWorker { context in

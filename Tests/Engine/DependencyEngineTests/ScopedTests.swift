@@ -83,7 +83,7 @@ import Testing
         }
         try await withEngine([scope.stopping(cancelled: .seconds(60))]) { engine in
             await journal.wait(for: "opens")
-            try await engine.park(.a)
+            try await engine.park("a")
             // This start runs after the engine has cancelled the other one.
             try await engine.install([.constant(.b, "b")])
             try await engine.ready(.b)
@@ -102,7 +102,6 @@ import Testing
         let cases = [
             (value.readiness(.signalled), "Manifold.scoped"),
             (value.liveness(.heartbeat(within: .seconds(1))), "Manifold.scoped"),
-            (value.draining(upTo: .seconds(1)), "workers that need it"),
             (value.readiness(.probed()), "add a ready: closure"),
             (job.readiness(.started), ".signalled(within:)"), (job.liveness(.probed()), ".heartbeat"),
             (probed.readiness(.started), "never be called"),

@@ -4,7 +4,8 @@ import Testing
 @Suite(.timeLimit(.minutes(1))) struct StopSignalTests {
     @Test("all waiting tasks receive the drain request before the stop request")
     func phases() async {
-        let (signal, drain, stop) = StopSignal.standalone()
+        let (signal, stop) = StopSignal.standalone()
+        let drain = signal.drain
         #expect(!signal.isDraining && !signal.isRequested)
         let drained = (0..<10).map { _ in Task { await signal.drainRequested() } }
         let stopped = (0..<10).map { _ in Task { await signal.wait() } }
@@ -20,7 +21,8 @@ import Testing
 
     @Test("a stop request also ends a wait for the drain request")
     func stopOnly() async {
-        let (signal, drain, stop) = StopSignal.standalone()
+        let (signal, stop) = StopSignal.standalone()
+        let drain = signal.drain
         let waiting = Task { await signal.drainRequested() }
         stop()
         await waiting.value
@@ -30,7 +32,7 @@ import Testing
 
     @Test("waiting for a stop ends when the task is cancelled")
     func cancellation() async {
-        let (signal, _, _) = StopSignal.standalone()
+        let (signal, _) = StopSignal.standalone()
         for _ in 0..<200 {
             let waiting = Task { await signal.wait() }
             if Bool.random() { await Task.yield() }

@@ -95,15 +95,15 @@ import Testing
         let count = 2 * coreCount + 1
         let clock = ManualClock()
         let logger = Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
-        let engine = Engine(configuration: .init(shutdownDeadline: .seconds(20)), logger: logger, clock: clock)
-        try await engine.install(self.blocking(count, journal, condition))
+        let engine = Engine(logger: logger, clock: clock)
+        try await engine.install(self.blocking(count, journal, condition).map { $0.stopping(cancelled: .zero) })
         let run = Task { try await engine.run() }
         await journal.wait(for: "blocked", count: count)
         #expect(await engine.report().manifolds.count == count)
         try await engine.install(recordingChain(journal))
         await journal.wait(for: "run c")
         engine.shutdown()
-        try await until(engine) { $0.state == .stopping }
+        try await until(engine) { $0["a"]?.state == .waiting }
         clock.advance(by: .seconds(20))
         await #expect(throws: EngineError.self) { try await run.value }
         #expect(await engine.report().manifolds.count { $0.abandoned == 1 } == count)

@@ -6,7 +6,7 @@ import Testing
 @Suite struct UntilStoppedTests {
     @Test("untilStopped cancels its closure when the worker must stop, without an error")
     func stopped() async throws {
-        let (signal, _, stop) = StopSignal.standalone()
+        let (signal, stop) = StopSignal.standalone()
         let journal = Journal()
         let clock = ManualClock()
         let worker = Task {
@@ -29,7 +29,8 @@ import Testing
 
     @Test("untilDraining returns the result of its closure, or nil when the worker must drain")
     func draining() async throws {
-        let (signal, drain, _) = StopSignal.standalone()
+        let (signal, _) = StopSignal.standalone()
+        let drain = signal.drain
         let context = WorkerContext.standalone(stop: signal)
         #expect(try await context.untilDraining { 7 } == 7)
         await #expect(throws: Broken.self) { try await context.untilDraining { throw Broken() } }

@@ -59,7 +59,7 @@ import Testing
     @Test("ready throws the error that the article shows if an input is parked")
     func notReady() async throws {
         try await withEngine(application) { engine in
-            try await engine.park(.database)
+            try await engine.park("database")
             try await until(engine) { $0["database"]?.state == .parked }
             let expected = """
                 web is not ready: database (parked: parked on request)

@@ -13,8 +13,9 @@ import Logging
     private static let count = 2 * ProcessInfo.processInfo.activeProcessorCount
 
     static func main() async throws {
-        let engine = Engine(configuration: EngineConfiguration(shutdownDeadline: .seconds(1)))
+        let engine = Engine()
         let manifolds = self.manifolds(for: CommandLine.arguments.last ?? "")
+            .map { $0.stopping(graceful: .milliseconds(750), cancelled: .milliseconds(250)) }
         // The log line "everything ready" tells the test that it can send a signal.
         let everything = Manifold("everything", needs: .all(of: manifolds.map { Resource<Void>($0.name) })) { _ in
             ClosureWorker { context in await context.stop.wait() }

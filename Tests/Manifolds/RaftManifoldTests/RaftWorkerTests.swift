@@ -125,7 +125,7 @@ import Testing
         let cluster = try await TestCluster.start(1)
         let controller = cluster.controllers[0]
         try await controller.stop()
-        let (signal, _, stop) = StopSignal.standalone()
+        let (signal, stop) = StopSignal.standalone()
         stop()
         try await controller.open().run(.standalone(stop: signal))
         try await controller.start()

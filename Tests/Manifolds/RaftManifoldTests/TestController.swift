@@ -81,7 +81,8 @@ final class TestController: Sendable {
 
     /// Starts `worker`, and returns when it is ready or has failed.
     static func run(_ worker: RaftWorker) async -> Running {
-        let (signal, drain, stop) = StopSignal.standalone()
+        let (signal, stop) = StopSignal.standalone()
+        let drain = signal.drain
         let (readiness, ready) = AsyncStream.makeStream(of: Void.self)
         let (drainage, drained) = AsyncStream.makeStream(of: Void.self)
         let context = WorkerContext.standalone(

@@ -75,9 +75,6 @@ extension Engine {
         try self.request(.park, name)
     }
 
-    /// Parks the manifold that provides `resource`, like the method that takes a name.
-    public func park<Value>(_ resource: Resource<Value>) throws(EngineError) { try self.park(resource.name) }
-
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
     /// then treats it as if it had not failed before. Does nothing if the manifold is running.
     ///
@@ -85,9 +82,6 @@ extension Engine {
     public func resume(_ name: String) throws(EngineError) {
         try self.request(.resume, name)
     }
-
-    /// Resumes the manifold that provides `resource`, like the method that takes a name.
-    public func resume<Value>(_ resource: Resource<Value>) throws(EngineError) { try self.resume(resource.name) }
 
     /// Treats a running manifold as if its worker had thrown `error`. Does nothing if the manifold does not run.
     /// If the worker is already stopping, only a fatal error has an effect.

@@ -9,7 +9,7 @@ public import ServiceLifecycle
 /// passes messages from workers, timers and callers to it, and carries out the actions that it returns. The engine's
 /// actor never waits for a worker, so it can react to the next message. Another task writes the events to the log.
 ///
-/// The engine is a `Service`. A graceful shutdown asks all workers to finish their current work, and then to stop. If
+/// The engine is a `Service`. A graceful shutdown asks each worker to stop after the workers that use it. If
 /// the task of `run()` is cancelled, the workers are stopped without finishing their work. A Swift trap in a worker,
 /// such as a failed precondition, cannot be caught and ends the process.
 public actor Engine: Service {
@@ -114,7 +114,7 @@ public actor Engine: Service {
         if let problem = self.machine.configuration.problem { throw EngineError.badConfiguration(problem) }
         self.hasRun = true
         self.callerPriority = Task.currentPriority
-        let (logEnd, _, endLog) = StopSignal.standalone()
+        let (logEnd, endLog) = StopSignal.standalone()
         self.startLog(atEnd: endLog)
         self.startLauncher()
         if Task.isCancelled { self.process(.shutdown(.cancelled)) }
@@ -141,7 +141,7 @@ public actor Engine: Service {
         if let error = errors.first { throw error }
     }
 
-    /// Asks the engine to shut down. The engine asks the workers to finish their current work, and then to stop. This
+    /// Asks the engine to shut down. The engine asks each worker to stop after the workers that use it. This
     /// method returns immediately. `run()` returns when all workers have ended or were abandoned. You can call this
     /// method from any thread, and repeatedly.
     public nonisolated func shutdown() {

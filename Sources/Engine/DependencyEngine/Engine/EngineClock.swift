@@ -63,7 +63,7 @@ public struct EngineClock: Clock {
         guard self.isReal else { return try await self.sleepOfTest(min(deadline.offset, .longestDelay)) }
         try Task.checkCancellation()
         while self.elapsed < deadline.offset {
-            let (end, _, wakeUp) = StopSignal.standalone()
+            let (end, wakeUp) = StopSignal.standalone()
             let call = self.call(at: deadline.offset, wakeUp)
             defer { call.cancel() }
             // This returns early if the task is cancelled.

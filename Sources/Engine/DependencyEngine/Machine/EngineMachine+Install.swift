@@ -123,7 +123,6 @@ extension EngineMachine {
         self.joinGroups(id, manifold)
         self.checkForMissingNames(of: id)
         self.report(.installed, id)
-        self.checkStopTime(of: id)
         if let reason = manifold.parkReason {
             self.parkReasons[id] = reason
             self.park(id)

@@ -1,6 +1,5 @@
 /// The progress of a shutdown. In the first phase, all workers are asked to finish their current work. In the second
-/// phase, all workers stop. Each worker stops before the workers whose output it uses, unless the shutdown has a
-/// time limit that is almost over.
+/// phase, all workers stop. Each worker stops before the workers whose output it uses.
 struct ShutdownProgress: Sendable {
     /// The manifolds that must end before the first phase begins; see `Manifold.stopsFirst`.
     var stoppingFirst: Set<ManifoldID> = []
@@ -12,15 +11,11 @@ struct ShutdownProgress: Sendable {
     var drainEndsAt: Duration?
     /// Whether workers are cancelled as soon as they are asked to stop.
     var isForced = false
-    /// When the engine cancels all workers that still run. This is earlier than `abandonsAllAt`, so that these workers
-    /// have some time to end.
-    var cancelsAllAt: Duration?
-    /// When the engine stops waiting for the remaining workers.
+    /// When a forced shutdown stops waiting for the remaining workers.
     var abandonsAllAt: Duration?
 
     var nextDeadline: Duration? {
         var next = self.drainEndsAt
-        if let at = self.cancelsAllAt, at < next ?? .longestDelay { next = at }
         if let at = self.abandonsAllAt, at < next ?? .longestDelay { next = at }
         return next
     }
@@ -36,7 +31,6 @@ extension EngineMachine {
             self.state = .draining
             self.missingNamesCheckAt = nil
             self.reportEngineState(reason)
-            self.limitShutdown()
             if kind == .graceful { self.beginGracefulShutdown() } else { self.forceShutdown() }
         case .draining, .stopping:
             guard kind == .cancelled, !self.shutdown.isForced else { return }
@@ -114,32 +108,6 @@ extension EngineMachine {
         for id in self.nodes.indices { self.requestStop(id, .shutdown) }
     }
 
-    /// Asks all workers to stop at the same time, even if others still use their output.
-    private mutating func stopAllAtOnce() {
-        self.stopAll()
-        for id in self.nodes.indices { self.askToStop(id) }
-    }
-
-    private mutating func limitShutdown() {
-        guard let limit = self.configuration.shutdownDeadline else { return }
-        self.shutdown.cancelsAllAt = self.now + limit * 3 / 4
-        self.shutdown.abandonsAllAt = self.now + limit
-    }
-
-    /// Reports a warning if the time limit for the shutdown is too short for the time that a manifold has declared.
-    mutating func checkStopTime(of id: ManifoldID) {
-        guard let limit = self.configuration.shutdownDeadline, self.state == .running,
-            let manifold = self.nodes[id].manifold
-        else { return }
-        let needed = manifold.deadlines.graceful + (manifold.drainDeadline ?? .zero)
-        guard needed > max(limit * 3 / 4, StopDeadlines().graceful) else { return }
-        self.report(
-            .warning,
-            id,
-            reason: "may need \(needed) to stop, but would be cancelled earlier; raise or remove shutdownDeadline"
-        )
-    }
-
     /// Records that the remaining workers do not get their declared time.
     private mutating func interruptShutdown(_ reason: String) {
         for id in self.nodes.indices where self.nodes[id].hasInstance { self.stopFailed(id, reason) }
@@ -158,15 +126,10 @@ extension EngineMachine {
         let limit = self.nodes.reduce(Duration.zero) { longest, node in
             node.hasInstance ? max(longest, node.stopDeadlines.cancelled) : longest
         }
-        self.shutdown.cancelsAllAt = nil
-        self.shutdown.abandonsAllAt = min(self.now + limit, self.shutdown.abandonsAllAt ?? .longestDelay)
+        self.shutdown.abandonsAllAt = self.now + limit
         self.stopAll()
         // There is no time to wait for the users of handles.
         for id in self.nodes.indices { self.makeStopUrgent(id) }
-        self.cancelStopping()
-    }
-
-    private mutating func cancelStopping() {
         for id in self.nodes.indices {
             if case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .requested {
                 self.cancel(id)
@@ -181,15 +144,9 @@ extension EngineMachine {
                 self.report(.warning, id, reason: "has not finished its current work in time")
             }
             self.stopAll()
-        } else if self.shutdown.cancelsAllAt == deadline {
-            self.shutdown.cancelsAllAt = nil
-            self.interruptShutdown("shutdownDeadline has almost passed")
-            self.shutdown.isForced = true
-            self.stopAllAtOnce()
-            self.cancelStopping()
         } else {
             self.shutdown.abandonsAllAt = nil
-            self.stopAllAtOnce()
+            for id in self.nodes.indices { self.askToStop(id) }
             for id in self.nodes.indices where self.nodes[id].hasInstance { self.abandon(id) }
         }
     }

@@ -87,7 +87,6 @@ package struct EngineMachine: Sendable {
         self.history.noteRun(now: self.now)
         self.reportEngineState()
         for id in self.nodes.indices {
-            self.checkStopTime(of: id)
             self.startIfPossible(id)
         }
         let mayLackNames = !self.groups.isEmpty || self.nodes.indices.contains { self.nodes[$0].manifold == nil }

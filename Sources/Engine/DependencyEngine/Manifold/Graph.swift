@@ -98,13 +98,6 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
         try self.replacing(.constant(resource, value, fileID: fileID, line: line))
     }
 
-    /// Returns a copy without the manifold called `name`. Throws an error if there is no such manifold.
-    public func removing(_ name: String) throws(GraphError) -> Graph {
-        var manifolds = self.manifolds
-        manifolds.remove(at: try self.index(of: name))
-        return Graph(manifolds)
-    }
-
     private func index(of name: String) throws(GraphError) -> Int {
         guard let index = self.manifolds.firstIndex(where: { $0.name == name }) else {
             throw .notInGraph(name, among: self.names.sorted())

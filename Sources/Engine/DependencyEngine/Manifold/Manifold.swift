@@ -126,7 +126,7 @@ public struct Manifold: Sendable {
     ///
     /// Workers without a drain deadline are also asked to finish their work, but the engine does not wait until they
     /// have done so.
-    public func draining(upTo deadline: Duration) -> Manifold {
+    package func draining(upTo deadline: Duration) -> Manifold {
         self.with(\.drainDeadline, deadline)
     }
 
@@ -215,8 +215,6 @@ extension Manifold {
             "it is ready while it holds its lease; set the readiness and liveness of the workers that need it"
         case (.value, .signalled(within: _), _), (.value, _, .heartbeat):
             "a value cannot call ready() or heartbeat(); use a ready: closure, or Manifold.scoped"
-        case (.value, _, _) where self.drainDeadline != nil, (.lease, _, _) where self.drainDeadline != nil:
-            "it has no work to finish; use .draining(upTo:) for the workers that need it"
         case (_, .probed, _), (_, _, .probed):
             self.hasProbe ? nil : "its readiness or liveness is probed, but it has no probe; add a ready: closure"
         default:

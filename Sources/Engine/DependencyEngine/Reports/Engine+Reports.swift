@@ -56,11 +56,6 @@ extension Engine {
         }
     }
 
-    /// Explains why the manifold that provides `resource` is in its current state, like the method that takes a name.
-    public func why<Value>(_ resource: Resource<Value>) throws(EngineError) -> Explanation {
-        try self.why(resource.name)
-    }
-
     /// Describes the manifold that keeps `name` from being ready: the last one in the chain of required inputs that are
     /// not ready, or `name` itself. The chain ends at a manifold that is parked or has finished.
     func rootCause(of name: String) -> (name: String, text: String) {

@@ -142,9 +142,9 @@ public enum EngineState: String, Sendable, Hashable, Codable {
     case idle
     /// The engine starts and restarts manifolds.
     case running
-    /// The first phase of a shutdown: workers are asked to finish their current work and not to begin new work.
+    /// A shutdown has begun, so no further worker starts.
     case draining
-    /// The second phase of a shutdown: each worker is stopped after the workers that use its output.
+    /// The engine stops all remaining workers, each after the workers that use its output.
     case stopping
     /// All workers have ended or were abandoned.
     case stopped

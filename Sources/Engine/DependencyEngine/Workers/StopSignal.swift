@@ -1,7 +1,6 @@
 import HoldfastUtilities
 
-/// Tells a worker when it must drain (finish its current work and accept no new work), and when it must end. It can be
-/// used from any task.
+/// Tells a worker when it must end. It can be used from any task.
 public struct StopSignal: Sendable {
     let state: WorkerTasks
 
@@ -9,7 +8,7 @@ public struct StopSignal: Sendable {
     public var isRequested: Bool { self.state.phase == .stopping }
 
     /// Whether the worker must not begin new work, because it was asked to drain or to end.
-    public var isDraining: Bool { self.state.phase >= .draining }
+    package var isDraining: Bool { self.state.phase >= .draining }
 
     /// Whether the worker must end because it has failed, or because an error shuts down the engine.
     package var followsFailure: Bool {
@@ -23,16 +22,18 @@ public struct StopSignal: Sendable {
     }
 
     /// Returns when the worker is asked to drain or to end, or when the current task is cancelled.
-    public func drainRequested() async {
+    package func drainRequested() async {
         await self.state.wait(for: .draining)
     }
 
-    /// Creates a signal without an engine, for a test of a worker. The test calls `drain` to ask the worker to finish
-    /// its current work, and `stop` to ask it to end.
-    public static func standalone() -> (signal: StopSignal, drain: @Sendable () -> Void, stop: @Sendable () -> Void) {
+    /// Creates a signal without an engine, for a test of a worker. The test calls `stop` to ask the worker to end.
+    public static func standalone() -> (signal: StopSignal, stop: @Sendable () -> Void) {
         let state = WorkerTasks()
-        return (StopSignal(state: state), { state.advance(to: .draining) }, { state.advance(to: .stopping) })
+        return (StopSignal(state: state), { state.advance(to: .stopping) })
     }
+
+    /// Asks the worker of a standalone signal to finish its current work.
+    @Sendable package func drain() { self.state.advance(to: .draining) }
 }
 
 /// The state of one worker: whether it was asked to drain or to end, which tasks wait for this request, and which tasks

@@ -68,7 +68,7 @@ public struct WorkerContext: Sendable {
     /// A logger that adds the name of the manifold, the generation and the attempt to each line. It is also
     /// `Logger.current` in the start function and the worker.
     public let logger: Logger
-    /// Tells the worker when it must drain (finish its current work), and when it must end.
+    /// Tells the worker when it must end.
     public let stop: StopSignal
     /// The engine's clock. Use it for pauses and time limits, so that a test can move the time forward.
     public var clock: EngineClock { self.log.engine.clock }
@@ -111,7 +111,7 @@ public struct WorkerContext: Sendable {
 
     /// Reports that the worker has finished its current work. During a graceful shutdown, the engine waits for this
     /// call if the manifold was declared with `.draining(upTo:)`.
-    public func finishedDraining() {
+    package func finishedDraining() {
         self.send(.finishedDraining)
     }
 
@@ -120,15 +120,20 @@ public struct WorkerContext: Sendable {
     /// Use this for work that ends when it is cancelled, such as a loop that sleeps. The method throws the errors of
     /// `body` until the request to stop. After it, errors other than a `Verdict` are only logged, because libraries turn a
     /// cancellation into errors of their own. So save data after this call, where an error still counts as a failure.
-    public func untilStopped(_ body: @escaping @Sendable () async throws -> Void) async throws {
-        _ = try await self.run(body, until: .stopping)
+    ///
+    /// - Returns: The result of `body`, even if it arrives after the request to stop. Nil if the cancellation has ended `body`.
+    @discardableResult
+    public func untilStopped<Value: Sendable>(_ body: @escaping @Sendable () async throws -> Value) async throws
+        -> Value?
+    {
+        try await self.run(body, until: .stopping)
     }
 
     /// Runs `body`, and cancels it when the worker is asked to drain or to stop. Returns the result of `body`, or nil if it was
     /// cancelled. If the worker is already draining, returns nil without calling `body`.
     ///
     /// Use this to wait for the next piece of work. The method treats the errors of `body` as `untilStopped(_:)` does.
-    public func untilDraining<Value: Sendable>(
+    package func untilDraining<Value: Sendable>(
         _ body: @escaping @Sendable () async throws -> Value
     ) async throws -> Value? {
         self.stop.isDraining ? nil : try await self.run(body, until: .draining)
@@ -166,15 +171,24 @@ public struct WorkerContext: Sendable {
         self.send(.waits(for: what))
     }
 
-    /// Creates a context without an engine, for a test of a worker. When the worker calls `ready()` or
-    /// `finishedDraining()`, the context calls the closure with the same name.
+    /// Creates a context without an engine, for a test of a worker. The context calls `ready` when the worker calls `ready()`.
     public static func standalone(
         manifold: String = "worker",
         logger: Logger = Logger(label: "worker"),
         stop: StopSignal = StopSignal.standalone().signal,
         clock: any Clock<Duration> = ContinuousClock(),
-        ready: @escaping @Sendable () -> Void = {},
-        finishedDraining: @escaping @Sendable () -> Void = {}
+        ready: @escaping @Sendable () -> Void = {}
+    ) -> WorkerContext {
+        .standalone(manifold: manifold, logger: logger, stop: stop, clock: clock, ready: ready, finishedDraining: {})
+    }
+
+    package static func standalone(
+        manifold: String = "worker",
+        logger: Logger,
+        stop: StopSignal,
+        clock: any Clock<Duration> = ContinuousClock(),
+        ready: @escaping @Sendable () -> Void,
+        finishedDraining: @escaping @Sendable () -> Void
     ) -> WorkerContext {
         let engine = EngineLog(logger, EngineConfiguration(), clock: EngineClock(clock))
         let log = WorkerLog(manifold: manifold, generation: 1, attempt: 1, engine: engine)

@@ -6,8 +6,8 @@ final class EngineLog: Sendable {
     let logger: Logger
     /// The maximum number of lines that the `FlightRecorder` of each worker stores. 0 means that nothing is recorded.
     let recorderCapacity: Int
-    /// The lowest level of the lines that are recorded.
-    let recorderLevel: Logger.Level
+    /// The lowest level of the lines that are recorded. Some libraries write too many lines at the level `trace`.
+    let recorderLevel = Logger.Level.debug
     let clock: EngineClock
     /// Protects the flight recorders (recent log lines) of all workers. One lock is enough, because it is held only for a moment.
     /// Its value is unused. With `Void`, ThreadSanitizer reports a false race; see `findings/thread-sanitizer-empty-property.sh`.
@@ -16,9 +16,9 @@ final class EngineLog: Sendable {
     init(_ logger: Logger, _ configuration: EngineConfiguration, clock: EngineClock) {
         self.logger = logger
         // `SwiftLogNoOpLogHandler` writes nothing, so do not record lines for it either.
-        let isUsed = !(logger.handler is SwiftLogNoOpLogHandler) && configuration.flightRecorderLevel < logger.logLevel
-        self.recorderCapacity = isUsed ? max(configuration.flightRecorderLines, 0) : 0
-        self.recorderLevel = configuration.flightRecorderLevel
+        let isUsed = !(logger.handler is SwiftLogNoOpLogHandler) && self.recorderLevel < logger.logLevel
+        // In a stack, the recorded output of a probe would look like that of its program.
+        self.recorderCapacity = isUsed && !configuration.speaksOfPrograms ? 16 : 0
         self.clock = clock
     }
 }

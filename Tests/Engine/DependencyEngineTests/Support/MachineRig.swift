@@ -12,10 +12,10 @@ struct MachineRig {
     var events: [EngineEvent] = []
     var outcome: MachineOutcome?
 
-    init(_ declarations: [Manifold] = [], running: Bool = true, seed: UInt64 = 1, shutdownDeadline: Duration? = nil)
+    init(_ declarations: [Manifold] = [], running: Bool = true, seed: UInt64 = 1)
         throws
     {
-        self.machine = EngineMachine(configuration: EngineConfiguration(shutdownDeadline: shutdownDeadline, seed: seed))
+        self.machine = EngineMachine(configuration: EngineConfiguration(seed: seed))
         try self.install(declarations)
         if running { self.send(.run) }
     }

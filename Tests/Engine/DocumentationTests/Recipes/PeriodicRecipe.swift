@@ -37,7 +37,7 @@ extension Manifold {
     @Test("expired sessions are deleted once a minute")
     func onceAMinute() async throws {
         let (database, clock) = (Database(), ManualClock())
-        let (signal, _, stop) = StopSignal.standalone()
+        let (signal, stop) = StopSignal.standalone()
         let context = WorkerContext.standalone(stop: signal, clock: clock)
         let worker = Task { try await Cleaner(database: database).run(context) }
         for count in 1...3 {

@@ -32,7 +32,8 @@ struct RunningServer {
         configure(&options)
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         let worker = try await APIServerWorker(options, services: agent.services, logger: logger)
-        let (signal, drain, stop) = StopSignal.standalone()
+        let (signal, stop) = StopSignal.standalone()
+        let drain = signal.drain
         self.agent = agent
         self.worker = worker
         self.drain = drain

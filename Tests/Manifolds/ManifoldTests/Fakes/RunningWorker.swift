@@ -10,7 +10,7 @@ struct RunningWorker: Sendable {
     private let isReadyBox: Locked<Bool>
 
     init(_ worker: any Worker) {
-        let (stop, _, raiseStop) = StopSignal.standalone()
+        let (stop, raiseStop) = StopSignal.standalone()
         let isReady = Locked(false)
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         let context = WorkerContext.standalone(
