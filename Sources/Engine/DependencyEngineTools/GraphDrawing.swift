@@ -343,7 +343,7 @@ extension ManifoldReport {
             case .backingOff: "attempt \(self.attempt) in \(Double(self.retryInMilliseconds ?? 0).durationText)"
             case .parked: self.attempt > 1 ? "after \(self.attempt - 1) failures" : nil
             case .unknown: "not installed"
-            case .waiting, .stopping, .finished: nil
+            case .waiting, .stopping: nil
             }
         return ([self.state.rawValue, more].compactMap(\.self) + self.notes).joined(separator: " · ")
     }

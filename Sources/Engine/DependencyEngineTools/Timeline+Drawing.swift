@@ -124,7 +124,7 @@ extension Timeline {
         if !view.lines.isEmpty {
             let duration = (view.end - view.begin).durationText
             lines.append("  from left to right \(duration): > starting, + started, = ready, < stopping, ~ backing off,")
-            lines.append("  x failed, o parked or finished; * on the critical chain")
+            lines.append("  x failed, o parked; * on the critical chain")
         }
         if self.forgotten > 0 { lines.append("  \(self.forgotten) older transitions are no longer stored") }
         return lines.joined(separator: "\n")
@@ -154,7 +154,7 @@ extension ManifoldState {
         case .ready: "="
         case .stopping: "<"
         case .backingOff: "~"
-        case .parked, .finished: "o"
+        case .parked: "o"
         case .unknown, .waiting: " "
         }
     }

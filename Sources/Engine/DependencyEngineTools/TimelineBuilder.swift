@@ -85,7 +85,7 @@ struct TimelineBuilder {
         for transition in (self.indices[id] ?? []).map({ self.transitions[$0] }) {
             let at = transition.at.roundedMilliseconds
             if row.spans.isEmpty, tracker.state == .waiting,
-                [.stopping, .failed, .bounced, .finished].contains(transition.kind)
+                [.stopping, .failed, .bounced].contains(transition.kind)
             {
                 // The engine no longer stores what the manifold did before. Usually it was ready, so show it as ready
                 // from the oldest stored time on.
@@ -220,5 +220,5 @@ extension TimelineBuilder {
 extension TransitionHistory.Transition {
     /// Whether a worker or start function ends with this transition, or must end because of it. For example, the engine
     /// may report `failed` first and then stop the worker.
-    fileprivate var isEnd: Bool { [.stopped, .failed, .bounced, .abandoned, .finished].contains(self.kind) }
+    fileprivate var isEnd: Bool { [.stopped, .failed, .bounced, .abandoned].contains(self.kind) }
 }

@@ -78,7 +78,6 @@ struct WorkerProgress: Decodable {
                 ? nil : outcome(true, "is ready")
         case "started" where worker.standby == true: return outcome(true, reason)
         case "backing-off": return worker.lastError.map { outcome(false, "has failed, and will be tried again: \($0)") }
-        case "finished": return outcome(true, "has finished")
         case "parked" where worker.label == "failed":
             return outcome(false, "has failed: \(worker.lastError ?? reason)\nfor all its output, use 'logs \(name)'")
         case "parked" where worker.label == "stopped": return outcome(false, "is stopped: use 'start \(name)'")

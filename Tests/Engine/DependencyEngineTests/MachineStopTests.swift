@@ -54,7 +54,6 @@ import Testing
         arguments: [
             (Broken(), "broken"), (Verdict.bounce("another controller leads"), "another controller leads"),
             (Verdict.park("a key"), "a key"),
-            (nil, "ended by itself"),
         ] as [((any Error)?, String)]
     )
     func causesOfEnds(error: (any Error)?, text: String) throws {

@@ -131,17 +131,4 @@ import Testing
         rig.ended("b")
         #expect(rig.outcome == .fatal(rig.id("a"), "broken"))
     }
-
-    @Test("a worker that finishes stays down until an input changes, and then runs again")
-    func finished() throws {
-        var rig = try MachineRig([declare("a"), declare("b", needs: ["a"])])
-        rig.started("a", "b")
-        rig.ended("b")
-        rig.advance(.seconds(600))
-        #expect(rig.state("b") == .finished)
-        rig.send(.request(.bounce, rig.id("a")))
-        rig.ended("a")
-        rig.started("a")
-        #expect(rig.state("b") == .starting)
-    }
 }

@@ -73,11 +73,10 @@ import Testing
         }
     }
 
-    @Test("ready throws an error immediately if something must be resumed, bounced or installed first")
+    @Test("ready throws an error immediately if something must be resumed or installed first")
     func obstacles() async throws {
         let manifolds = [
             Manifold("failed") { () async throws -> IdleWorker in throw Broken() }.restart(.never),
-            Manifold("finished") { ClosureWorker { _ in } },
             self.user("parked"), self.user("uninstalled"),
         ]
         let users = manifolds.map { self.user("user of \($0.name)", needs: Resource<Void>($0.name)) }
@@ -85,11 +84,11 @@ import Testing
             try await engine.park("parked")
             try await engine.uninstall("uninstalled")
             try await until(engine) { report in
-                ["failed", "finished", "parked", "uninstalled"].map { report[$0]?.state }
-                    == [.parked, .finished, .parked, .unknown]
+                ["failed", "parked", "uninstalled"].map { report[$0]?.state }
+                    == [.parked, .parked, .unknown]
             }
             let causes = [
-                "failed (parked: failed 1 times, last error: broken)", "finished (finished: ended by itself)",
+                "failed (parked: failed 1 times, last error: broken)",
                 "parked (parked: parked on request)", "uninstalled (unknown: not installed)",
             ]
             for (user, cause) in zip(users, causes) {
@@ -142,9 +141,9 @@ import Testing
         .readiness(.signalled)
         let report = Manifold("report", needs: self.database) { _ in
             ClosureWorker { context in if context.generation > 1 { await context.stop.wait() } }
-        }
+        }.restart(.never)
         try await withManualEngine([database, report]) { engine, _ in
-            try await until(engine) { $0["report"]?.state == .finished }
+            try await until(engine) { $0["report"]?.state == .parked }
             try await engine.bounce("database")
             let waiting = await self.wait(for: "report", in: engine)
             gate.open()
@@ -182,16 +181,15 @@ import Testing
         #expect(self.obstacle(to: "b", in: rig) == "b")
     }
 
-    @Test("a deferred input restarts a manifold that misses something, but not a finished one")
+    @Test("a deferred input restarts a manifold that misses something, but not one that has failed too often")
     func deferred() throws {
         var rig = try MachineRig([
-            declare("a"), declare("missing", deferred: ["a"]), declare("finished", deferred: ["a"]),
+            declare("a"), declare("missing", deferred: ["a"]), declare("failed", deferred: ["a"], policy: .never),
         ])
         rig.ended("missing", error: Verdict.park("a"))
-        rig.started("finished")
-        rig.ended("finished")
+        rig.failed("failed")
         #expect(self.obstacle(to: "missing", in: rig) == nil)
-        #expect(self.obstacle(to: "finished", in: rig) == "finished")
+        #expect(self.obstacle(to: "failed", in: rig) == "failed")
     }
 
     @Test("deferred inputs in a cycle are no obstacle")

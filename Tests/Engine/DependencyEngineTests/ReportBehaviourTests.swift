@@ -70,7 +70,7 @@ import Testing
         #expect(inputs.map(\.available) == [true, false, false, true])
     }
 
-    @Test("a report shows the last error until the manifold is healthy, finishes or is resumed")
+    @Test("a report shows the last error until the manifold is healthy or is resumed")
     func error() throws {
         func lastError(_ rig: MachineRig) -> String? { rig.report["a"]?.lastError }
         var rig = try MachineRig([declare("a", policy: .exact(budget: 2))])
@@ -92,10 +92,6 @@ import Testing
         rig.send(.request(.resume, rig.id("a")))
         #expect(rig.state("a") == .starting && lastError(rig) == nil)
 
-        rig.failed("a")
-        rig.advance(.seconds(1))
-        rig.ended("a")
-        #expect(rig.state("a") == .finished && lastError(rig) == nil)
     }
 
     @Test("during a further attempt, the reason contains the number of the attempt and the last error")

@@ -43,7 +43,7 @@ import Testing
             if provides { await provide("a") }
         }
         try await withManualEngine([scope]) { engine, _ in
-            try await until(engine) { $0["a"]?.lastError?.hasPrefix("its closure returned") == true }
+            try await until(engine) { $0["a"]?.lastError?.contains("returned") == true }
         }
     }
 

@@ -79,31 +79,24 @@ import Testing
         }
     }
 
-    @Test("a service that returns without a request has failed")
-    func returningService() async throws {
-        struct Returning: Service { func run() {} }
-        try await withManualEngine([.service("web") { Returning() }]) { engine, _ in
-            try await until(engine) { $0["web"]?.state == .backingOff }
-        }
-    }
-
-    @Test("the shutdown of an enclosing service group does not reach workers directly")
+    @Test("the shutdown of an enclosing service group reaches a worker only after its users have ended")
     func enclosingGroup() async throws {
         let journal = Journal()
         let engine = try await Engine(logger: .writing(to: Journal())) {
             Manifold("a") {
-                ClosureWorker { context in
-                    await context.stop.wait()
-                    journal.append("\(Task.isShuttingDownGracefully)")
+                ClosureWorker { _ in
+                    try await gracefulShutdown()
+                    journal.append("end a")
                 }
             }
+            Manifold("b", needs: Resource<Void>("a")) { _ in Recording(name: "b", journal: journal) }
         }
         let group = ServiceGroup(services: [engine], logger: .writing(to: Journal()))
         async let running: Void = group.run()
-        try await engine.ready(["a"])
+        try await engine.ready(["b"])
         await group.triggerGracefulShutdown()
         try await running
-        #expect(journal.lines == ["false"])
+        #expect(journal.ends == ["end b", "end a"])
     }
 
     @Test("an abandoned worker stays in the report after its graph was removed")

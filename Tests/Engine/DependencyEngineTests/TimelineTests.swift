@@ -128,14 +128,12 @@ import Testing
         rig.send(.request(.resume, rig.id("leader")))
         rig.advance(.milliseconds(1))
         rig.started("leader")
-        rig.ended("clock")
         rig.advance(.milliseconds(1))
         let rows = rig.timeline.rows
         #expect(
             rows.first { $0.name == "leader" }?.spans.map(\.state)
                 == [.starting, .ready, .stopping, .parked, .starting, .ready]
         )
-        #expect(rows.first { $0.name == "clock" }?.spans.map(\.state) == [.starting, .ready, .finished])
     }
 
     @Test("the history is limited, but always contains the first start")

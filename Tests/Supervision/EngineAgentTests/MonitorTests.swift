@@ -50,8 +50,12 @@ func healthyStandby() async throws {
 
 @Test("a worker that has ended makes the agent unhealthy, but a finished job does not")
 func endedWorker() async throws {
-    try await withEngine([.job("import") {}, Manifold("consumer") { ClosureWorker { _ in } }]) { engine in
-        try await until(engine) { $0["consumer"]?.state == .finished && $0["import"]?.state == .ready }
+    try await withEngine(
+        [.job("import") {}, Manifold("consumer") { ClosureWorker { _ in } }],
+        clock: ManualClock(),
+        failing: ["consumer"]
+    ) { engine in
+        try await until(engine) { $0["consumer"]?.state == .backingOff && $0["import"]?.state == .ready }
         #expect(await !engine.health(engine.report(), essential: nil).isReady)
         #expect(await engine.health(engine.report(), essential: ["import"]).isReady)
     }

@@ -2,7 +2,7 @@
 
 import { $, button, card, confirm, dateAndTime, duration, facts, failure, h, number, quiet, showDetails, table, update } from './dom.js'
 
-const levels = { ready: 'good', finished: 'good', parked: 'critical', 'backing-off': 'critical' }
+const levels = { ready: 'good', parked: 'critical', 'backing-off': 'critical' }
 const state = ({ state }) => h('span', { class: levels[state] ?? 'warning' }, state)
 const names = steps => [...new Set(steps.flat().map(step => step.name))]
 const graphStyle = new CSSStyleSheet()

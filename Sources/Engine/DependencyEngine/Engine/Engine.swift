@@ -167,12 +167,9 @@ public actor Engine: Service {
     /// Starts the task that creates the tasks of all workers, so that they inherit the current task-local values.
     private nonisolated func startLauncher() {
         Task(executorPreference: WorkerThreads.shared) { [turns = self.launches.stream, clock = self.clock] in
-            // Hide the graceful shutdown of an enclosing service group, because it would reach all workers at once.
-            await withOwnGracefulShutdown { _ in
-                await EngineClock.$current.withValue(clock) {
-                    await withDiscardingTaskGroup { group in
-                        for await workers in turns { group.addTask { for worker in workers { worker.createTask() } } }
-                    }
+            await EngineClock.$current.withValue(clock) {
+                await withDiscardingTaskGroup { group in
+                    for await workers in turns { group.addTask { for worker in workers { worker.createTask() } } }
                 }
             }
         }

@@ -24,8 +24,6 @@ public struct EngineEvent: Sendable, Hashable {
         case stopped
         /// The start function or the worker asked for a restart, for example with `Verdict.bounce`.
         case bounced
-        /// The worker ended without an error, although it was not asked to stop.
-        case finished
         /// The manifold stays down because of a request or an error. `reason` says why. `Engine.resume(_:)` lets it
         /// start again.
         case parked
@@ -119,7 +117,7 @@ extension EngineEvent.Kind {
     func logLevel(hasError: Bool, willRetry: Bool) -> Logger.Level {
         switch self {
         case .installed, .starting, .stopping: .debug
-        case .started, .ready, .bounced, .finished, .resumed, .uninstalled, .engine: .info
+        case .started, .ready, .bounced, .resumed, .uninstalled, .engine: .info
         case .stopped: hasError ? .error : .info
         case .failed: willRetry ? .warning : .error
         case .warning: hasError ? .error : .warning

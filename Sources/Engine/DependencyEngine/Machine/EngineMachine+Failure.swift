@@ -6,17 +6,11 @@ extension EngineMachine {
     /// An interval between two such restarts is short if it is below this time, or below twice the last delay.
     private static let shortInterval = Duration.seconds(10)
 
-    /// Decides what happens to a manifold after a failure, or after its worker has returned without an error. In the
-    /// second case, `failure` is nil.
+    /// Decides what happens to a manifold after a failure.
     ///
     /// - Parameter readySince: When the worker became ready, or nil if it never was.
-    mutating func handleExit(_ id: ManifoldID, _ failure: MachineFailure?, readySince: Duration?) {
-        self.nodes[id].endReason = failure?.message ?? "ended by itself"
-        guard let failure else {
-            self.setHold(id, .finished)
-            self.nodes[id].failures.forgetLatest()
-            return self.report(.finished, id)
-        }
+    mutating func handleExit(_ id: ManifoldID, _ failure: MachineFailure, readySince: Duration?) {
+        self.nodes[id].endReason = failure.message
         let message = failure.message
         if failure.isError, readySince != nil { self.stopFailed(id, message) }
         switch failure.kind {

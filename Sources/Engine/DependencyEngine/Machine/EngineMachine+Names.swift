@@ -176,7 +176,7 @@ extension EngineMachine {
         if self.nodes[id].isReady { return [] }
         return switch self.nodes[id].hold {
         case .parkedByVerdict: self.nodes[id].inputs
-        case .failedTooOften, .finished: self.nodes[id].inputs.filter { $0.kind != .deferred }
+        case .failedTooOften: self.nodes[id].inputs.filter { $0.kind != .deferred }
         case .backingOff, .parkedOnRequest, nil: self.nodes[id].inputs.filter { $0.kind == .required }
         }
     }
@@ -195,7 +195,7 @@ extension EngineMachine {
         let inputs = self.restartingInputs(of: id).filter { !self.nodes[$0.provider].isReady }
         switch self.nodes[id].hold {
         case .backingOff, .parkedOnRequest, nil: break
-        case .parkedByVerdict, .failedTooOften, .finished:
+        case .parkedByVerdict, .failedTooOften:
             if !inputs.contains(where: { inputObstacle($0) == nil }) { return id }
         }
         for input in inputs where input.kind == .required {

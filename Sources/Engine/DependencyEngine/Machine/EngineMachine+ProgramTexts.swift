@@ -61,7 +61,7 @@ extension EngineMachine {
             case .parked: "\(name) stopped on request"
             default: "\(name) stopped: \(self.text(of: reason))"
             }
-        case .installed, .uninstalled, .starting, .started, .stopping, .finished, .resumed, .engine: return nil
+        case .installed, .uninstalled, .starting, .started, .stopping, .resumed, .engine: return nil
         }
     }
 }

@@ -84,7 +84,6 @@ extension EngineMachine {
         return switch self.nodes[id].state {
         case .down(nil): .waiting
         case .down(.backingOff): .backingOff
-        case .down(.finished): .finished
         case .down: .parked
         case .running(.starting): .starting
         case .running(.started): .started
@@ -158,7 +157,6 @@ extension EngineMachine {
         case .down(.failedTooOften):
             return "failed \(failures.inARow) times, last error: \(failures.lastError ?? "none")"
         case .down(.parkedOnRequest): return self.parkReasons[id] ?? self.text(of: .parked)
-        case .down(.finished): return "ended by itself"
         case .down(nil): return self.waitingText(id)
         }
     }

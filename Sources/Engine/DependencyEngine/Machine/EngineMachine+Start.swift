@@ -107,7 +107,7 @@ extension EngineMachine {
             switch self.nodes[dependent.manifold].hold {
             case .backingOff where wasAwaited: self.inputBecameReady(dependent)
             case .parkedByVerdict: self.inputBecameReady(dependent)
-            case .backingOff, .failedTooOften, .parkedOnRequest, .finished, nil: break
+            case .backingOff, .failedTooOften, .parkedOnRequest, nil: break
             }
         }
     }
@@ -124,7 +124,7 @@ extension EngineMachine {
     }
 
     /// Called when an input of a manifold has become ready. If the manifold is down, this method starts it if possible,
-    /// even if it had failed or finished before. A manifold that was parked on request stays down, and a fixed delay is
+    /// even if it had failed before. A manifold that was parked on request stays down, and a fixed delay is
     /// kept. If the manifold is running, it reacts at the end of the settle window. See `settleWindowEnded`.
     private mutating func inputBecameReady(_ dependent: MachineNode.Dependent) {
         let id = dependent.manifold
@@ -132,7 +132,7 @@ extension EngineMachine {
         // attempts would never grow for a manifold whose input restarts often.
         switch self.nodes[id].hold {
         case .parkedOnRequest, .backingOff(_, isFixed: true), nil: break
-        case .backingOff, .parkedByVerdict, .failedTooOften, .finished: self.setHold(id, nil)
+        case .backingOff, .parkedByVerdict, .failedTooOften: self.setHold(id, nil)
         }
         if self.nodes[id].inputs[dependent.input].kind == .optional, self.nodes[id].hasInstance {
             if self.nodes[id].isRunning { self.beginSettling(id) }

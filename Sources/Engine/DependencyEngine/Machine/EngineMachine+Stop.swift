@@ -161,9 +161,9 @@ extension EngineMachine {
 // MARK: The end of a worker or start function
 
 extension EngineMachine {
-    /// Reacts to the end of a worker, or to an error of a start function. The manifold may restart. The manifolds that
+    /// Reacts to an error that has ended a worker or a start function. The manifold may restart. The manifolds that
     /// use its output must stop, and may restart too.
-    mutating func endedByItself(_ id: ManifoldID, _ failure: MachineFailure?) {
+    mutating func endedByItself(_ id: ManifoldID, _ failure: MachineFailure) {
         self.actions.append(.ended(id))
         self.nodes[id].stopError = nil
         let readySince = self.nodes[id].readySince
@@ -273,7 +273,7 @@ extension EngineMachine {
     /// next attempt, this attempt begins immediately. A parked manifold stays parked.
     mutating func bounce(_ id: ManifoldID) {
         switch self.nodes[id].hold {
-        case .finished, .backingOff: self.setHold(id, nil)
+        case .backingOff: self.setHold(id, nil)
         case .parkedByVerdict, .failedTooOften, .parkedOnRequest, nil: break
         }
         self.requestStop(id, .bounceRequested)

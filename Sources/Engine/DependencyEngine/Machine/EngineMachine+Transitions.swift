@@ -3,7 +3,7 @@
 //     the engine:    idle ──> running ──> draining ──> stopping ──> stopped
 //
 //     a manifold:    down ──> running (starting ──> started ──> ready) ──> stopping ──> down
-//                                └───────────── ends or fails by itself ──────────────────^
+//                                └───────────── ──── fails by itself ─────────────────────^
 
 extension EngineMachine {
     /// Something that happens to one manifold.
@@ -80,7 +80,10 @@ extension EngineMachine {
         // To `down`
         case (_, .worker(.failed(let failure))) where failure.isNormalInShutdown && self.state != .running:
             self.transition(id, on: .worker(.ended))
-        case (.running, .worker(.ended)): self.endedByItself(id, nil)
+        // This happens only during a shutdown. Before that, `WorkerHandle` reports the return as a failure.
+        case (.running, .worker(.ended)):
+            self.requestStop(id, .shutdown)
+            self.transition(id, on: trigger)
         case (.running, .worker(.failed(let failure))): self.endedByItself(id, failure)
         case (.stopping(_, let stop), .worker(.ended)): self.endedAfterStop(id, stop, nil)
         case (.stopping(_, let stop), .worker(.failed(let failure))): self.endedAfterStop(id, stop, failure)

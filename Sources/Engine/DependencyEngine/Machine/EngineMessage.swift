@@ -25,7 +25,7 @@ package enum WorkerMessage: Sendable {
     case finishedDraining
     /// A permit that covers the worker is lost, so the engine must cancel the worker now.
     case lostPermit
-    /// The worker returned without an error.
+    /// The worker returned after the request to drain or to stop.
     case ended
     // The following cases are rare. `indirect` stores their values separately, so that all other messages use less
     // memory.
@@ -92,7 +92,7 @@ package struct MachineFailure: Sendable {
     }
 }
 
-/// The exit of an external program, which is not always a failure.
+/// The end of a worker or of its external program, which is not always a failure.
 package protocol ExitError: Error {
     /// Whether it counts as a clean stop once the engine is shutting down.
     var isNormalInShutdown: Bool { get }

@@ -55,8 +55,6 @@ package struct MachineNode: Sendable {
         case parkedByVerdict(String)
         case failedTooOften
         case parkedOnRequest
-        /// The worker ended without an error.
-        case finished
     }
 
     /// Why the engine stops a worker, and how far this stop has progressed.
@@ -134,7 +132,7 @@ package struct MachineNode: Sendable {
 /// Counts the failures of one manifold.
 struct FailureRecord: Sendable {
     /// The number of failures in a row. The count begins again after the manifold was ready for some time (see
-    /// `RestartPolicy.healthyAfter`), has finished or was resumed.
+    /// `RestartPolicy.healthyAfter`) or was resumed.
     var inARow = 0
     /// The number of all failures since the manifold was installed.
     var total = 0

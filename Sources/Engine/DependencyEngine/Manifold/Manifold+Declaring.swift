@@ -298,8 +298,7 @@ private final class JobWorker<Result: Sendable>: Worker {
     private func doWork(_ context: WorkerContext) async throws {
         guard !context.stop.isRequested, let work = self.work.withLock({ $0.take() }) else { return }
         try await context.untilStopped {
-            let result = try await WorkerContext.$current.withValue(context) { try await work() }
-            context.finishJob(result)
+            context.finishJob(try await work())
         }
     }
 }
@@ -309,17 +308,6 @@ private struct HostedService<Hosted: Service>: Worker {
     let service: Hosted
 
     func run(_ context: WorkerContext) async throws {
-        try await withOwnGracefulShutdown { shutDown in
-            // Shut the service down when the worker is asked to stop. If the service ends by itself, Swift cancels this
-            // task. Then `wait()` returns too, and the shutdown has no effect.
-            async let _: Void = {
-                await context.stop.wait()
-                shutDown()
-            }()
-            try await WorkerContext.$current.withValue(context) { try await self.service.run() }
-        }
-        guard context.stop.isDraining else {
-            throw TextError(description: "the service returned although it was not asked to stop")
-        }
+        try await self.service.run()
     }
 }

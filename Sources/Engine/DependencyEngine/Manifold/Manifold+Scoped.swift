@@ -83,7 +83,7 @@ private struct ScopeWorker<Value: Sendable>: Worker {
         let provide = Provide<Value>(stop: StopSignal(state: handle.tasks))
         let body = try prepare(values, provide)
         let task = Task(executorPreference: handle) {
-            do { try await WorkerContext.$current.withValue(handle.context()) { try await body() } } catch {
+            do { try await body() } catch {
                 provide.result.complete(.failure(error))
                 throw error
             }
@@ -109,9 +109,6 @@ private struct ScopeWorker<Value: Sendable>: Worker {
             try await self.task.value
         } onCancel: {
             self.task.cancel()
-        }
-        guard context.stop.isRequested else {
-            throw TextError(description: "its closure returned although it was not asked to stop")
         }
     }
 }

@@ -57,13 +57,13 @@ extension Engine {
     }
 
     /// Describes the manifold that keeps `name` from being ready: the last one in the chain of required inputs that are
-    /// not ready, or `name` itself. The chain ends at a manifold that is parked or has finished.
+    /// not ready, or `name` itself. The chain ends at a manifold that is parked.
     func rootCause(of name: String) -> (name: String, text: String) {
         guard var id = self.machine.ids[name] else { return (name, "\(name) (unknown: not installed)") }
         // The inputs of a manifold that is being removed are outdated, and can form a cycle with new ones.
         var seen: Set<ManifoldID> = []
         while seen.insert(id).inserted, !self.machine.nodes[id].isBeingRemoved,
-            ![.parked, .finished].contains(self.machine.manifoldState(id))
+            self.machine.manifoldState(id) != .parked
         {
             let missing = self.machine.nodes[id].inputs.first {
                 ($0.kind == .required || $0.isAwaited) && !self.machine.nodes[$0.provider].isReady

@@ -68,7 +68,7 @@ struct EngineMetrics {
             handles.failures.increment()
             handles.hasFailed = true
         case .abandoned: handles.abandoned.increment()
-        case .installed, .bounced, .finished, .parked, .resumed, .uninstalled, .warning, .engine: break
+        case .installed, .bounced, .parked, .resumed, .uninstalled, .warning, .engine: break
         }
         let previous = handles.state.state
         handles.state.apply(event.kind, willRetry: event.retryIn != nil)
@@ -130,7 +130,6 @@ package struct StateTracker: Sendable {
         case .started: self.state = .started
         case .ready: self.state = .ready
         case .stopping: self.state = .stopping
-        case .finished: self.state = .finished
         case .failed, .bounced:
             // If the worker has already ended, this is the new state. If it still runs, the next event is `stopping`,
             // and the manifold gets the state `next` when the worker has ended.

@@ -60,7 +60,7 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     /// The number of all failures since the manifold was installed.
     public var failureCount: Int
     /// The last error as text. It is removed when the manifold has been ready for some time (see
-    /// `RestartPolicy.healthyAfter`), has finished or was resumed.
+    /// `RestartPolicy.healthyAfter`) or was resumed.
     public var lastError: String?
     /// The time until the engine tries to start the manifold again, in milliseconds. Nil if there is no restart delay.
     public var retryInMilliseconds: Int?
@@ -132,8 +132,6 @@ public enum ManifoldState: String, Sendable, Hashable, Codable, CaseIterable {
     case backingOff = "backing-off"
     /// The manifold stays down because of a request or an error. `Engine.resume(_:)` lets it start again.
     case parked
-    /// The worker ended without an error, although it was not asked to.
-    case finished
 }
 
 /// The state of an engine.

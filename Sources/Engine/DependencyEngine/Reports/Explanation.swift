@@ -14,7 +14,7 @@ public struct Explanation: Sendable, Hashable, Codable {
     /// installed.
     public var origin: String?
     /// The last error as text. It is removed when the manifold has been ready for some time (see
-    /// `RestartPolicy.healthyAfter`), has finished or was resumed.
+    /// `RestartPolicy.healthyAfter`) or was resumed.
     public var lastError: String?
     /// The number of the attempt to start: 1 for the first, 2 after a failure, 3 after two failures in a row, and so
     /// on. The count begins again, for example, after the manifold was ready for some time (see

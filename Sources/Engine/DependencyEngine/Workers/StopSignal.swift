@@ -73,6 +73,8 @@ struct WorkerTasks: Sendable {
         /// Nil unless the worker runs.
         var started: Manifold.StartedWorker?
         var hasCalledReady = false
+        /// Begins the worker's graceful shutdown. Nil once it was called.
+        var shutDown: (@Sendable () -> Void)?
         /// See `WorkerContext.acceptSignals`.
         var sendSignal: (@Sendable (Int32) -> Bool)?
         /// See `StopSignal.followsFailure`.
@@ -125,8 +127,7 @@ struct WorkerTasks: Sendable {
 
     /// Returns when `phase` has begun, or when the current task is cancelled.
     ///
-    /// Most workers wait here. With inlining, the frames of their async functions fit into one kilobyte, which is the
-    /// smallest amount of memory that a task allocates.
+    /// Most workers wait here. With inlining, their tasks need less memory.
     @inline(__always)
     func wait(for phase: Phase) async {
         let id = self.state.withLock { state -> UInt32? in

@@ -6,9 +6,8 @@ public import Logging
 /// The engine calls `run` exactly once for each worker that a start function returns, even if the worker is no longer
 /// needed. So `run` can release everything that the start function has acquired.
 ///
-/// If `run` returns before the worker was asked to end, the engine assumes that the work is complete. The manifold then
-/// stays down until you start it again, for example with `Engine.bounce(_:)`, or one of its required or optional inputs
-/// becomes ready again.
+/// If `run` returns before the worker was asked to end, the manifold has failed. Declare work that ends with `Manifold.job`.
+/// The request to end also begins a graceful shutdown of swift-service-lifecycle.
 ///
 /// If `run` throws an error, the manifold has failed, and the engine restarts it as its `RestartPolicy` says. To ask
 /// for another reaction, throw a `Verdict`. An error after the request to end is logged, and makes a shutdown
@@ -75,8 +74,7 @@ public struct WorkerContext: Sendable {
 
     /// The context of the worker that runs the current task. Nil outside a worker.
     ///
-    /// Only workers that were declared with `Manifold.service`, `Manifold.scoped` or `Manifold.job` have this value, because they receive no context
-    /// as an argument. It is available in the worker's task and its child tasks.
+    /// Every form of worker has this value, in its start function, in `run`, and in their child tasks.
     @TaskLocal public static var current: WorkerContext?
 
     let log: WorkerLog

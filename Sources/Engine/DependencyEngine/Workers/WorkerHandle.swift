@@ -49,12 +49,13 @@ final class WorkerHandle: TaskExecutor {
     /// Creates a task that runs a worker. If `started` is nil, the task first calls the start function.
     private func createTask(for started: Manifold.StartedWorker?) {
         let task = Task(executorPreference: self) {
-            do {
-                guard let started = try await self.start(or: started) else { return }
-                try await started.worker.run(self.context())
-                self.end(nil)
-            } catch {
-                self.end(error)
+            // A second task inherits the graceful shutdown and the context of the first.
+            guard started == nil else { return await self.run(started) }
+            await withOwnGracefulShutdown { shutDown in
+                await WorkerContext.$current.withValue(self.context()) {
+                    self.callAtStop(shutDown)
+                    await self.run(nil)
+                }
             }
         }
         let isCancelled = self.tasks.state.withLock { state -> Bool in
@@ -67,10 +68,37 @@ final class WorkerHandle: TaskExecutor {
         if isCancelled { task.cancel() }
     }
 
+    private func run(_ started: Manifold.StartedWorker?) async {
+        do {
+            guard let started = try await self.start(or: started) else { return }
+            try await started.worker.run(self.context())
+            self.end(self.tasks.phase == .running ? UnexpectedReturn() : nil)
+        } catch {
+            self.end(error)
+        }
+    }
+
+    /// Stores the function that begins the worker's graceful shutdown. Calls it now if the stop was already requested.
+    private func callAtStop(_ shutDown: @escaping @Sendable () -> Void) {
+        self.tasks.state.withLock { $0.shutDown = shutDown }
+        if self.tasks.phase == .stopping { self.beginGracefulShutdown() }
+    }
+
+    /// Runs the user's handlers, which may block. Only the first call has an effect.
+    private func beginGracefulShutdown() {
+        self.tasks.state.withLock { $0.shutDown.take() }?()
+    }
+
     /// Asks the worker to finish its current work (`draining`) or to end (`stopping`).
     func request(_ phase: WorkerTasks.Phase) {
         self.tasks.advance(to: phase)
-        if phase == .stopping { self.cancelProbe() }
+        guard phase == .stopping else { return }
+        self.cancelProbe()
+        Task.detached(executorPreference: self) {
+            withLogger(self.log.makeLogger()) { _ in
+                WorkerContext.$current.withValue(self.context()) { self.beginGracefulShutdown() }
+            }
+        }
     }
 
     /// Cancels the start function or the worker, whichever runs now.
@@ -103,7 +131,7 @@ final class WorkerHandle: TaskExecutor {
         // Do not store the values of the inputs here, because they must be released before the worker runs.
         do {
             return self.begin(try await self.manifold.start(self.takeValues()))
-        } catch let error where self.tasks.state.withLock({ $0.isCancelled }) {
+        } catch let error where self.tasks.state.withLock({ $0.isCancelled || $0.phase == .stopping }) {
             try ignoreAfterCancellation(error, classify: self.manifold.classify, logger: .current)
             throw CancellationError()
         }
@@ -136,7 +164,7 @@ final class WorkerHandle: TaskExecutor {
 
     var started: Manifold.StartedWorker? { self.tasks.state.withLock { $0.started } }
 
-    /// Implements `WorkerContext.ready()`. A scope can call that before it has provided its value, so `begin` repeats the call.
+    /// Implements `WorkerContext.ready()`. The start function can already call that, so `begin` repeats the call.
     private func reportReady() {
         guard self.readiness.isSignalled else { return }
         guard !self.manifold.isJob else {
@@ -154,7 +182,7 @@ final class WorkerHandle: TaskExecutor {
     }
 
     @inline(never)
-    func context() -> WorkerContext {
+    private func context() -> WorkerContext {
         WorkerContext(log: self.log, logger: .current, stop: StopSignal(state: self.tasks), manifold: self.manifold) {
             message in
             switch message {
@@ -176,6 +204,8 @@ final class WorkerHandle: TaskExecutor {
 
     @inline(never)
     private func end(_ error: (any Error)?) {
+        // Tasks that the worker has left behind may wait for this.
+        self.beginGracefulShutdown()
         // The worker's deinitializer must not run while the lock is held.
         let started = self.started
         defer { withExtendedLifetime(started) {} }
@@ -212,6 +242,13 @@ final class WorkerHandle: TaskExecutor {
     private func send(_ message: WorkerMessage) {
         self.engine.post(.worker(self.id, generation: self.generation, message))
     }
+}
+
+/// The failure of a worker that has returned before the request to stop.
+private struct UnexpectedReturn: ExitError, CustomStringConvertible {
+    let isNormalInShutdown = true
+    let isEndOfBatch = false
+    let description = "it returned although it was not asked to stop; declare work that ends as a job"
 }
 
 // MARK: Probes

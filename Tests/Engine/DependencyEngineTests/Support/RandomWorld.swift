@@ -129,7 +129,7 @@ struct RandomWorld {
             if self.chance(0.2) { self.schedule(key, .waits) }
             if !self.isHealed && self.chance(0.1) { self.schedule(key, .asksForBounce, within: .seconds(10)) }
             if !self.isHealed && self.chance(0.3) {
-                self.schedule(key, .ends(self.chance(0.1) ? nil : self.randomError()), within: .seconds(20))
+                self.schedule(key, .ends(self.randomError()), within: .seconds(20))
             }
             self.send(isStandby ? .standby : .started(output: nil), from: key)
         case .endsStandby:
