@@ -32,7 +32,7 @@ struct LeaderFlagWorker: Worker {
     private func watch(_ context: WorkerContext) async throws {
         var isReady = false
         // A follower is healthy without the workers of the leader.
-        context.waits(for: "this controller to become the leader", isActiveElsewhere: true)
+        context.waits(for: "this controller to become the leader", onPurpose: true)
         for await status in self.raft.statusChanges() {
             let isServing = status.role == .leader && status.isServing
             if !isReady, isServing {

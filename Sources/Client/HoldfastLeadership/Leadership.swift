@@ -53,7 +53,7 @@ private struct LeadershipWorker: StandbyWorker {
         context.waits(for: "the lease \(self.election.lease)")
         try await context.untilStopped {
             let (held, record) = try await self.election.beginTenure(logger: context.logger) {
-                context.waits(for: "the lease \(self.election.lease): \($0)", isActiveElsewhere: $0.hasHolder)
+                context.waits(for: "the lease \(self.election.lease): \($0)", onPurpose: $0.hasHolder)
             }
             self.permit.withLock { $0 = LeasePermit(held: held, record: record) }
         }

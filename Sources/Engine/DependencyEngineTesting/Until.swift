@@ -4,8 +4,8 @@ public import DependencyEngine
 /// task is cancelled, for example at the time limit of the test. Throws `EngineError.timedOut` after `limit`, which is real time.
 /// Without `limit`, the `waitLimit` of `withEngine` applies.
 ///
-/// The condition is checked at the beginning and after each event of the engine. So a state that lasts only a short
-/// time can be missed. Some values change without an event, such as the time since a manifold became ready. Such a
+/// The condition is checked at the beginning and after each change of the engine. So a state that lasts only a short
+/// time can be missed. Some values change by themselves, such as the time since a manifold became ready. Such a
 /// change does not cause a check.
 ///
 /// After `Engine.shutdown()`, wait for the end of the engine with `$0.state == .stopped`.
@@ -13,9 +13,8 @@ public func until(_ engine: Engine, within limit: Duration? = nil, _ condition: 
     async throws
 {
     let (changes, continuation) = AsyncThrowingStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
-    let events = engine.observe()
     let forwarding = Task {
-        for await _ in events { continuation.yield() }
+        for await _ in engine.changes() { continuation.yield() }
         continuation.finish()
     }
     defer { forwarding.cancel() }

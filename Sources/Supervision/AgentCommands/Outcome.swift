@@ -76,7 +76,7 @@ struct WorkerProgress: Decodable {
         case "ready":
             return worker.details?["pid"] != nil && worker.readyForMilliseconds ?? 0 < 1_000
                 ? nil : outcome(true, "is ready")
-        case "started" where worker.standby == true: return outcome(true, reason)
+        case _ where worker.standby == true: return outcome(true, reason)
         case "backing-off": return worker.lastError.map { outcome(false, "has failed, and will be tried again: \($0)") }
         case "parked" where worker.label == "failed":
             return outcome(false, "has failed: \(worker.lastError ?? reason)\nfor all its output, use 'logs \(name)'")

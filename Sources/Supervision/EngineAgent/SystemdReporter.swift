@@ -13,7 +13,7 @@ struct SystemdReporter: Sendable {
     let logger: Logger
     private let notifier = ServiceNotifier()
     private let reloadError = Locked<String?>(nil)
-    /// Has an element after each event of the engine, and after each reload.
+    /// Has an element after each change of the engine, and after each reload.
     private let changes = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
     private var engine: Engine { self.agent.control.engine }
@@ -25,9 +25,8 @@ struct SystemdReporter: Sendable {
     /// Starts tasks that run until the process ends. The engine's thread ends their sleeps, so they fall silent if it is blocked.
     /// Their only error is a cancellation.
     func start() {
-        let events = self.engine.observe()
         Task(executorPreference: Engine.threads) { try? await self.reportStatus() }
-        Task(executorPreference: Engine.threads) { try? await self.reportStop(events) }
+        Task(executorPreference: Engine.threads) { try? await self.reportStop() }
         guard let timeout = self.notifier.watchdogTimeout else { return }
         Task(executorPreference: Engine.threads) { try? await self.notifyWatchdog(every: timeout / 4) }
     }
@@ -103,10 +102,10 @@ struct SystemdReporter: Sendable {
         }
     }
 
-    private func reportStop(_ events: AsyncStream<EngineEvent>) async throws {
-        for await event in events {
+    private func reportStop() async throws {
+        for await _ in self.engine.changes() {
             self.changes.continuation.yield()
-            if ![.idle, .running].contains(event.engineState) { break }
+            if await ![.idle, .running].contains(self.engine.state) { break }
         }
         self.notifier.notify(.stopping, .status(""), .extendTimeout(Self.extraTime))
         var progress = self.stackProgress

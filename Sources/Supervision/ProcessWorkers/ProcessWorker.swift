@@ -52,7 +52,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         guard let acquire = self.program.acquirePermit else { return try await self.supervise(context) }
         let request = PermitRequest(timeToFail: self.timeToFail, hostProblem: { self.program.hostProblem }) {
             // Each host must run a job itself, so a job that waits for its lease does not count as healthy.
-            context.waits(for: $0, isActiveElsewhere: $1 && !self.isJob)
+            context.waits(for: $0, onPurpose: $1 && !self.isJob)
         }
         let permit = try await context.untilDraining {
             try await withTaskCancellationHandler {

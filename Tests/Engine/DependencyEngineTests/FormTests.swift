@@ -57,4 +57,21 @@ import Testing
             try await until(engine) { $0["a"]?.generation == 2 }
         }
     }
+
+    @Test("every form can be off on purpose, without a time limit", arguments: Place.allCases)
+    func off(place: Place) async throws {
+        let manifold = place.manifold {
+            WorkerContext.current?.waits(for: "a flag", onPurpose: true)
+            try await gracefulShutdown()
+        }
+        // The failure of this manifold shows that the engine has handled its timers.
+        let late = Manifold("late") { IdleWorker() }.readiness(.signalled(within: .seconds(60)))
+        let limited = place == .computed ? manifold : manifold.readiness(.signalled(within: .seconds(1)))
+        try await withManualEngine([limited, late]) { engine, clock in
+            try await until(engine) { $0["a"]?.standby == true && $0["late"]?.state == .started }
+            clock.advance(by: .seconds(60))
+            try await until(engine) { $0["late"]?.failureCount == 1 }
+            #expect(try await engine.why("a").reason == "is a standby; waits for a flag")
+        }
+    }
 }

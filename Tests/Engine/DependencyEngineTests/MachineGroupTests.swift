@@ -43,14 +43,44 @@ import Testing
         #expect(rig.node("c").received == [1, 1, 0])
     }
 
-    @Test("a slow member delays the start no longer than the settle window")
+    @Test("a slow member delays the start no longer than five seconds")
     func bounded() throws {
         var rig = try MachineRig([declare("c", collects: ["g"])] + self.members(2))
         rig.started("m0")
         _ = rig.take()
+        rig.advance(.seconds(5))
+        #expect(rig.report["c"]?.reason == "waits a few seconds for the start of m1")
         rig.advance(.milliseconds(50))
         #expect(rig.take() == ["start c"])
         #expect(rig.node("c").received == [1, 0])
+    }
+
+    @Test(
+        "the user of a group waits for a restarting member until that is ready or stays down",
+        arguments: ["ready", "failed", "parked", "off", "no input", "removed"]
+    )
+    func restartingMember(outcome: String) throws {
+        var rig = try MachineRig([
+            declare("c", collects: ["g"]), declare("x"), declare("m", needs: ["x"], joins: ["g"]),
+        ])
+        rig.started("x", "m", "c")
+        rig.send(.request(.bounce, rig.id("m")))
+        for name in ["c", "m"] {
+            rig.ended(name)
+            rig.advance(.seconds(2))
+            #expect(rig.state("c") == .waiting)
+        }
+        switch outcome {
+        case "ready": rig.started("m")
+        case "failed": rig.failed("m")
+        case "parked": rig.send(.request(.park, rig.id("m")))
+        case "off": rig.send(.waits(for: "a flag", onPurpose: true), from: "m")
+        case "removed": try rig.update(removing: ["m"])
+        default:
+            rig.failed("x")
+            rig.ended("m")
+        }
+        #expect(rig.state("c") == .starting && rig.node("c").generation == 2)
     }
 
     @Test("an empty group does not delay a start")

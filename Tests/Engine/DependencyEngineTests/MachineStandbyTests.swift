@@ -10,7 +10,7 @@ import Testing
         ])
         rig.send(.standby, from: "a")
         #expect(rig.report["a"]?.standby == nil)
-        rig.send(.waits(for: "a lease", isActiveElsewhere: true), from: "a")
+        rig.send(.waits(for: "a lease", onPurpose: true), from: "a")
         rig.advance(.seconds(600))
         #expect(rig.report["a"]?.standby == true && rig.state("b") == .waiting && rig.machine.isSettled)
         rig.started("a")
@@ -38,5 +38,19 @@ import Testing
         #expect(rig.take() == ["retract holder", "stop holder"])
         rig.ended("holder", "leases")
         #expect(rig.take().last == "drain raft")
+    }
+
+    @Test("the time limit begins again when a worker is no longer off, and a ready worker cannot be off")
+    func endOfOff() throws {
+        var rig = try MachineRig([declare("a", readiness: .probed(within: .seconds(5))), declare("b")])
+        rig.started("a", "b")
+        for name in ["a", "b"] { rig.send(.waits(for: "a flag", onPurpose: true), from: name) }
+        #expect(rig.state("b") == .ready && rig.events.last?.reason == "cannot be off")
+        rig.send(.probeFailed("refused"), from: "a")
+        rig.advance(.seconds(60))
+        #expect(rig.report["a"]?.standby == true)
+        rig.send(.waits(for: "the disk"), from: "a")
+        rig.advance(.seconds(5))
+        #expect(rig.node("a").failures.total == 1)
     }
 }

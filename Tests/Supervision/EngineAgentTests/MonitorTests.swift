@@ -33,7 +33,7 @@ func healthyStandby() async throws {
         let beginsAsStandby = true
 
         func run(_ context: WorkerContext) async {
-            context.waits(for: "a lease", isActiveElsewhere: true)
+            context.waits(for: "a lease", onPurpose: true)
             await context.stop.wait()
         }
     }

@@ -39,6 +39,8 @@ public actor Engine: Service {
     nonisolated let events = EventBroadcast()
     private nonisolated let mailbox = Mailbox()
     private var timer = DeadlineTimer()
+    /// Changes after each turn; see `changes()`.
+    private nonisolated let turns = OutputCell(name: "turns")
     /// The names in the most recently declared graph. A reload leaves other manifolds alone, such as those that a worker has installed.
     var declaredNames: [String] = []
     /// Returns why a quarantinable manifold with this name and origin must be installed as parked. Must not block.
@@ -133,6 +135,7 @@ public actor Engine: Service {
             self.fatalErrors + (self.machine.failedStops.isEmpty ? [] : [.failedStops(self.machine.failedStops)])
         for other in errors.dropFirst() { self.warn("another error also ended the engine", error: "\(other)") }
         self.events.finish()
+        self.turns.finish()
         // Wait until the last log lines are written, but no longer than 5 seconds, because a log handler may block.
         let limit = self.clock.call(at: self.clock.elapsed + .seconds(5), endLog)
         // This task is detached, because `wait` would return early if the task of `run` was cancelled.
@@ -155,6 +158,9 @@ public actor Engine: Service {
     package nonisolated func observe(capacity: Int) -> AsyncStream<EngineEvent> {
         self.events.observe(capacity: capacity)
     }
+
+    /// Returns a sequence with one element now, and another one whenever the report may have changed, even without an event.
+    package nonisolated func changes() -> Changes<Void> { Changes(cell: self.turns) { (Int($0.version), ()) } }
 
     private func waitUntilFinished() async {
         await withCheckedContinuation { waiter in
@@ -281,6 +287,7 @@ extension Engine {
     /// Passes the new workers to the launcher, and sets the timer.
     private func endTurn() {
         self.launchWorkers()
+        self.turns.set(nil, generation: 0)
         guard let deadline = self.machine.nextDeadline(), self.machine.state != .stopped else { return }
         self.timer.set(to: deadline, clock: self.clock) { [weak self] in self?.post(.timer($0)) }
     }

@@ -129,8 +129,8 @@ public struct ResourceGroup<Value: Sendable>: Sendable, Hashable {
 /// members.
 ///
 /// The manifold restarts when a member becomes ready, stops or restarts. If several members become ready within
-/// `EngineConfiguration.settleWindow`, it restarts only once. The engine also delays a start by up to this time if more
-/// members are likely to become ready or to stop soon.
+/// `EngineConfiguration.settleWindow`, it restarts only once. Its start waits up to five seconds for members that are starting or
+/// restarting, but not for those that are parked, off, in backoff or waiting for an input.
 public struct GroupInput<Value: Sendable>: Input, Hashable {
     let group: ResourceGroup<Value>
 

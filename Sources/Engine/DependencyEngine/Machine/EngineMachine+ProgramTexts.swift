@@ -11,7 +11,7 @@ extension EngineMachine {
         if node.isFinishedJob { return "done" }
         guard self.speaksOfPrograms else { return state.rawValue }
         return switch state {
-        case .started where node.isStandby: node.isActiveElsewhere ? "standby" : "waiting"
+        case .started where node.isStandby: node.isOff ? "standby" : "waiting"
         case .starting, .started: node.isJob ? "running" : "starting"
         case .backingOff: node.failures.inARow > 0 ? "failed" : "waiting"
         case .parked where node.hold != .parkedOnRequest: "failed"

@@ -51,7 +51,7 @@ extension EngineMachine {
             abandoned: self.nodes[id].abandonedCount,
             declaredAt: manifold?.site,
             origin: manifold.map { $0.value.origin ?? "built in" },
-            standby: self.nodes[id].isActiveElsewhere ? true : nil,
+            standby: self.nodes[id].isOff ? true : nil,
             prefix: manifold?.value.prefix
         )
     }
@@ -124,6 +124,7 @@ extension EngineMachine {
         guard self.nodes[id].manifold != nil else { return "not installed" }
         // Most manifolds are ready, so check this first to save time.
         if self.nodes[id].isReady { return nil }
+        if let what = self.nodes[id].offReason { return "is a standby; waits for \(what)" + self.earlierFailures(id) }
         let awaited = self.nodes[id].inputs.filter(\.isAwaited).map { self.nodes[$0.provider].name }
         if self.nodes[id].isRunning, !awaited.isEmpty {
             return "waits for " + awaited.abbreviated() + self.earlierFailures(id)
@@ -180,7 +181,9 @@ extension EngineMachine {
         if !self.hasRequiredInputs(id) {
             return "waits for the \(self.speaksOfPrograms ? "programs" : "workers") of the old declarations to end"
         }
-        return "waits for its optional inputs to settle"
+        guard self.nodes[id].waitsForMembers else { return "waits for its optional inputs to settle" }
+        let members = self.nodes[id].inputs.filter(self.isRestartingMember).map { self.nodes[$0.provider].name }
+        return "waits a few seconds for the start of " + (members.isEmpty ? "group members" : members.abbreviated())
     }
 
     private func waitingForUsersText(_ id: ManifoldID) -> String {

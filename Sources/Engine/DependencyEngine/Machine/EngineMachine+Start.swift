@@ -25,6 +25,7 @@ extension EngineMachine {
     /// Whether the manifold should wait for the settle window before it starts. This is the case if an optional input
     /// is likely to change soon. Without the wait, the manifold would start now, and restart when the input changes.
     private func shouldSettle(_ id: ManifoldID) -> Bool {
+        if self.nodes[id].waitsForMembers { return self.nodes[id].inputs.contains(where: self.isRestartingMember) }
         if self.nodes[id].hasLostMember { return true }
         for input in self.nodes[id].inputs where input.kind == .optional {
             if self.nodes[input.provider].isExpected { return true }
@@ -38,6 +39,7 @@ extension EngineMachine {
         self.nodes[id].hasNewInput = false
         self.forgetAwaitedInputs(of: id)
         self.nodes[id].generation += 1
+        self.nodes[id].changeBegan = self.now
         self.nodes[id].extendedUntil = .zero
         self.setState(id, .running(.starting))
         for index in self.nodes[id].inputs.indices where !self.nodes[id].inputs[index].isHandle {
@@ -67,13 +69,39 @@ extension EngineMachine {
     mutating func startReturned(_ id: ManifoldID, isStandby: Bool) {
         self.forgetAwaitedInputs(of: id)
         self.nodes[id].startCount += 1
+        let offReason = self.nodes[id].offReason
         if isStandby {
             self.setState(id, .running(.started(waitingFor: nil)))
             self.nodes[id].isStandby = true
         } else {
             self.awaitReadiness(id)
         }
-        if !self.nodes[id].isReady { self.report(.started, id) }
+        guard !self.nodes[id].isReady else { return }
+        self.report(.started, id)
+        if let offReason { self.workerWaits(id, in: .started(waitingFor: nil), for: offReason, onPurpose: true) }
+        if isStandby { self.startDelayedDependents(id) }
+    }
+
+    /// Records what a worker waits for. While it is off on purpose, its start has no time limit.
+    mutating func workerWaits(_ id: ManifoldID, in phase: MachineNode.Phase, for what: String, onPurpose: Bool) {
+        guard !self.nodes[id].isReady else {
+            let remedy = "declare it with .readiness(.signalled), and throw Verdict.bounce to turn it off later"
+            if onPurpose { self.report(.warning, id, reason: "cannot be off", error: "it is already ready; \(remedy)") }
+            return
+        }
+        let wasOff = self.nodes[id].isOff
+        self.changeNode(id) { node in
+            node.offReason = onPurpose ? what : nil
+            if phase != .starting { node.state = .running(.started(waitingFor: what)) }
+        }
+        if onPurpose {
+            self.nodes[id].stateTimer = nil
+            self.startDelayedDependents(id)
+        } else if wasOff, !self.nodes[id].isStandby {
+            self.nodes[id].changeBegan = self.now
+            let limit = phase == .starting ? self.startDeadline(id) : self.nodes[id].readiness.deadline
+            if let limit { self.setStateTimer(id, after: limit) }
+        }
     }
 
     mutating func awaitReadiness(_ id: ManifoldID) {
@@ -145,6 +173,20 @@ extension EngineMachine {
 // MARK: Settle windows
 
 extension EngineMachine {
+    /// How long the user of a group waits for members that are restarting. Without the wait, it would start twice.
+    static let longestWaitForMembers = Duration.seconds(5)
+
+    /// Whether an input is a group member that is starting or restarting, and needs only time to become ready.
+    func isRestartingMember(_ input: MachineNode.Input) -> Bool {
+        let id = input.provider
+        guard input.group != nil, !self.nodes[id].isReady, self.nodes[id].hold == nil else { return false }
+        if self.nodes[id].isOff || self.nodes[id].isStandby { return false }
+        if self.nodes[id].hasInstance, self.now - self.nodes[id].changeBegan >= Self.longestWaitForMembers {
+            return false
+        }
+        return self.futureManifold(id, without: []) != nil && self.hasRequiredInputs(id)
+    }
+
     /// Begins the settle window: a short time in which the engine collects changes of optional inputs. At its end, the
     /// manifold reacts to all these changes at once. The settle window has a fixed length, so further changes do not
     /// extend it.
@@ -156,13 +198,20 @@ extension EngineMachine {
 
     mutating func endSettling(_ id: ManifoldID) {
         guard self.nodes[id].settleTimer != nil else { return }
-        self.changeNode(id) { $0.settleTimer = nil }
+        self.changeNode(id) { ($0.settleTimer, $0.waitsForMembers) = (nil, false) }
     }
 
     /// Reacts to the changes of optional inputs that were collected in the settle window.
     ///
     /// If the manifold is down, starts it if possible. If it runs and an optional input has changed, restarts it.
     mutating func settleWindowEnded(_ id: ManifoldID) {
+        if !self.nodes[id].hasInstance, !self.nodes[id].waitsForMembers,
+            self.nodes[id].inputs.contains(where: self.isRestartingMember)
+        {
+            self.nodes[id].waitsForMembers = true
+            self.nodes[id].settleTimer = self.timers.insert(id, at: self.now + Self.longestWaitForMembers)
+            return
+        }
         self.endSettling(id)
         guard self.nodes[id].isRunning else { return self.startIfPossible(id, hasSettled: true) }
         let hasChanged =
@@ -179,7 +228,6 @@ extension EngineMachine {
     /// Starts the manifolds that have delayed their start only because `id` was likely to be ready soon. Does nothing
     /// if `id` is still likely to be ready soon.
     mutating func startDelayedDependents(_ id: ManifoldID) {
-        guard !self.nodes[id].isExpected else { return }
         for dependent in self.settlingDependents(of: id) { self.startIfPossible(dependent) }
     }
 

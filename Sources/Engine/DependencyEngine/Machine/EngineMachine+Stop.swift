@@ -14,7 +14,8 @@ extension EngineMachine {
     mutating func beginStop(_ id: ManifoldID, in phase: MachineNode.Phase, _ reason: StopReason) {
         self.endSettling(id)
         self.nodes[id].stopError = nil
-        // Nobody can use a worker that has not become ready.
+        self.nodes[id].changeBegan = self.now
+        // No other worker can use a worker that has not become ready.
         self.setState(id, .stopping(phase, MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady)))
         self.waitingStops.append(id)
         self.stopOrder = nil
@@ -170,7 +171,6 @@ extension EngineMachine {
         let unusedProviders = self.releaseInstance(id)
         self.handleExit(id, failure, readySince: readySince)
         self.stopUsers(of: id)
-        self.startDelayedDependents(id)
         self.continueAfterEnd(of: id, unusedProviders)
     }
 
@@ -258,8 +258,10 @@ extension EngineMachine {
             }
         }
         for provider in self.stopOrder?.remove(id) ?? [] { self.askToStopInTurn(provider) }
+        // Collect these first, because a manifold that is removed leaves its groups.
+        let settling = self.settlingDependents(of: id)
         if self.nodes[id].isBeingRemoved { self.removeOrReplace(id) }
-        self.startIfPossible(id)
+        for next in [id] + settling { self.startIfPossible(next) }
         if self.outdatedWorkers.remove(id) != nil, self.outdatedWorkers.isEmpty {
             for job in exchange(&self.repeatedJobs, with: []).sorted() { self.startIfPossible(job) }
         }

@@ -59,9 +59,10 @@ extension EngineMachine {
         case (.running(.starting), .worker(.started)): self.startReturned(id, isStandby: false)
         case (.running(.starting), .worker(.standby)): self.startReturned(id, isStandby: true)
         case (.running(.started), .worker(.started)) where self.nodes[id].isStandby: self.awaitReadiness(id)
-        case (.running(.started), .worker(.waits(let what, let isActiveElsewhere))):
-            self.nodes[id].isActiveElsewhere = isActiveElsewhere
-            self.nodes[id].state = .running(.started(waitingFor: what))
+        case (.running(let phase), .worker(.waits(let what, let onPurpose))):
+            self.workerWaits(id, in: phase, for: what, onPurpose: onPurpose)
+        case (.running(.started), .worker(.probeFailed(let text))):
+            self.nodes[id].state = .running(.started(waitingFor: text))
         case (.running(.started), .worker(.ready)): self.becomeReady(id)
 
         // To `stopping`, or to its next step

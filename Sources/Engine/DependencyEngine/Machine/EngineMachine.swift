@@ -108,7 +108,7 @@ package struct EngineMachine: Sendable {
         self.changeNode(id) {
             $0.state = state
             $0.stateTimer = nil
-            ($0.isStandby, $0.isActiveElsewhere) = (false, false)
+            ($0.isStandby, $0.offReason) = (false, nil)
         }
     }
 

@@ -34,7 +34,9 @@ package enum WorkerMessage: Sendable {
     /// The worker requests a restart, because its lease is running out. The text is the reason.
     indirect case requestsBounce(String)
     /// The worker is not ready yet, and reports what it waits for.
-    indirect case waits(for: String, isActiveElsewhere: Bool = false)
+    indirect case waits(for: String, onPurpose: Bool = false)
+    /// The probe of a worker that is not ready yet has failed with this text.
+    indirect case probeFailed(String)
     /// The start function or the worker waits for the deferred input with this name.
     indirect case awaitsInput(String)
     /// Something is wrong with the worker, but it continues to run. The text continues a sentence that begins with the

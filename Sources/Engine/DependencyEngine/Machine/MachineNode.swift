@@ -103,12 +103,16 @@ package struct MachineNode: Sendable {
     /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
     /// members may stop soon too, so the engine waits for the settle window before the next start.
     var hasLostMember = false
+    /// Whether the settle window has passed, and `settleTimer` now limits the wait for group members that are restarting.
+    var waitsForMembers = false
+    /// When the latest start or stop began.
+    var changeBegan = Duration.zero
     /// Whether an input has become ready since the latest start began.
     var hasNewInput = false
     /// Whether the worker waits for its turn; see `StandbyWorker`.
     var isStandby = false
-    /// Whether the standby has reported that another instance does the work.
-    var isActiveElsewhere = false
+    /// What the worker waits for while it is off on purpose; see `WorkerContext.waits(for:onPurpose:)`.
+    var offReason: String?
     /// Until when the worker has asked for more time to become ready or to stop.
     var extendedUntil = Duration.zero
 
@@ -258,14 +262,19 @@ extension MachineNode {
 
     /// Whether the manifold is likely to be ready soon: it is installed, and nothing such as a failure or a request
     /// keeps it down.
-    var isExpected: Bool { self.manifold != nil && !self.isReady && !self.isBeingRemoved && self.hold == nil }
+    var isExpected: Bool {
+        self.manifold != nil && !self.isReady && !self.isBeingRemoved && self.hold == nil && !self.isOff
+    }
+
+    var isOff: Bool { self.offReason != nil }
 
     /// Whether the manifold is starting, stopping or waiting for more changes of its optional inputs.
     var isMoving: Bool {
         if self.settleTimer != nil { return true }
         return switch self.state {
         case .down, .running(.started), .running(.ready): false
-        case .running(.starting), .stopping: true
+        case .running(.starting): !self.isOff
+        case .stopping: true
         }
     }
 

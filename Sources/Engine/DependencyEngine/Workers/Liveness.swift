@@ -102,9 +102,11 @@ extension WorkerHandle {
 extension Engine {
     /// Since when the liveness check applies to a worker. Nil if it does not apply now.
     fileprivate func livenessStart(of worker: WorkerHandle) -> Duration? {
-        guard self.machine.state == .running, self.slots[worker.id].handle === worker else { return nil }
+        guard self.machine.state == .running, self.slots[worker.id].handle === worker,
+            !self.machine.nodes[worker.id].isOff
+        else { return nil }
         let readySince = self.machine.nodes[worker.id].readySince
         guard worker.manifold.isJob else { return readySince }
-        return readySince == nil ? .zero : nil
+        return readySince == nil ? self.machine.nodes[worker.id].changeBegan : nil
     }
 }

@@ -164,9 +164,15 @@ public struct WorkerContext: Sendable {
     }
 
     /// Tells the engine what the worker waits for before it becomes ready, for example "the lease of this shard".
-    /// Reports and `Engine.why(_:)` show this text. Has no effect when the worker is ready.
-    public func waits(for what: String) {
-        self.send(.waits(for: what))
+    ///
+    /// Reports and `Engine.why(_:)` show this text. A worker that is ready must throw `Verdict.bounce` before it can wait again.
+    ///
+    /// - Parameters:
+    ///   - what: Completes a sentence that begins with "waits for".
+    ///   - onPurpose: Whether the worker is meant to be off now. It is then a healthy *standby*, and so are the workers that wait
+    ///     for it. It has no time limit until it is ready, or calls this method again with false.
+    public func waits(for what: String, onPurpose: Bool = false) {
+        self.send(.waits(for: what, onPurpose: onPurpose))
     }
 
     /// Creates a context without an engine, for a test of a worker. The context calls `ready` when the worker calls `ready()`.
@@ -204,11 +210,6 @@ extension WorkerContext {
     /// Asks the engine to restart the worker, because its lease is running out. The stop does not wait for the users of handles.
     package func bounce(_ reason: String) {
         self.send(.requestsBounce(reason))
-    }
-
-    /// Reports what a `StandbyWorker` waits for. It is healthy only while another instance is known to do the work.
-    package func waits(for what: String, isActiveElsewhere: Bool) {
-        self.send(.waits(for: what, isActiveElsewhere: isActiveElsewhere))
     }
 
     /// Ends the wait of a `StandbyWorker`. The readiness of the manifold applies from now on.

@@ -188,8 +188,8 @@ final class WorkerHandle: TaskExecutor {
             switch message {
             case .ready(output: nil): self.reportReady()
             case .started: self.started.map(self.reportStart)
-            case .waits(let what, let isActiveElsewhere):
-                self.sendUnlessEnded(.waits(for: KnownSecrets.hide(in: what), isActiveElsewhere: isActiveElsewhere))
+            case .waits(let what, let onPurpose):
+                self.sendUnlessEnded(.waits(for: KnownSecrets.hide(in: what), onPurpose: onPurpose))
             case .heartbeatLimit(let limit):
                 self.tasks.state.withLock { $0.heartbeatLimit = limit }
                 self.cancelProbe()
@@ -309,7 +309,7 @@ extension WorkerHandle {
                 try Task.checkCancellation()
                 // If the same error is repeated, report it only once.
                 let text = KnownSecrets.hide(in: "\(error)")
-                if exchange(&lastText, with: text) != text { self.sendUnlessEnded(.waits(for: text)) }
+                if exchange(&lastText, with: text) != text { self.sendUnlessEnded(.probeFailed(text)) }
                 return text
             }
             return nil

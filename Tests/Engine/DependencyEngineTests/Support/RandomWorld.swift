@@ -147,7 +147,7 @@ struct RandomWorld {
         case .asksForBounce:
             self.loseLease(key)
             self.send(.requestsBounce("changed"), from: key)
-        case .waits: self.send(.waits(for: "something"), from: key)
+        case .waits: self.send(.waits(for: "something", onPurpose: self.chance(0.5)), from: key)
         case .drains: self.send(.finishedDraining, from: key)
         case .ends(let error):
             guard instance.isRunning, !self.isHealed || instance.stopRequests > 0 || instance.isAbandoned else {

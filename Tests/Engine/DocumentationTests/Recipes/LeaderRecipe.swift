@@ -22,6 +22,7 @@ struct LeaderFlag: Worker {
 
     func run(_ context: WorkerContext) async throws {
         try await context.untilStopped {
+            context.waits(for: "the next election", onPurpose: true)
             try await self.election.wait(until: true)
             context.ready()
             try await self.election.wait(until: false)
