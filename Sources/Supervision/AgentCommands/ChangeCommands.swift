@@ -151,7 +151,7 @@ package struct ReloadCommand<Address: EngineAddress>: AsyncParsableCommand {
         let before = try await self.outcome.progress()
         let summary: EngineText = try await self.outcome.engine.address.response(to: .reload)
         let affected = try await self.outcome.progress().manifolds.filter { worker in
-            let old = before.manifolds.first { $0.name == worker.name }
+            let old = before.byName[worker.name]
             return worker.state != "parked" && (old?.generation != worker.generation || old?.state != worker.state)
         }
         try await self.outcome.report(

@@ -41,6 +41,17 @@ struct WorkerProgress: Decodable {
 
     let state: String
     let manifolds: [Worker]
+    let byName: [String: Worker]
+
+    init(from decoder: any Decoder) throws {
+        struct Report: Decodable {
+            let state: String
+            let manifolds: [Worker]
+        }
+        let report = try Report(from: decoder)
+        (self.state, self.manifolds) = (report.state, report.manifolds)
+        self.byName = Dictionary(report.manifolds.map { ($0.name, $0) }) { first, _ in first }
+    }
 
     /// Those of these workers and their dependents that ran at the time of an earlier report, and have stopped since.
     func stopped(with names: [String], since earlier: WorkerProgress) -> [Worker] {
@@ -50,7 +61,7 @@ struct WorkerProgress: Decodable {
             affected.formUnion(self.manifolds.filter { $0.inputs.contains { affected.contains($0.name) } }.map(\.name))
         }
         return self.manifolds.filter { worker in
-            guard affected.contains(worker.name), let old = earlier.manifolds.first(where: { $0.name == worker.name })
+            guard affected.contains(worker.name), let old = earlier.byName[worker.name]
             else { return false }
             return old.hasInstance && (!worker.hasInstance || worker.generation != old.generation)
         }
@@ -61,7 +72,7 @@ struct WorkerProgress: Decodable {
         func outcome(_ succeeded: Bool, _ text: String) -> Outcome {
             Outcome(succeeded: succeeded, text: "\(name) \(text)")
         }
-        guard let worker = self.manifolds.first(where: { $0.name == name }) else { return outcome(true, "was removed") }
+        guard let worker = self.byName[name] else { return outcome(true, "was removed") }
         let reason = worker.reason ?? worker.state
         if mustStop {
             guard worker.state != "stopping" else { return nil }
@@ -112,14 +123,13 @@ struct OutcomeOptions<Address: EngineAddress>: ParsableArguments {
         var stopped: [WorkerProgress.Worker] = []
         for round in 1... {
             let progress = try await self.progress()
-            stopped += progress.stopped(with: workers, since: before).filter { new in
-                !stopped.contains { $0.name == new.name }
-            }
+            let known = Set(stopped.map(\.name))
+            stopped += progress.stopped(with: workers, since: before).filter { !known.contains($0.name) }
             for name in workers where outcomes[name] == nil {
                 outcomes[name] = progress.outcome(of: name, mustStop: mustStop)
             }
             guard let open = workers.first(where: { outcomes[$0] == nil }) else { break }
-            if round == 30, let worker = progress.manifolds.first(where: { $0.name == open }),
+            if round == 30, let worker = progress.byName[open],
                 let reason = worker.reason
             {
                 Terminal.printError("waiting for \(open)\(worker.state == "stopping" ? " to stop" : ""): \(reason)")

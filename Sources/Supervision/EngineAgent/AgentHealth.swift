@@ -11,6 +11,8 @@ package struct AgentHealth: Sendable {
     package var summary: String
     /// The first worker that is down for a reason of its own, with that reason.
     var cause: String?
+    /// Whether these values can change although the engine does nothing, for example because `cause` contains a countdown.
+    var changesWithTime = false
 
     package var text: String { [self.summary, self.cause].compactMap(\.self).joined(separator: "; ") }
 }
@@ -51,9 +53,9 @@ extension Engine {
         )
         // A program that works in batches pauses between them, without a failure.
         let pausing = installed.filter {
-            $0.state == .backingOff && !$0.isFailing && programs.isEmpty && !own.contains($0.name)
+            $0.state == .backingOff && !$0.isFailing && programs.isEmpty
         }.map(\.name)
-        let working = ready.union(standby).union(pausing)
+        let working = ready.union(standby).union(Set(pausing).subtracting(own))
         let (missing, recent) = (
             (own + counted).first { !working.contains($0) }, counted.first(where: justStarted.contains)
         )
@@ -74,12 +76,15 @@ extension Engine {
             let cause = try? self.why(name).rootCauses.first
             let isStopped = runsStack && cause?.state == .parked && cause?.lastError == nil
             health.cause = "\(cause?.name ?? name): \(isStopped ? "stopped " : "")\(cause?.reason ?? "not installed")"
+            health.changesWithTime = cause?.retryInMilliseconds != nil
         } else if let restarted = installed.first(where: { $0.state == .ready && $0.attempt > 2 }) {
             health.cause =
                 "\(restarted.name): has failed \(restarted.attempt - 1) times, last error: \(restarted.lastError ?? "none")"
+            health.changesWithTime = true
         } else if let recent {
             health.cause = "\(recent): has just started"
         }
+        if recent != nil { health.changesWithTime = true }
         return health
     }
 

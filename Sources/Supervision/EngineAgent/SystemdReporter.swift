@@ -8,6 +8,8 @@ import Logging
 struct SystemdReporter: Sendable {
     /// While workers start or stop, the agent keeps asking for this much more time.
     private static let extraTime = Duration.seconds(30)
+    /// A report takes time for each worker, so a large agent builds fewer. With 10,000 workers, its status can be 3 s old.
+    private static let pausePerWorker = Duration.microseconds(300)
 
     let agent: any Supervised
     let logger: Logger
@@ -71,9 +73,9 @@ struct SystemdReporter: Sendable {
     private func reportStatus() async throws {
         var changes = self.changes.stream.makeAsyncIterator()
         var (wasReady, wasHealthy, lastText, pause) = (false, false, "", Duration.milliseconds(5))
-        var progress = self.stackProgress
+        var (progress, workerCount) = (self.stackProgress, 0)
         while true {
-            try await self.engine.clock.sleep(for: pause)
+            try await self.engine.clock.sleep(for: max(pause, Self.pausePerWorker * workerCount))
             pause = min(pause * 1.25, .seconds(1))
             let report = await self.engine.report()
             if report.state == .idle { continue }
@@ -97,8 +99,9 @@ struct SystemdReporter: Sendable {
             if !wasReady, isStarting, pause == .seconds(1) {
                 self.notifier.notify(.extendTimeout(Self.extraTime))
             }
-            // Only the texts about problems change with time.
-            if status.isHealthy, status.cause == nil, !self.agent.needsPolling { await changes.next() }
+            if wasReady { workerCount = report.manifolds.count }
+            let watchesStarts = isStarting && (!wasReady || progress != nil)
+            if !watchesStarts, !status.changesWithTime, !self.agent.needsPolling { await changes.next() }
         }
     }
 

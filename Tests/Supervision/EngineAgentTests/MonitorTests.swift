@@ -60,3 +60,14 @@ func endedWorker() async throws {
         #expect(await engine.health(engine.report(), essential: ["import"]).isReady)
     }
 }
+
+@Test("the health needs a new report without an event only while its text contains a countdown")
+func idleHealth() async throws {
+    struct Broken: Error {}
+    try await withEngine([.job("import") { throw Broken() }], clock: ManualClock(), failing: ["import"]) { engine in
+        try await until(engine) { $0["import"]?.state == .backingOff }
+        #expect(await engine.health(engine.report(), essential: nil).changesWithTime)
+        try await engine.park("import")
+        #expect(await !engine.health(engine.report(), essential: nil).changesWithTime)
+    }
+}

@@ -28,10 +28,13 @@ extension Engine {
                 }
                 self.retract(id)
                 if let output = self.slots[id].output.take() { self.ended.values.append(output) }
+                for wait in exchange(&self.slots[id].endWaits, with: []) { self.endWait(wait) }
             case .event(let event): self.report(event)
             case .finished: self.finish()
+            case .obstacle: break
             }
         }
+        self.wakeWaiters(after: actions)
     }
 
     private func retract(_ id: ManifoldID) {

@@ -22,6 +22,8 @@ public actor Engine: Service {
         var output: (any Output)?
         /// Whether other workers may use `output`.
         var isPublished = false
+        /// Those of `waiters` that wait for the end of `handle`.
+        var endWaits: [UInt64] = []
     }
 
     /// The version of the engine. Plugins that were built for another version are rejected.
@@ -49,8 +51,9 @@ public actor Engine: Service {
     var unlaunched: [WorkerHandle] = []
     private let launches = AsyncStream.makeStream(of: [WorkerHandle].self)
     var waiters: [UInt64: Waiter] = [:]
-    /// Whether all `waiters` wait for `Condition.settled`. The engine then need not check them after most messages.
-    var waitsOnlyForSettled = true
+    var readyWaits = ReadyWaits()
+    /// Those of `waiters` that wait for `Condition.settled`.
+    var settleWaits: [UInt64] = []
     /// In a test, the real time after which a wait fails with an explanation.
     package var testWaitLimit: Duration?
     var lastWaiter: UInt64 = 0
@@ -248,7 +251,6 @@ extension Engine {
         let actions = self.machine.handle(message, now: now)
         if !self.machine.addedIDs.isEmpty { self.addSlots() }
         self.perform(actions)
-        if self.machine.movingCount == 0 || !self.waitsOnlyForSettled { self.wakeWaiters() }
     }
 
     /// Marks the new manifolds that must be installed as parked.
@@ -268,7 +270,6 @@ extension Engine {
         self.addSlots()
         self.perform(actions)
         self.endTurn()
-        self.wakeWaiters()
     }
 
     /// Adds a slot for each new name. If the name uses the index of an earlier one, its slot replaces the old one.

@@ -143,11 +143,11 @@ extension EngineMachine {
 
     private func firstUse(of name: String, without leaving: Set<ManifoldID>) -> GroupEdge? {
         guard let id = self.groupIDs[name] else { return nil }
-        for user in self.groups[id].dependents + self.groups[id].members where self.stays(user, without: leaving) {
-            guard let manifold = self.nodes[user].manifold else { continue }
-            return (manifold.neededGroups + manifold.groups).first { $0.group == name }
-        }
-        return nil
+        let stays = { self.stays($0, without: leaving) }
+        guard let user = self.groups[id].dependents.first(where: stays) ?? self.groups[id].members.first(where: stays),
+            let manifold = self.nodes[user].manifold
+        else { return nil }
+        return (manifold.neededGroups + manifold.groups).first { $0.group == name }
     }
 
     private func stays(_ id: ManifoldID, without leaving: Set<ManifoldID>) -> Bool {

@@ -4,8 +4,8 @@
 /// are installed or uninstalled.
 struct MachineGroup: Sendable {
     let name: String
-    var members: [ManifoldID] = []
-    var dependents: [ManifoldID] = []
+    var members: Set<ManifoldID> = []
+    var dependents: Set<ManifoldID> = []
 }
 
 extension EngineMachine {
@@ -14,13 +14,13 @@ extension EngineMachine {
     mutating func joinGroups(_ id: ManifoldID, _ manifold: SharedManifold) {
         for edge in manifold.groups {
             let group = self.identifyGroup(edge.group)
-            self.groups[group].members.append(id)
-            for user in self.groups[group].dependents { self.connect(id, to: user, group) }
+            self.groups[group].members.insert(id)
+            for user in self.groups[group].dependents.sorted() { self.connect(id, to: user, group) }
         }
         for edge in manifold.edges where edge.isGroup {
             let group = self.identifyGroup(edge.name)
-            self.groups[group].dependents.append(id)
-            for member in self.groups[group].members where member != id { self.connect(member, to: id, group) }
+            self.groups[group].dependents.insert(id)
+            for member in self.groups[group].members.sorted() where member != id { self.connect(member, to: id, group) }
         }
     }
 
@@ -29,13 +29,13 @@ extension EngineMachine {
         guard let manifold = self.nodes[id].manifold else { return }
         for edge in manifold.edges where edge.isGroup {
             let group = self.identifyGroup(edge.name)
-            self.groups[group].dependents.removeAll { $0 == id }
+            self.groups[group].dependents.remove(id)
             self.releaseIfUnused(group)
         }
         for edge in manifold.groups {
             let group = self.identifyGroup(edge.group)
-            self.groups[group].members.removeAll { $0 == id }
-            for user in self.groups[group].dependents {
+            self.groups[group].members.remove(id)
+            for user in self.groups[group].dependents.sorted() {
                 // If the worker of `user` still uses the member's output, keep the input for now. `removeFormerMembers`
                 // removes it when that worker has ended.
                 guard let input = self.input(of: user, from: id, group), !self.nodes[user].inputs[input].isInUse else {
@@ -66,16 +66,15 @@ extension EngineMachine {
     }
 
     private func input(of user: ManifoldID, from member: ManifoldID, _ group: Int) -> Int? {
-        self.nodes[user].inputs.firstIndex { $0.provider == member && $0.group == group }
+        self.nodes[member].dependents.first { $0.manifold == user && self.nodes[user].inputs[$0.input].group == group }?
+            .input
     }
 
     private mutating func connect(_ member: ManifoldID, to user: ManifoldID, _ group: Int) {
         // The input may still exist, because `leaveGroups` keeps inputs that are in use. This happens if the member is
         // replaced while the worker of `user` still uses the old output.
         guard self.input(of: user, from: member, group) == nil else { return }
-        let dependent = MachineNode.Dependent(manifold: user, input: self.nodes[user].inputs.count)
-        self.nodes[member].dependents.append(dependent)
-        self.nodes[user].inputs.append(MachineNode.Input(provider: member, kind: .optional, group: group))
+        self.addInput(MachineNode.Input(provider: member, kind: .optional, group: group), to: user)
     }
 
     /// Removes the inputs of `id` whose providers are no longer members of a group that `id` needs. `leaveGroups` has
@@ -89,19 +88,5 @@ extension EngineMachine {
             let isMember = self.nodes[provider].manifold?.groups.contains { $0.group == name } ?? false
             if !isMember { self.removeInput(index, of: id) }
         }
-    }
-
-    /// Removes the input at `index`, which must come from a group. The last input in the array then moves to this
-    /// index.
-    private mutating func removeInput(_ index: Int, of id: ManifoldID) {
-        let last = self.nodes[id].inputs.count - 1
-        let provider = self.nodes[id].inputs[index].provider
-        self.nodes[provider].dependents.removeAll { $0.manifold == id && $0.input == index }
-        self.nodes[id].inputs.swapAt(index, last)
-        self.nodes[id].inputs.removeLast()
-        guard index != last else { return }
-        let moved = self.nodes[id].inputs[index].provider
-        let dependent = self.nodes[moved].dependents.firstIndex { $0.manifold == id && $0.input == last }
-        if let dependent { self.nodes[moved].dependents[dependent].input = index }
     }
 }

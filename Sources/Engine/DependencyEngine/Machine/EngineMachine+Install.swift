@@ -20,11 +20,13 @@ extension EngineMachine {
     var acceptsManifolds: Bool { self.state == .idle || self.state == .running }
 
     /// Applies a change that has been checked. `outdated` contains the manifolds whose settings have changed.
+    /// Returns the manifolds that must stop.
+    @discardableResult
     mutating func change(
         removing leaving: [ManifoldID],
         installing manifolds: [SharedManifold],
         restarting outdated: [ManifoldID]
-    ) {
+    ) -> [ManifoldID] {
         for id in leaving {
             self.nodes[id].isBeingRemoved = true
             self.pendingReplacements[id] = nil
@@ -41,6 +43,7 @@ extension EngineMachine {
         }
         for id in outdated { self.requestStop(id, .settingsChanged) }
         self.repeatJobs(needing: leaving + outdated, or: manifolds)
+        let stopped = self.newStops
         self.orderStops()
         // The others are removed when their workers have ended.
         for id in leaving where !self.nodes[id].hasInstance { self.removeOrReplace(id) }
@@ -53,6 +56,7 @@ extension EngineMachine {
         let added = new.map { self.add($0) }
         for id in leaving + added { self.startIfPossible(id) }
         for id in settling where self.nodes[id].settleTimer != nil { self.startIfPossible(id) }
+        return stopped
     }
 
     private func identifyInstalled(_ names: [String]) throws(InstallError) -> [ManifoldID] {
@@ -81,12 +85,30 @@ extension EngineMachine {
         guard self.state == .running, self.instanceCount > 0 else { return }
         let groups = Set(new.flatMap(\.groups).compactMap { self.groupIDs[$0.group] })
         let roots = changed + new.compactMap { self.ids[$0.name] } + groups.flatMap { self.groups[$0].dependents }
-        let affected = self.allUsers(of: roots) { !$0.isAfter }.keys.sorted()
-        let jobs = affected.filter { self.nodes[$0].isJob && !self.nodes[$0].isManualJob }
-        for id in jobs { self.requestStop(id, .inputRedeclared) }
-        guard !jobs.isEmpty else { return }
-        self.outdatedWorkers.formUnion(affected.filter { self.nodes[$0].isStopping })
-        if !self.outdatedWorkers.isEmpty { self.repeatedJobs.formUnion(jobs) }
+        let users = self.allUsers(of: roots) { !$0.isAfter }
+        for part in Self.connectedParts(of: users) {
+            let jobs = part.filter { self.nodes[$0].isJob && !self.nodes[$0].isManualJob }
+            for id in jobs { self.requestStop(id, .inputRedeclared) }
+            let outdated = part.filter { self.nodes[$0].isStopping }
+            self.repeatedJobs.delay(jobs, untilEndOf: outdated)
+        }
+    }
+
+    /// Splits manifolds into parts that have no inputs from each other, such as two tenants.
+    private static func connectedParts(of users: [ManifoldID: [ManifoldID]]) -> [[ManifoldID]] {
+        var neighbours = users
+        for (id, own) in users { for user in own { neighbours[user, default: []].append(id) } }
+        var parts: [[ManifoldID]] = []
+        for first in users.keys.sorted() where neighbours[first] != nil {
+            var (part, work) = ([ManifoldID](), [first])
+            while let id = work.popLast() {
+                guard let next = neighbours.removeValue(forKey: id) else { continue }
+                part.append(id)
+                work += next
+            }
+            parts.append(part.sorted())
+        }
+        return parts
     }
 
     /// Removes a manifold that does not run. If there is a new declaration with the same name, installs that one.
@@ -106,19 +128,11 @@ extension EngineMachine {
     @discardableResult
     private mutating func add(_ manifold: SharedManifold, isReplacement: Bool = false) -> ManifoldID {
         let id = self.identify(manifold.name)
-        var inputs: [MachineNode.Input] = []
-        inputs.reserveCapacity(manifold.edges.count)
+        self.nodes[id].inputs.reserveCapacity(manifold.edges.count)
         for edge in manifold.edges where !edge.isGroup {
             let provider = self.identify(edge.name)
-            let dependent = MachineNode.Dependent(manifold: id, input: inputs.count, isAfter: edge.isAfter)
-            inputs.append(MachineNode.Input(provider: provider, kind: edge.kind, isAfter: edge.isAfter))
-            if edge.kind == .deferred {
-                self.nodes[provider].deferredDependents.append(dependent)
-            } else {
-                self.nodes[provider].dependents.append(dependent)
-            }
+            self.addInput(MachineNode.Input(provider: provider, kind: edge.kind, isAfter: edge.isAfter), to: id)
         }
-        self.nodes[id].inputs = inputs
         self.nodes[id].manifold = manifold
         self.joinGroups(id, manifold)
         self.checkForMissingNames(of: id)
@@ -138,15 +152,8 @@ extension EngineMachine {
         self.leaveGroups(id)
         self.parkReasons[id] = nil
         self.removedIDs.append(id)
-        self.obstacleCount += 1
-        for input in self.nodes[id].inputs {
-            self.removedIDs.append(input.provider)
-            if input.kind == .deferred {
-                self.nodes[input.provider].deferredDependents.removeAll { $0.manifold == id }
-            } else {
-                self.nodes[input.provider].dependents.removeAll { $0.manifold == id }
-            }
-        }
+        self.actions.append(.obstacle(id))
+        for index in self.nodes[id].inputs.indices.reversed() { self.removeInput(index, of: id) }
         self.report(.uninstalled, id)
         let old = self.nodes[id]
         var bare = MachineNode(name: old.name)

@@ -41,24 +41,22 @@ extension EngineMachine {
     mutating func releaseUnusedNames() {
         // `fatalErrors` contains indices of nodes, which must keep their names until the engine is destroyed.
         guard !self.removedIDs.isEmpty, self.fatalErrors.isEmpty else { return }
-        var released: Set<ManifoldID> = []
         for id in self.removedIDs where self.isUnused(id) {
             self.ids[self.nodes[id].name] = nil
             self.checkedNames[self.nodes[id].name] = nil
             self.nodes[id] = MachineNode(name: "")
             self.freeIDs.append(id)
             self.idsByName = []
-            released.insert(id)
+            self.history.forget(id)
         }
         self.removedIDs = []
-        if !released.isEmpty { self.history.forget(released) }
     }
 
     private func isUnused(_ id: ManifoldID) -> Bool {
         self.ids[self.nodes[id].name] == id
             && self.nodes[id].manifold == nil && self.pendingReplacements[id] == nil
             && self.nodes[id].dependents.isEmpty && self.nodes[id].deferredDependents.isEmpty
-            && self.nodes[id].userCount == 0 && self.nodes[id].abandonedCount == 0
+            && self.nodes[id].userCount == 0 && self.nodes[id].abandonedCount == 0 && !self.repeatedJobs.isDelayed(id)
     }
 }
 
@@ -73,11 +71,13 @@ extension EngineMachine {
 
     /// Sets the timer for `warnAboutMissingNames` if the manifold needs a name that is not installed yet.
     mutating func checkForMissingNames(of id: ManifoldID) {
-        guard self.state == .running, self.missingNamesCheckAt == nil else { return }
+        guard self.state == .running else { return }
         let isMissing =
             self.nodes[id].inputs.contains { self.nodes[$0.provider].manifold == nil }
             || self.nodes[id].manifold?.edges.contains(where: \.isGroup) == true
-        if isMissing { self.missingNamesCheckAt = self.now + Self.installTime }
+        guard isMissing else { return }
+        self.uncheckedIDs.append(id)
+        if self.missingNamesCheckAt == nil { self.missingNamesCheckAt = self.now + Self.installTime }
     }
 
     /// Reports one warning for each name that a manifold needs but that is not installed, with the most similar name
@@ -86,14 +86,15 @@ extension EngineMachine {
     /// A manifold can run without its optional and deferred inputs, so these may be missing on purpose. They cause a
     /// warning only if a similar name is installed.
     mutating func warnAboutMissingNames() {
-        let names = self.nodes.indices.filter { self.mustCheckName($0) }
-        let groups = self.groups.filter {
-            $0.members.isEmpty && !$0.dependents.isEmpty && self.checkedNames["group \($0.name)"] == nil
+        var searchCount = 0
+        while searchCount < Self.checksAtOnce, let id = self.uncheckedIDs.popLast() {
+            for input in self.nodes[id].inputs where self.mustCheckName(input.provider) {
+                self.warnAboutMissingName(input.provider)
+                searchCount += 1
+            }
+            for edge in self.nodes[id].manifold?.neededGroups ?? [] { self.warnIfEmpty(edge.group, neededBy: id) }
         }
-        for id in names.prefix(Self.checksAtOnce) { self.warnAboutMissingName(id) }
-        for group in groups.prefix(Self.checksAtOnce) { self.warnAboutEmptyGroup(group) }
-        let isDone = max(names.count, groups.count) <= Self.checksAtOnce
-        self.missingNamesCheckAt = isDone ? nil : self.now + .seconds(1)
+        self.missingNamesCheckAt = self.uncheckedIDs.isEmpty ? nil : self.now + .seconds(1)
     }
 
     /// Whether this name has no manifold, and may need a warning. Each name gets at most one warning.
@@ -118,13 +119,13 @@ extension EngineMachine {
         self.warn(user.manifold, "needs \(name), which is not installed", similar)
     }
 
-    private mutating func warnAboutEmptyGroup(_ group: MachineGroup) {
-        self.checkedNames["group \(group.name)"] = true
+    private mutating func warnIfEmpty(_ name: String, neededBy user: ManifoldID) {
+        guard let group = self.groupIDs[name], self.groups[group].members.isEmpty,
+            self.checkedNames.updateValue(true, forKey: "group \(name)") == nil
+        else { return }
         let others = self.groups.lazy.filter { !$0.members.isEmpty }.map(\.name)
-        guard let user = group.dependents.first, let similar = Self.mostSimilar(to: group.name, in: others) else {
-            return
-        }
-        self.warn(user, "needs the group \(group.name), which has no members", similar)
+        guard let similar = Self.mostSimilar(to: name, in: others) else { return }
+        self.warn(user, "needs the group \(name), which has no members", similar)
     }
 
     private mutating func warn(_ id: ManifoldID, _ problem: String, _ similar: String?) {
@@ -154,12 +155,21 @@ extension EngineMachine {
 extension EngineMachine {
     /// Returns the manifold because of which `id` can become ready only after a request, such as `resume` or `install`.
     /// Returns nil if `id` is ready or can become ready without a request.
-    func obstacle(to id: ManifoldID) -> ManifoldID? {
+    func obstacle(to id: ManifoldID) -> ManifoldID? { self.obstacles(to: [id])[id].flatMap { $0 } }
+
+    /// Returns those of `ids` that may have an obstacle, with one search for all. In a cycle of deferred inputs, the result can
+    /// contain too many, so confirm each with `obstacle(to:)`.
+    func possiblyBlocked(among ids: [ManifoldID]) -> [ManifoldID] {
+        let obstacles = self.obstacles(to: ids)
+        return ids.filter { obstacles[$0].flatMap { $0 } != nil }
+    }
+
+    private func obstacles(to ids: [ManifoldID]) -> [ManifoldID: ManifoldID?] {
         var known: [ManifoldID: ManifoldID?] = [:]
         var visited: Set<ManifoldID> = []
         // This search has its own stack. For a long chain of inputs, a recursive function could overflow the stack of the
         // thread.
-        var work = [id]
+        var work = ids
         while let next = work.last {
             if visited.insert(next).inserted {
                 work += self.restartingInputs(of: next).map(\.provider).filter { !visited.contains($0) }
@@ -168,7 +178,7 @@ extension EngineMachine {
                 known[next] = .some(self.obstacle(to: next, known))
             }
         }
-        return known[id].flatMap { $0 }
+        return known
     }
 
     /// The inputs that must become ready, or that restart the manifold by becoming ready. See `becomeReady`.

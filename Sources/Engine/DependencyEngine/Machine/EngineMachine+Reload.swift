@@ -43,10 +43,10 @@ extension EngineMachine {
             }
         }
         for case (let id, true) in switched { self.waitForRequest(id) }
-        let wasRunning = self.nodes.indices.filter { self.nodes[$0].isRunning }
-        self.change(removing: leaving.sorted() + replaced, installing: installed, restarting: outdated)
+        let parked = self.newStops
+        let stopped = self.change(removing: leaving.sorted() + replaced, installing: installed, restarting: outdated)
         let changed = (outdated + replaced).filter { self.nodes[$0].hold != .parkedOnRequest }
-        let restarted = Set(changed + wasRunning.filter { !self.nodes[$0].isRunning }).subtracting(leaving)
+        let restarted = Set(changed + stopped.dropFirst(parked.count)).subtracting(leaving)
         for case (let id, false) in switched where self.isWaitingForRequest(id) { self.resume(id) }
         // The new declaration may have removed the cause of a failure.
         for id in changed { self.resume(id) }

@@ -190,7 +190,7 @@ extension EngineMachine {
         let users = self.nodes[id].dependents
             .filter { self.nodes[$0.manifold].inputs[$0.input].isInUse }
             .map(\.manifold)
-        let awaited = users.isEmpty ? self.stopOrder?.awaitedUsers(of: id).sorted() ?? [] : users
+        let awaited = users.isEmpty ? self.stopOrders.awaitedUsers(of: id).sorted() : users
         return "waits for " + awaited.map { self.nodes[$0].name }.abbreviated() + " to end"
     }
 }

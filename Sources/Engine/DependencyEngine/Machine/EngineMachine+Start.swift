@@ -7,30 +7,46 @@ extension EngineMachine {
     ///
     /// - Parameter hasSettled: Whether the manifold has already waited for that time.
     mutating func startIfPossible(_ id: ManifoldID, hasSettled: Bool = false) {
-        guard self.state == .running, self.nodes[id].mayStart, self.hasRequiredInputs(id) else { return }
-        if !hasSettled && self.shouldSettle(id) {
-            self.beginSettling(id)
-        } else {
-            self.start(id)
+        guard self.state == .running, self.nodes[id].mayStart else { return }
+        let isSettling = self.nodes[id].settleTimer != nil
+        if isSettling, self.mustFinishSettleWindow(id) { return }
+        if let index = self.findInput(
+            of: id,
+            where: { self.isMissing($0) || isSettling && self.isExpected($0, by: id) }
+        ) {
+            self.nodes[id].delayingInput = index
+            return
         }
+        guard !self.repeatedJobs.isDelayed(id) else { return }
+        let shouldSettle =
+            self.mustFinishSettleWindow(id) || self.nodes[id].inputs.contains { self.isExpected($0, by: id) }
+        if shouldSettle, !hasSettled { self.beginSettling(id) } else { self.start(id) }
+    }
+
+    /// Returns the index of a matching input. The search continues where the last one has ended, so that a manifold with many inputs does not
+    /// check all of them whenever one becomes ready.
+    private func findInput(of id: ManifoldID, where matches: (MachineNode.Input) -> Bool) -> Int? {
+        let (inputs, first) = (self.nodes[id].inputs, self.nodes[id].delayingInput)
+        return inputs.indices.lazy.map { ($0 + first) % inputs.count }.first { matches(inputs[$0]) }
     }
 
     func hasRequiredInputs(_ id: ManifoldID) -> Bool {
-        for input in self.nodes[id].inputs where input.kind == .required {
-            if !self.nodes[input.provider].isReady { return false }
-        }
-        return self.repeatedJobs.isEmpty || !self.repeatedJobs.contains(id)
+        self.findInput(of: id, where: self.isMissing) == nil && !self.repeatedJobs.isDelayed(id)
     }
 
-    /// Whether the manifold should wait for the settle window before it starts. This is the case if an optional input
-    /// is likely to change soon. Without the wait, the manifold would start now, and restart when the input changes.
-    private func shouldSettle(_ id: ManifoldID) -> Bool {
-        if self.nodes[id].waitsForMembers { return self.nodes[id].inputs.contains(where: self.isRestartingMember) }
-        if self.nodes[id].hasLostMember { return true }
-        for input in self.nodes[id].inputs where input.kind == .optional {
-            if self.nodes[input.provider].isExpected { return true }
-        }
-        return false
+    private func isMissing(_ input: MachineNode.Input) -> Bool {
+        input.kind == .required && !self.nodes[input.provider].isReady
+    }
+
+    /// Whether an optional input is likely to be ready soon. A manifold that started now would then have to restart.
+    private func isExpected(_ input: MachineNode.Input, by id: ManifoldID) -> Bool {
+        if self.nodes[id].waitsForMembers { return self.isRestartingMember(input) }
+        return input.kind == .optional && self.nodes[input.provider].isExpected
+    }
+
+    /// See `MachineNode.hasLostMember`.
+    private func mustFinishSettleWindow(_ id: ManifoldID) -> Bool {
+        self.nodes[id].hasLostMember && !self.nodes[id].waitsForMembers
     }
 
     private mutating func start(_ id: ManifoldID) {

@@ -17,22 +17,34 @@ extension EngineMachine {
         self.nodes[id].changeBegan = self.now
         // No other worker can use a worker that has not become ready.
         self.setState(id, .stopping(phase, MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady)))
-        self.waitingStops.append(id)
-        self.stopOrder = nil
+        self.newStops.append(id)
         self.stopStandbys(after: id)
     }
 
-    /// Computes the order of stops again if there are new ones, and asks the workers whose turn it is to end.
+    /// Orders the new stops and the stops of their providers, and asks the workers whose turn it is to end.
     ///
     /// Call this after all stops of one step have been decided. Otherwise, a provider could stop before its user is known to stop too.
     mutating func orderStops() {
-        guard self.stopOrder == nil else { return }
-        self.waitingStops = self.waitingStops.filter { self.nodes[$0].isStopping && !self.nodes[$0].isStopRequested }
-        let users = self.allUsers(of: self.waitingStops) {
-            !self.nodes[$0.manifold].isRunning || self.nodes[$0.manifold].isFinishedJob
+        guard !self.newStops.isEmpty else { return }
+        let new = exchange(&self.newStops, with: [])
+        let users = self.allUsers(of: self.waitingStops(affectedBy: new)) { self.delaysProviders($0.manifold) }
+        let order = StopOrder(users: users) { self.nodes[$0].isStopping }
+        let reordered = self.stopOrders.add(order)
+        for id in exchange(&self.undecidedStops, with: []) + reordered + new { self.askToStopInTurn(id) }
+    }
+
+    /// Whether stopping providers wait for the stop of this manifold or of its users. A worker that keeps running can do without them.
+    private func delaysProviders(_ id: ManifoldID) -> Bool { !self.nodes[id].isRunning || self.nodes[id].isFinishedJob }
+
+    /// Returns those of the new stops and of their direct or indirect providers that still wait for their turn.
+    private func waitingStops(affectedBy new: [ManifoldID]) -> [ManifoldID] {
+        var (seen, work) = (Set(new), new)
+        while let id = work.popLast() {
+            for input in self.nodes[id].inputs where self.delaysProviders(input.provider) {
+                if seen.insert(input.provider).inserted { work.append(input.provider) }
+            }
         }
-        self.stopOrder = StopOrder(users: users) { self.nodes[$0].isStopping }
-        for id in self.waitingStops { self.askToStopInTurn(id) }
+        return seen.filter { self.nodes[$0].isStopping && !self.nodes[$0].isStopRequested }
     }
 
     /// Returns the manifolds that have one of `ids` as an input, the users of those, and so on.
@@ -53,7 +65,11 @@ extension EngineMachine {
 
     private mutating func askToStopInTurn(_ id: ManifoldID) {
         guard case .stopping(_, let stop) = self.nodes[id].state, self.nodes[id].userCount == 0 else { return }
-        if stop.isUrgent || self.stopOrder?.isTurn(of: id) == true { self.askToStop(id) }
+        if !stop.isUrgent, !self.newStops.isEmpty {
+            self.undecidedStops.append(id)
+        } else if stop.isUrgent || self.stopOrders.isTurn(of: id) {
+            self.askToStop(id)
+        }
     }
 
     /// Lets a stopping manifold wait only for the workers that have received its output, and not for those with a handle.
@@ -257,13 +273,14 @@ extension EngineMachine {
                 self.removedIDs.append(provider)
             }
         }
-        for provider in self.stopOrder?.remove(id) ?? [] { self.askToStopInTurn(provider) }
+        for provider in self.stopOrders.remove(id) { self.askToStopInTurn(provider) }
         // Collect these first, because a manifold that is removed leaves its groups.
         let settling = self.settlingDependents(of: id)
         if self.nodes[id].isBeingRemoved { self.removeOrReplace(id) }
         for next in [id] + settling { self.startIfPossible(next) }
-        if self.outdatedWorkers.remove(id) != nil, self.outdatedWorkers.isEmpty {
-            for job in exchange(&self.repeatedJobs, with: []).sorted() { self.startIfPossible(job) }
+        for job in self.repeatedJobs.workerEnded(id) {
+            self.startIfPossible(job)
+            self.removedIDs.append(job)
         }
     }
 }

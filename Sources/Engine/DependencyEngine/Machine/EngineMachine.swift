@@ -21,12 +21,11 @@ package struct EngineMachine: Sendable {
     var removedIDs: [ManifoldID] = []
     /// When the engine must call `warnAboutMissingNames()`. Nil if no name is missing.
     var missingNamesCheckAt: Duration?
+    /// The manifolds whose inputs that call must check.
+    var uncheckedIDs: [ManifoldID] = []
     /// The missing names that `warnAboutMissingNames()` has already checked. The value is true if it has reported a
     /// warning.
     var checkedNames: [String: Bool] = [:]
-    /// How often a manifold was removed, or must stay down until a request. When this number changes, a caller of
-    /// `Engine.ready` may wait in vain.
-    var obstacleCount = 0
     var groups: [MachineGroup] = []
     var groupIDs: [String: Int] = [:]
     /// The indices in `groups` that new groups can use.
@@ -35,13 +34,12 @@ package struct EngineMachine: Sendable {
     /// manifold has ended.
     var pendingReplacements: [ManifoldID: SharedManifold] = [:]
     package var state = EngineState.idle
-    /// The manifolds that wait for their turn to stop. Can also contain some that no longer wait.
-    var waitingStops: [ManifoldID] = []
-    /// Nil from a new stop until the call of `orderStops()` in the same step.
-    var stopOrder: StopOrder? = StopOrder()
-    /// The jobs that must run again after a change. They wait for the end of `outdatedWorkers`, whose values a handle could still give them.
-    var repeatedJobs: Set<ManifoldID> = []
-    var outdatedWorkers: Set<ManifoldID> = []
+    /// The stops that were decided since the last call of `orderStops()`.
+    var newStops: [ManifoldID] = []
+    /// Stopping manifolds whose turn may have come. `orderStops()` decides that, because `newStops` can change their order.
+    var undecidedStops: [ManifoldID] = []
+    var stopOrders = StopOrders()
+    var repeatedJobs = RepeatedJobs()
     var shutdown = ShutdownProgress()
     /// The errors that end the engine, in the order in which they occurred.
     var fatalErrors: [FatalError] = []
@@ -117,7 +115,7 @@ package struct EngineMachine: Sendable {
     mutating func setHold(_ id: ManifoldID, _ hold: MachineNode.Hold?) {
         switch hold {
         case .backingOff, nil: break
-        default: self.obstacleCount += 1
+        default: self.actions.append(.obstacle(id))
         }
         switch self.nodes[id].state {
         case .down: self.setDown(id, hold)

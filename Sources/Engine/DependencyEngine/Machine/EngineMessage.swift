@@ -142,6 +142,8 @@ package enum MachineAction: Sendable {
     case abandon(ManifoldID)
     /// Remove the references to a worker or start function that has ended, so that its memory is released.
     case ended(ManifoldID)
+    /// The manifold was removed, or stays down until a request. Callers of `Engine.ready` may now wait in vain.
+    case obstacle(ManifoldID)
     case event(MachineEvent)
     indirect case finished(MachineOutcome)
 }

@@ -7,7 +7,7 @@ package typealias ManifoldID = Int
 /// manifold that is not installed also has a node if others need it, or if it was removed.
 package struct MachineNode: Sendable {
     package struct Input: Sendable {
-        package var provider: ManifoldID
+        @Counted package var provider: ManifoldID
         package var kind: InputKind
         /// See `InputEdge.isAfter`.
         package var isAfter = false
@@ -16,6 +16,8 @@ package struct MachineNode: Sendable {
         /// The resource group that this input comes from, as an index in `EngineMachine.groups`. Nil if the manifold
         /// needs `provider` by its name.
         var group: Int?
+        /// The index of the matching entry in the provider's `dependents` or `deferredDependents`.
+        var position = 0
         /// Which generation of the provider's output the running worker has received. 0 if it has received none.
         var generation = 0
 
@@ -29,7 +31,7 @@ package struct MachineNode: Sendable {
 
     /// A manifold that needs this one. `input` is the index of the dependency in that manifold's `inputs`.
     package struct Dependent: Sendable {
-        package var manifold: ManifoldID
+        @Counted package var manifold: ManifoldID
         package var input: Int
         /// The same value as `Input.isAfter`. It is also stored here, so that the engine can find the dependents with
         /// such inputs quickly.
@@ -83,13 +85,13 @@ package struct MachineNode: Sendable {
 
     package let name: String
     /// Nil if no manifold with this name is installed.
-    package var manifold: SharedManifold?
+    @Counted package var manifold: SharedManifold? = nil
     package var inputs: [Input] = []
     /// The manifolds that need this one as a required or optional input.
     package var dependents: [Dependent] = []
     package var deferredDependents: [Dependent] = []
 
-    var state = State.down(nil)
+    @Counted var state = State.down(nil)
     /// The timer that limits the current state. It fires when a start or a stop takes too long, or when the delay after
     /// a failure is over.
     var stateTimer: TimerID?
@@ -109,6 +111,8 @@ package struct MachineNode: Sendable {
     var changeBegan = Duration.zero
     /// Whether an input has become ready since the latest start began.
     var hasNewInput = false
+    /// The index of the input that has last delayed the start. The next search for such an input begins there.
+    var delayingInput = 0
     /// Whether the worker waits for its turn; see `StandbyWorker`.
     var isStandby = false
     /// What the worker waits for while it is off on purpose; see `WorkerContext.waits(for:onPurpose:)`.

@@ -1,4 +1,4 @@
-/// The order of all stops that are in progress. A worker is asked to stop when no other stopping worker uses it, directly or indirectly.
+/// The order of some stops that are in progress. A worker is asked to stop when no other stopping worker uses it, directly or indirectly.
 ///
 /// Every kind of input counts, and so do chains through finished jobs and manifolds that are down. A chain ends at a worker that keeps running,
 /// because that can do without its provider. Manifolds that use each other in a cycle form one
@@ -18,9 +18,7 @@ struct StopOrder: Sendable {
     private var components: [Component] = []
     private var componentIndexes: [ManifoldID: Int] = [:]
     private var users: [ManifoldID: [ManifoldID]] = [:]
-    private var stopping: Set<ManifoldID> = []
-
-    init() {}
+    private(set) var stopping: Set<ManifoldID> = []
 
     /// Finds the strongly connected components with Kosaraju's algorithm.
     ///
@@ -86,7 +84,6 @@ struct StopOrder: Sendable {
                 work.append(provider)
             }
         }
-        if self.stopping.isEmpty { self = StopOrder() }
         return next.sorted()
     }
 
@@ -104,5 +101,59 @@ struct StopOrder: Sendable {
             }
         }
         return order
+    }
+}
+
+/// The orders of all stops that are in progress. A new stop gets its own `StopOrder`, so it costs nothing for unrelated stops.
+///
+/// A manifold that waits for its turn follows the latest order that contains it. That order also contains all users of the manifold,
+/// so two orders never wait for each other.
+struct StopOrders: Sendable {
+    private var orders: [Int: (order: StopOrder, waitingCount: Int)] = [:]
+    private var lastOrder = 0
+    /// The order that each waiting manifold follows.
+    private var followed: [ManifoldID: Int] = [:]
+    /// For each stopping manifold, the orders that must record its end.
+    private var containing: [ManifoldID: Set<Int>] = [:]
+
+    func isTurn(of id: ManifoldID) -> Bool { self.followed[id] == nil }
+
+    func awaitedUsers(of id: ManifoldID) -> [ManifoldID] {
+        self.followed[id].flatMap { self.orders[$0]?.order.awaitedUsers(of: id) } ?? []
+    }
+
+    /// Makes the manifolds of `order` follow it. Returns those that have followed another order until now.
+    mutating func add(_ order: StopOrder) -> [ManifoldID] {
+        let moved = order.stopping.filter { self.followed[$0] != nil }.sorted()
+        for id in moved { self.endWait(of: id) }
+        let waiting = order.stopping.filter { !order.isTurn(of: $0) }
+        guard !waiting.isEmpty else { return moved }
+        self.lastOrder += 1
+        self.orders[self.lastOrder] = (order, waiting.count)
+        for id in waiting { self.followed[id] = self.lastOrder }
+        for id in order.stopping { self.containing[id, default: []].insert(self.lastOrder) }
+        return moved
+    }
+
+    /// Records the end of a worker, and returns the manifolds whose turn has come.
+    mutating func remove(_ id: ManifoldID) -> [ManifoldID] {
+        self.endWait(of: id)
+        var due: [ManifoldID] = []
+        for number in self.containing.removeValue(forKey: id) ?? [] {
+            let next = self.orders[number]?.order.remove(id) ?? []
+            due += next.filter { self.followed[$0] == number }
+        }
+        for next in due { self.endWait(of: next) }
+        return due.sorted()
+    }
+
+    /// Also deletes the manifold's order if no other manifold follows it.
+    private mutating func endWait(of id: ManifoldID) {
+        guard let number = self.followed.removeValue(forKey: id) else { return }
+        self.orders[number]?.waitingCount -= 1
+        guard self.orders[number]?.waitingCount == 0 else { return }
+        for member in self.orders.removeValue(forKey: number)?.order.stopping ?? [] {
+            self.containing[member]?.remove(number)
+        }
     }
 }

@@ -27,8 +27,9 @@ package struct TransitionHistory: Sendable {
 
     package static let capacity = 4_096
 
-    /// Contains nil for each transition of a name that was released.
-    private var ring: [Transition?] = []
+    private var ring: [Transition] = []
+    /// For each index whose name was released, how many transitions had been recorded by then.
+    private var releases: [ManifoldID: Int] = [:]
     private var count = 0
     private var times: [Times] = []
     /// When the engine began to run.
@@ -44,7 +45,8 @@ package struct TransitionHistory: Sendable {
     /// The stored transitions, oldest first.
     package var transitions: [Transition] {
         let oldest = self.count > Self.capacity ? self.count % Self.capacity : 0
-        return (self.ring[oldest...] + self.ring[..<oldest]).compactMap(\.self)
+        return (self.ring[oldest...] + self.ring[..<oldest]).enumerated()
+            .filter { self.forgottenCount + $0.offset >= self.releases[$0.element.manifold] ?? 0 }.map(\.element)
     }
 
     package subscript(id: ManifoldID) -> Times { id < self.times.count ? self.times[id] : Times() }
@@ -80,12 +82,10 @@ package struct TransitionHistory: Sendable {
         self.times[id].lastTransition = at
     }
 
-    /// Removes everything about manifolds whose names are no longer used, so that other names can have their indices.
-    mutating func forget(_ ids: Set<ManifoldID>) {
-        for id in ids where id < self.times.count { self.times[id] = Times() }
-        for index in self.ring.indices {
-            if let id = self.ring[index]?.manifold, ids.contains(id) { self.ring[index] = nil }
-        }
+    /// Hides everything about a manifold whose name is no longer used, so that another name can have its index.
+    mutating func forget(_ id: ManifoldID) {
+        if id < self.times.count { self.times[id] = Times() }
+        self.releases[id] = self.count
     }
 
     mutating func noteRun(now: Duration) { self.runAt = now }

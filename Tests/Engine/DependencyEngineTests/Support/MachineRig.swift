@@ -101,7 +101,7 @@ struct MachineRig {
             case .cancelStart(let id): self.line("cancel start of", id)
             case .cancel(let id): self.line("cancel", id)
             case .abandon(let id): self.line("abandon", id)
-            case .ended: break
+            case .ended, .obstacle: break
             case .event(let event): self.events.append(self.machine.engineEvent(from: event))
             case .finished(let outcome):
                 #expect(self.outcome == nil, "the engine has ended twice")

@@ -122,9 +122,11 @@ extension RandomWorld {
 
     private func check(_ id: ManifoldID) {
         let node = self.machine.nodes[id]
-        for dependent in node.dependents {
+        for (position, dependent) in Array(node.dependents.enumerated()) + node.deferredDependents.enumerated() {
             let inputs = self.machine.nodes[dependent.manifold].inputs
-            guard inputs.indices.contains(dependent.input), inputs[dependent.input].provider == id else {
+            guard inputs.indices.contains(dependent.input), inputs[dependent.input].provider == id,
+                inputs[dependent.input].position == position
+            else {
                 self.violation("a dependent of \(node.name) has no matching input")
                 continue
             }

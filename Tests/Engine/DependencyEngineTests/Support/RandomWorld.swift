@@ -190,7 +190,7 @@ struct RandomWorld {
                 if self.outcome != nil { self.violation("the engine ends twice") }
                 self.outcome = outcome
             case .publish(let id): self.instances[self.key(id)]?.wasReady = true
-            case .retract, .ended, .event: break
+            case .retract, .ended, .obstacle, .event: break
             }
         }
     }
