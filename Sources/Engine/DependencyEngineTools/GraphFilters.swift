@@ -47,17 +47,21 @@ extension EngineReport {
         self.keeping { !names.contains($0.name) || $0.state != .ready || $0.lastError != nil || $0.abandoned > 0 }
     }
 
-    /// Returns a copy with one manifold, everything that it needs, and everything that needs it. Deferred inputs are followed for only one step.
+    /// Returns a copy with one manifold or prefix, everything that it needs, and everything that needs it. Deferred inputs are followed for only one step.
     ///
     /// Throws `EngineError.unknownManifold` if the report has no such manifold.
     public func focusing(on name: String) throws(EngineError) -> EngineReport {
-        guard let focus = self[name] else { throw .unknownManifold(name) }
+        let focus = self[name].map { [$0] } ?? self.manifolds.filter { $0.name.hasPrefix("\(name)/") }
+        guard !focus.isEmpty else { throw .unknownManifold(name) }
+        let own = Set(focus.map(\.name))
         let providers = self.edges { $0.inputs.filter { $0.kind != .deferred }.map(\.name) }
         var users: [String: [String]] = [:]
         for (user, names) in providers { for provider in names { users[provider, default: []].append(user) } }
-        let related = Self.reachable(from: [name], along: providers).union(Self.reachable(from: [name], along: users))
-            .union([name] + focus.inputs.map(\.name))
-        return self.keeping { related.contains($0.name) || $0.inputs.contains { $0.name == name } }
+        let related = Self.reachable(from: Array(own), along: providers).union(
+            Self.reachable(from: Array(own), along: users)
+        )
+        .union(own).union(focus.flatMap(\.inputs).map(\.name))
+        return self.keeping { related.contains($0.name) || $0.inputs.contains { own.contains($0.name) } }
     }
 
     private func keeping(_ isKept: (ManifoldReport) -> Bool) -> EngineReport {

@@ -7,12 +7,11 @@ extension Engine {
     /// which order, and how long that would take.
     ///
     /// Nothing is stopped or started. The simulation runs on a copy of the engine's state, so it does not delay the
-    /// engine.
+    /// engine. A prefix stands for all manifolds under it. Throws `EngineError.unknownManifold` for any other name.
     @concurrent
     public nonisolated func impact(_ name: String) async throws(EngineError) -> Impact {
         let (machine, now) = await self.snapshot()
-        guard let id = machine.ids[name], machine.nodes[id].manifold != nil else { throw .unknownManifold(name) }
-        return machine.impact(of: id, now: now)
+        return try machine.impact(of: name, now: now)
     }
 }
 
@@ -124,18 +123,19 @@ public struct Impact: Sendable, Hashable, Codable {
 }
 
 extension EngineMachine {
-    func impact(of id: ManifoldID, now: Duration) -> Impact {
+    func impact(of name: String, now: Duration) throws(EngineError) -> Impact {
+        let ids = try self.manifolds(called: name)
         var simulation = ImpactSimulation(self, now: now)
-        simulation.run(.request(.bounce, [id]))
+        simulation.run(.request(.bounce, ids))
         // During the simulation, other manifolds may stop or start for other reasons. Leave them out.
-        let affected = self.transitiveDependents(of: id)
+        let affected = self.transitiveDependents(of: ids)
         let stopped = simulation.stopped.filter { affected.contains($0) }
         let started = simulation.started.filter { affected.contains($0) }
         let readyTimes = simulation.readyAfter.filter { affected.contains($0.key) }
         let hasTimes = started.contains { self.history[$0].startDuration != nil }
         return Impact(
-            name: self.nodes[id].name,
-            state: self.manifoldState(id),
+            name: name,
+            state: ids.map(self.manifoldState).first { $0 != .ready } ?? .ready,
             stops: self.grouped(stopped, duration: { self.history[$0].stopDuration }) { id in
                 (self.nodes[id].dependents + self.nodes[id].deferredDependents).map(\.manifold)
             },
@@ -143,16 +143,15 @@ extension EngineMachine {
                 self.nodes[id].inputs.filter { $0.kind != .deferred }.map(\.provider)
             },
             interruptedInputs: self.interruptedInputs(by: Set(stopped)),
-            ownGapInMilliseconds: hasTimes ? readyTimes[id]?.roundedMilliseconds : nil,
+            ownGapInMilliseconds: hasTimes ? ids.compactMap { readyTimes[$0] }.max()?.roundedMilliseconds : nil,
             gapInMilliseconds: hasTimes ? readyTimes.values.max()?.roundedMilliseconds : nil,
             isLowerBound: stopped.contains { self.history[$0].stopDuration == nil }
                 || started.contains { self.history[$0].startDuration == nil }
         )
     }
 
-    private func transitiveDependents(of id: ManifoldID) -> Set<ManifoldID> {
-        var found: Set<ManifoldID> = [id]
-        var work = [id]
+    private func transitiveDependents(of ids: [ManifoldID]) -> Set<ManifoldID> {
+        var (found, work) = (Set(ids), ids)
         while let next = work.popLast() {
             for dependent in self.nodes[next].dependents where found.insert(dependent.manifold).inserted {
                 work.append(dependent.manifold)

@@ -159,7 +159,14 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
                 matches.append([agentField: Unit.program, "WORKER": worker, unitField: unit].compactMapValues(\.self))
             }
         }
-        if !mayBeEmpty, try await JournalQuery(matching: matches).last(1).isEmpty {
+        // The journal matches only whole values. If no worker has this name, it may be a prefix, so filter the entries here.
+        if try await JournalQuery(matching: matches).last(1).isEmpty {
+            for index in matches.indices { matches[index]["WORKER"] = nil }
+        }
+        let isSelected = { @Sendable (entry: JournalEntry) in
+            worker.map { "\(entry["WORKER"] ?? "")/".hasPrefix("\($0)/") } ?? true
+        }
+        if !mayBeEmpty, try await JournalQuery(matching: matches).last(1, where: isSelected).isEmpty {
             Terminal.printError(
                 try await !JournalQuery(matching: [["SYSLOG_IDENTIFIER": Unit.program]]).last(1).isEmpty
                     ? "the journal has no lines of this \(Unit.noun) or unit: check the names, for example with the command '\(Unit.runsStack ? "status" : "engine report")'"
@@ -177,7 +184,8 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
             matches += ["_SYSTEMD_UNIT", "_SYSTEMD_USER_UNIT"].map { [$0: unit ?? "\(Unit.program).service"] }
         }
         try await self.printEntries(matching: matches) { entry in
-            entry.isFromSystemd && !entry.unit.hasPrefix(unit ?? Unit.program) ? nil : text(entry)
+            if entry.isFromSystemd, !entry.unit.hasPrefix(unit ?? Unit.program) { return nil }
+            return isSelected(entry) ? text(entry) : nil
         }
     }
 

@@ -90,7 +90,7 @@ extension Engine {
 
     /// One failing tenant should not make the agent unhealthy, so workers under a prefix count only if there are no others.
     private func essentialByDefault(_ installed: [ManifoldReport]) -> [String] {
-        let workers = installed.filter { (try? self.isQuarantinable($0.name)) != true }
+        let workers = installed.filter { !self.isQuarantinable($0.name) }
         let outer = workers.filter { $0.prefix == nil }
         return (outer.isEmpty ? workers : outer).map(\.name)
     }

@@ -42,7 +42,7 @@ extension AgentPlugins {
         }
 
         private static func graph(of versions: [String: Version]) -> Graph {
-            Graph(versions.sorted { $0.key < $1.key }.flatMap(\.value.graph.manifolds))
+            Graph(joining: versions.sorted { $0.key < $1.key }.map(\.value.graph))
         }
 
         mutating func reject(_ name: String, _ error: any Error) {
@@ -76,8 +76,8 @@ extension AgentPlugins {
             for (name, version) in self.versions where version.sharedObject == nil {
                 do {
                     self.versions[name]?.graph = Graph(
-                        try version.programs.map { try set.manifold(for: $0, in: engine).origin(name).quarantinable() }
-                    )
+                        try version.programs.map { try set.manifold(for: $0, in: engine) }
+                    ).ofPlugin(name)
                 } catch { self.reject(name, error) }
             }
             self.missingParts = entries.compactMap { entry in

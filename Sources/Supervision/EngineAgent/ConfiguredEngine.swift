@@ -85,7 +85,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         for name in settings.secretVariables { unsetenv(name) }
         // The connection to the cluster must not affect the health of an agent whose programs have no lease.
         let unused = contents?.hasLeasedProgram == true ? nil : Resource<any ProgramLeases>.programLeases.name
-        let needed = Graph(own.manifolds.filter { $0.name != unused })
+        let needed = own.filter { $0.name != unused }
         let changes = try await engine.reload(needed.adding { contents?.graph ?? Graph() }) {
             loaded.withLock { $0 = settings }
         }

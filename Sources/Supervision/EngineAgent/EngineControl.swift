@@ -49,9 +49,12 @@ package struct EngineControl: Sendable {
         } catch let error as Failure {
             throw error
         } catch EngineError.unknownManifold(let name) {
-            let installed = await self.engine.report().manifolds.filter { $0.state != .unknown }.map(\.name)
+            let installed = await self.engine.report().manifolds.filter { $0.state != .unknown }
             let similar =
-                installed.first { $0.hasPrefix("\(name)/") } ?? EngineMachine.mostSimilar(to: name, in: installed)
+                EngineMachine.mostSimilar(
+                    to: name,
+                    in: installed.map(\.name) + Set(installed.compactMap(\.prefix)).sorted()
+                )
             let suggestion = similar.map { "did you mean \($0)?" }
             let (noun, command) = self.runsStack ? ("program", "status") : ("worker", "engine report")
             throw Failure(
@@ -114,7 +117,8 @@ package struct EngineControl: Sendable {
                 )
             }
             let why = try await self.engine.why(name)
-            guard [.starting, .started, .ready].contains(why.state) else {
+            let isPrefix = try await self.engine.names(matching: name) != [name]
+            guard [.starting, .started, .ready].contains(why.state) || isPrefix && why.state == .waiting else {
                 throw Failure(
                     code: "try again",
                     message: "\(why.name) cannot fail while it does not run: \(why.reason)"
@@ -131,7 +135,7 @@ package struct EngineControl: Sendable {
             guard let number = signalNumber(named: request.signal?.uppercased() ?? "") else {
                 throw Failure.notValid("cannot send this signal: use a name such as HUP or SIGUSR1")
             }
-            guard try await self.engine.signalSender(of: name)?(number) == true else {
+            guard try await self.engine.signalSenders(of: name).map({ $0(number) }).contains(true) else {
                 throw Failure(
                     code: "not found",
                     message:
@@ -142,28 +146,24 @@ package struct EngineControl: Sendable {
             }
         case .park:
             try await self.engine.park(name)
-            guard try await self.save(name, { $0.park($1, at: Date()) }) else { throw Failure.notSaved }
+            guard try await self.save(.park, name) else { throw Failure.notSaved }
         case .resume:
             // Save first, because the worker may crash the process as soon as it runs.
-            let isSaved = try await self.save(name) { $0.resume($1) }
+            let isSaved = try await self.save(.resume, name)
             try await self.engine.resume(name)
             guard isSaved else { throw Failure.notSaved }
         }
         return Data("{}".utf8)
     }
 
-    /// Changes what the agent remembers about the quarantinable workers with this name or prefix. Returns false if the disk fails.
-    private func save(_ name: String, _ change: @escaping @Sendable (inout FaultRecord, String) -> Void) async throws
-        -> Bool
-    {
-        guard let faults = self.faults else { return true }
-        var workers: [String] = []
-        for worker in await self.engine.names(matching: name) where try await self.engine.isQuarantinable(worker) {
-            workers.append(worker)
-        }
-        guard !workers.isEmpty else { return true }
-        return await Task(executorPreference: Engine.threads) { [workers] in
-            faults.update { for worker in workers { change(&$0, worker) } }
+    /// Saves a park or its end for the next start of the agent. Returns false if the disk fails.
+    private func save(_ request: OperatorRequest, _ name: String) async throws -> Bool {
+        let names = try await self.engine.savedParks(changedBy: request, name: name)
+        guard let faults = self.faults, !names.isEmpty else { return true }
+        return await Task(executorPreference: Engine.threads) {
+            faults.update { record in
+                for name in names { if request == .park { record.park(name, at: Date()) } else { record.resume(name) } }
+            }
         }.value
     }
 

@@ -19,7 +19,7 @@ struct FaultRecord: Codable, Equatable, Sendable {
     /// For a worker or a plugin, the number of the last crash before it was resumed or changed.
     private var cleared: [String: Int] = [:]
     private var pluginVersions: [String: UInt64] = [:]
-    /// When an operator has parked each worker.
+    /// When an operator has parked each worker. A name that ends with a slash stands for a prefix.
     private var parks: [String: Date] = [:]
 
     mutating func addCrash(worker: String?, plugin: String?, at time: Date) {

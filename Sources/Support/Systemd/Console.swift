@@ -166,7 +166,8 @@ package final class Console: Sendable {
     /// The remembered lines of one worker or of all, oldest first.
     package func recent(of worker: String?, after number: Int, onlyUnfinished: Bool = false) -> [Batch] {
         self.memory.withLock { (onlyUnfinished ? [] : $0.recent.values.flatMap(\.batches)) + $0.unfinished.values }
-            .filter { $0.number > number && (worker == nil || $0.worker == worker) }.sorted { $0.number < $1.number }
+            .filter { $0.number > number && (worker == nil || "\($0.worker ?? "")/".hasPrefix("\(worker ?? "")/")) }
+            .sorted { $0.number < $1.number }
     }
 }
 

@@ -151,7 +151,7 @@ private final class Canary: Sendable {
         }
         let parking = Manifold("parking", needs: .engine) { Insider(engine: $0) { try await $0.park("parking") } }
         let leaving = Manifold("leaving", needs: .engine) {
-            Insider(engine: $0) { try await $0.update(removing: ["leaving"]) }
+            Insider(engine: $0) { try await $0.uninstall("leaving") }
         }
         try await withManualEngine([bouncing, parking, leaving]) { engine, _ in
             try await until(engine) {

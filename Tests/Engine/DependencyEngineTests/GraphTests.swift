@@ -139,9 +139,10 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
             noting(journal, .b, needs: .a)
             noting(journal, .c, needs: .b)
         }
-        try await withManualEngine(graph.manifolds) { engine, _ in
+        try await withManualEngine { engine, _ in
+            _ = try await engine.reload(graph) {}
             try await engine.ready(.a, .b, .c)
-            try await engine.update(removing: ["a", "c"], installing: Graph { Manifold.constant(.a, "new") })
+            _ = try await engine.reload([.constant(.a, "new"), graph.manifolds[1]]) {}
             try await engine.settled()
             #expect(await engine.report().manifolds.map(\.name) == ["a", "b"])
             try await engine.ready(.a, .b)
@@ -155,8 +156,8 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
     func refused() async throws {
         try await withManualEngine(recordingChain(Journal())) { engine, _ in
             try await engine.ready(.a, .b, .c)
-            await #expect(throws: InstallError.notInstalled("d")) {
-                try await engine.update(removing: ["a", "d"], installing: Graph { Manifold.constant(.a, "new") })
+            await #expect(throws: InstallError.self) {
+                try await engine.install([.constant(Resource("d"), 1), .constant(.a, "new")])
             }
             #expect(await engine.report().manifolds.allSatisfy { $0.generation == 1 && $0.state == .ready })
         }

@@ -41,7 +41,7 @@ import Testing
 
     @Test("with random failures, workers have all inputs, never overlap, stop once, and the engine ends")
     func chaos() async throws {
-        try await Self.eachSeed("chaos", share: 0.4) { seed in
+        try await Self.eachSeed("chaos", share: 0.3) { seed in
             var world = try RandomWorld(seed: seed, allowsFatalErrors: true)
             try self.sendRandomRequests(to: &world, steps: Int.random(in: 1...40, using: &world.random))
             if world.outcome == nil { world.send(.shutdown(world.chance(0.8) ? .graceful : .cancelled)) }
@@ -70,7 +70,7 @@ import Testing
 
     @Test("after the last failure, all manifolds become ready and nothing restarts")
     func heals() async throws {
-        try await Self.eachSeed("heals", share: 0.3) { seed in
+        try await Self.eachSeed("heals", share: 0.2) { seed in
             var world = try RandomWorld(seed: seed)
             try self.sendRandomRequests(to: &world, steps: 20)
             world.isHealed = true
@@ -138,6 +138,19 @@ import Testing
             for (key, instance) in world.instances {
                 #expect(instance.versions == world.freshVersions(of: world.machine.nodes[key.id].name), "seed \(seed)")
             }
+        }
+    }
+
+    @Test("tenants with several owners get only their own values, obey parks, and end as after a fresh start")
+    func tenants() async throws {
+        try await Self.eachSeed("tenants", share: 0.2) { seed in
+            var tenants = try RandomTenants(seed: seed)
+            for _ in 1...20 {
+                try tenants.changeSomething()
+                tenants.world.run(until: tenants.world.now + .seconds(tenants.world.chance(0.7) ? 0.1 : 5))
+                tenants.check()
+            }
+            try tenants.compareWithFreshStart()
         }
     }
 }

@@ -40,10 +40,11 @@ import Testing
                 await oldMayEnd.wait()
             }
         }
-        try await withManualEngine([cache, web]) { engine, _ in
+        try await withManualEngine { engine, _ in
+            _ = try await engine.reload([cache, web]) {}
             try await engine.ready(["web"])
             let new = Graph { Manifold("web") { ClosureWorker { await $0.stop.wait() } } }
-            try await engine.update(removing: ["web", "cache"], installing: new)
+            _ = try await engine.reload(new) {}
             let waiting = await self.wait(for: "web", in: engine)
             letOldEnd()
             try await waiting.value

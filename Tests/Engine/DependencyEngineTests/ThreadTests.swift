@@ -79,9 +79,10 @@ import Testing
     private func blocking(_ count: Int, _ journal: Journal, _ condition: Condition) -> [Manifold] {
         (1...count).map { number in
             Manifold("blocking \(number)") {
-                ClosureWorker { _ in
+                ClosureWorker { context in
                     journal.append("blocked")
                     condition.wait()
+                    await context.stop.wait()
                 }
             }
         }

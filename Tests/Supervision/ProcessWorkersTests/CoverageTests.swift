@@ -82,9 +82,12 @@ private final class FakePermit: Permit {
         try await Program("sh", ["-c", "printf ${TOKEN:-none}"]).run(outputLimit: 16)
     }
 
-    /// A worker that ends only when `end` has its result, even after a cancellation.
+    /// A worker that ignores its stop request and its cancellation until `end`.
     private static func slow(until end: FirstResult<Void>) -> ClosureWorker {
-        ClosureWorker { _ in try await end.value() }
+        ClosureWorker { context in
+            try await end.value()
+            await context.stop.wait()
+        }
     }
 
     private func process(of name: String, in engine: Engine) async throws -> pid_t {

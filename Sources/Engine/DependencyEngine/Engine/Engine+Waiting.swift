@@ -41,7 +41,7 @@ extension Engine {
     /// ignored. Throws the same errors as the method that takes names.
     public func ready<each I: Input>(_ input: repeat each I, within limit: Duration? = nil) async throws {
         var names: [String] = []
-        for one in repeat each input { names += one.edges.filter { !$0.isGroup && $0.setting == nil }.map(\.name) }
+        for one in repeat each input { names += one.edges.filter { !$0.isGroup && $0.isDependency }.map(\.name) }
         try await self.ready(names, within: limit)
     }
 

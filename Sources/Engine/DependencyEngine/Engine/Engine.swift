@@ -43,9 +43,8 @@ public actor Engine: Service {
     private var timer = DeadlineTimer()
     /// Changes after each turn; see `changes()`.
     private nonisolated let turns = OutputCell(name: "turns")
-    /// The names in the most recently declared graph. A reload leaves other manifolds alone, such as those that a worker has installed.
-    var declaredNames: [String] = []
     /// Returns why a quarantinable manifold with this name and origin must be installed as parked. Must not block.
+    /// A name that ends with a slash stands for a prefix.
     var parkReason: (@Sendable (String, String?) -> String?)?
     /// The workers that need a task.
     var unlaunched: [WorkerHandle] = []
@@ -89,7 +88,7 @@ public actor Engine: Service {
     }
 
     /// Creates an engine with the given manifolds. Nothing starts before `run()`. Throws the errors of `graph` and
-    /// `install`.
+    /// `install`. The prefixes of this main graph cannot be updated or removed.
     ///
     /// ```swift
     /// let engine = try await Engine(logger: logger) {
@@ -105,7 +104,7 @@ public actor Engine: Service {
         @GraphBuilder graph: @Sendable () throws -> Graph
     ) async throws {
         self.init(configuration: configuration, logger: logger, metrics: metrics, clock: clock)
-        try self.install(graph())
+        self.apply(try self.machine.plan(installing: graph(), owner: .initialGraph))
     }
 
     /// Runs the manifolds until a shutdown is requested or an error ends the engine. Returns when all workers have
@@ -253,17 +252,6 @@ extension Engine {
         self.perform(actions)
     }
 
-    /// Marks the new manifolds that must be installed as parked.
-    func withParks(_ manifolds: [Manifold]) -> [Manifold] {
-        var manifolds = manifolds
-        for index in manifolds.indices where manifolds[index].isQuarantinable {
-            let name = manifolds[index].name
-            guard self.machine.ids[name].flatMap({ self.machine.nodes[$0].manifold }) == nil else { continue }
-            manifolds[index].parkReason = self.parkReason?(name, manifolds[index].origin)
-        }
-        return manifolds
-    }
-
     /// Carries out the actions that follow from a change of the graph.
     func performChange() {
         let actions = self.machine.takeActions()
@@ -297,12 +285,12 @@ extension Engine {
         if !self.unlaunched.isEmpty { self.launches.continuation.yield(exchange(&self.unlaunched, with: [])) }
     }
 
-    /// Reports a problem of the engine itself. The engine must not log directly, because a log handler may block.
-    private func warn(_ problem: String, error: String? = nil) {
+    /// Reports a problem of the engine itself, or of a prefix. The engine must not log directly, because a log handler may block.
+    func warn(_ problem: String, about name: String = "", error: String? = nil) {
         let event = EngineEvent(
             at: self.clock.elapsed,
             kind: .warning,
-            manifold: "",
+            manifold: name,
             reason: problem,
             error: error,
             engineState: self.machine.state

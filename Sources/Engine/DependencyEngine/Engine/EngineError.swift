@@ -1,6 +1,6 @@
 import HoldfastUtilities
 
-/// Why `Engine.install` or `Engine.update` has failed. The call has changed nothing.
+/// Why the engine has rejected a change of its graph. The call has changed nothing.
 public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
     /// One manifold of a `cycle`.
     public struct Step: Sendable, Hashable {
@@ -13,6 +13,8 @@ public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
     /// Two manifolds have the same name. `site` says where the rejected one was declared, and `existing` where the
     /// other one was.
     case duplicate(name: String, site: String, existing: String)
+    /// The prefix belongs to another declaration, which the text describes.
+    case prefixInUse(String, declaration: String)
     /// Manifolds need each other in a cycle. Each manifold in the array needs the next one. The first and the last
     /// manifold are the same.
     case cycle([Step])
@@ -21,7 +23,7 @@ public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
     /// Two manifolds use a `ResourceGroup` with different types, or a member provides a value of another type than its
     /// group.
     case groupMismatch(group: String, provided: String, at: String, by: String, needed: String, neededAt: String)
-    /// The name is empty, longer than 200 bytes, or contains an ASCII control character.
+    /// The name is empty, longer than 200 bytes, or contains an ASCII control character. Or a part of a prefix is empty.
     case badName(String, site: String)
     /// The manifold to remove is not installed.
     case notInstalled(String)
@@ -34,9 +36,11 @@ public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .duplicate(let name, let site, let existing) where site == existing:
-            "manifold \(name) declared at \(site) is listed twice or already installed; to replace it, use update(removing:installing:)"
+            "manifold \(name) declared at \(site) is listed twice or already installed; to replace it, uninstall it first"
         case .duplicate(let name, let site, let existing):
             "manifold \(name) declared at \(site) is already installed from \(existing); give one of them another name"
+        case .prefixInUse(let prefix, let declaration):
+            "the prefix \(prefix) was already declared \(declaration); change that declaration, or use another prefix"
         case .cycle(let steps):
             "manifolds need each other in a cycle: "
                 + steps.map { "\($0.name) (\($0.site))" }.joined(separator: " → ")
@@ -47,9 +51,9 @@ public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
             "\(manifold) (\(site)) uses the group \(group) with the type \(provided), but its type is \(needed) "
                 + "(\(neededSite)); declare the group once, and the Resource of each member with the type of the group"
         case .badName(let name, let site):
-            "manifold name \"\(name)\" at \(site) is not valid; use 1 to 200 printable characters"
+            "the name \"\(name)\" at \(site) is not valid; use 1 to 200 printable characters"
         case .notInstalled(let name):
-            "no manifold is called \"\(name)\", so it cannot be removed; see the report for the names"
+            "no manifold or prefix was declared as \"\(name)\", so it cannot be removed; see the report for the names"
         case .badPolicy(let name, let site, let problem):
             "manifold \(name) declared at \(site): \(problem)"
         case .ended:

@@ -30,7 +30,7 @@ public enum InputKind: String, Sendable, Hashable, Codable, CaseIterable {
 public struct InputEdge: Sendable {
     /// The name of the resource or of the group.
     package var name: String
-    /// The name without the prefix that its graph may have added.
+    /// The name without the prefix of the scope that declares it.
     let declaredName: String
     /// How the manifold depends on the resource.
     package let kind: InputKind
@@ -44,9 +44,21 @@ public struct InputEdge: Sendable {
     /// If this is set, the input is a fixed value and depends on no manifold.
     private(set) var setting: DeclaredSetting?
 
-    package init(setting: some Sendable) {
+    /// Whether the input is the engine itself.
+    private(set) var isEngine = false
+
+    /// Whether the input refers to a manifold or a group.
+    var isDependency: Bool { self.setting == nil && !self.isEngine }
+
+    static var engine: InputEdge {
+        var edge = InputEdge(name: "", kind: .optional, valueType: Engine.self)
+        edge.isEngine = true
+        return edge
+    }
+
+    init(_ setting: DeclaredSetting) {
         self.init(name: "", kind: .optional, valueType: Void.self)
-        self.setting = DeclaredSetting(setting)
+        self.setting = setting
     }
 
     package init(

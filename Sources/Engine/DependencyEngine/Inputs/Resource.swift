@@ -89,14 +89,15 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
 
 /// The engine that runs the manifold, for a worker that installs, restarts or reports on other manifolds.
 ///
-/// This input is always available and does not depend on another manifold.
+/// This input is always available and does not depend on another manifold. The worker can use the values of tenants
+/// through the engine, so a shutdown stops it before the workers under prefixes, unless they need it.
 ///
 /// A worker may store the engine. The start function must not wait until its own manifold is
 /// ready, because that happens only after the start function has returned. The worker's method `run` must not wait until
 /// the engine has ended, because the engine waits for this method to return.
 public struct EngineInput: Input, Hashable {
-    /// Always empty, because this input depends on no manifold.
-    public var edges: [InputEdge] { [] }
+    /// One entry that refers to no manifold.
+    public var edges: [InputEdge] { [.engine] }
 
     /// Returns the engine that runs the manifold.
     @_documentation(visibility: internal)

@@ -37,7 +37,7 @@ extension EngineMachine {
         return pending.sorted { $0.name < $1.name } + manifolds
     }
 
-    /// Checks that all names are valid and not used twice.
+    /// Checks that no name is used twice.
     ///
     /// - Returns: For each name, the index of its manifold in `manifolds`.
     private func checkNames(
@@ -47,10 +47,6 @@ extension EngineMachine {
         var indices = [String: Int](minimumCapacity: manifolds.count)
         for (index, manifold) in manifolds.enumerated() {
             let name = manifold.name
-            let isPrintable = name.unicodeScalars.allSatisfy { $0.value >= 0x20 && $0.value != 0x7F }
-            guard !name.isEmpty, name.utf8.count <= 200, isPrintable else {
-                throw .badName(String(name.prefix(200)), site: manifold.site)
-            }
             let sameName = indices.updateValue(index, forKey: name).map { manifolds[$0] }
             let existing = (self.futureManifold(name, without: leaving) ?? sameName)?.site
             if let existing { throw .duplicate(name: name, site: manifold.site, existing: existing) }

@@ -59,6 +59,7 @@ extension EngineMachine {
         let failures = self.nodes[id].failures.inARow
         if self.nodes[id].isManualJob {
             self.parkReasons[id] = "failed, and runs again only on request: \(message)"
+            self.nodes[id].hasOwnPark = true
             self.setHold(id, .parkedOnRequest)
             return self.report(.failed, id, error: message)
         }

@@ -1,21 +1,4 @@
 extension EngineMachine {
-    /// Removes and adds manifolds in one step. If a name is in both lists, the new manifold replaces the old one.
-    ///
-    /// This method first checks the graph that would result from the change. If that graph is not valid, it throws an
-    /// error and changes nothing.
-    package mutating func update(
-        removing removed: [String],
-        installing manifolds: [Manifold],
-        now: Duration
-    ) throws(InstallError) {
-        self.now = max(self.now, now)
-        self.releaseUnusedNames()
-        guard self.acceptsManifolds || manifolds.isEmpty else { throw .ended }
-        let manifolds = manifolds.map { SharedManifold($0) }
-        let leaving = try self.identifyInstalled(removed)
-        try self.check(manifolds, without: Set(leaving))
-        self.change(removing: leaving, installing: manifolds, restarting: [])
-    }
 
     var acceptsManifolds: Bool { self.state == .idle || self.state == .running }
 
@@ -57,17 +40,6 @@ extension EngineMachine {
         for id in leaving + added { self.startIfPossible(id) }
         for id in settling where self.nodes[id].settleTimer != nil { self.startIfPossible(id) }
         return stopped
-    }
-
-    private func identifyInstalled(_ names: [String]) throws(InstallError) -> [ManifoldID] {
-        var seen: Set<ManifoldID> = []
-        var installed: [ManifoldID] = []
-        for name in names {
-            let ids = self.manifolds(called: name).filter { self.futureManifold($0, without: []) != nil }
-            guard !ids.isEmpty else { throw .notInstalled(name) }
-            installed += ids.filter { seen.insert($0).inserted }
-        }
-        return installed
     }
 
     /// If an old manifold with the same name is being removed, stores the new declaration in `pendingReplacements`. It
@@ -113,7 +85,7 @@ extension EngineMachine {
 
     /// Removes a manifold that does not run. If there is a new declaration with the same name, installs that one.
     mutating func removeOrReplace(_ id: ManifoldID) {
-        let wasParked = self.nodes[id].hold == .parkedOnRequest
+        let wasParked = self.nodes[id].hasOwnPark
         let parkReason = self.parkReasons[id]
         let replacement = self.pendingReplacements.removeValue(forKey: id)
         self.remove(id)
@@ -122,6 +94,7 @@ extension EngineMachine {
         // If the old manifold was parked on request, park the new one too, because the request applies to the name.
         guard wasParked else { return }
         self.parkReasons[id] = parkReason
+        self.nodes[id].hasOwnPark = true
         self.setHold(id, .parkedOnRequest)
     }
 
@@ -134,6 +107,7 @@ extension EngineMachine {
             self.addInput(MachineNode.Input(provider: provider, kind: edge.kind, isAfter: edge.isAfter), to: id)
         }
         self.nodes[id].manifold = manifold
+        if let prefix = manifold.name.parentPrefix { self.scopes.change(prefix) { $0.members.insert(id) } }
         self.joinGroups(id, manifold)
         self.checkForMissingNames(of: id)
         self.report(.installed, id)
@@ -143,6 +117,7 @@ extension EngineMachine {
         } else if manifold.startsOnRequest, !isReplacement || manifold.isManualJob {
             self.waitForRequest(id)
         }
+        if self.scopes.parkedPrefix(above: manifold.name) != nil { self.keepParked(id) }
         return id
     }
 
@@ -150,6 +125,7 @@ extension EngineMachine {
     /// name.
     private mutating func remove(_ id: ManifoldID) {
         self.leaveGroups(id)
+        if let prefix = self.nodes[id].name.parentPrefix { self.scopes.change(prefix) { $0.members.remove(id) } }
         self.parkReasons[id] = nil
         self.removedIDs.append(id)
         self.actions.append(.obstacle(id))

@@ -16,15 +16,15 @@ extension EngineMachine {
         return id
     }
 
-    /// The installed manifolds whose names begin with this prefix and a slash.
-    func manifolds(under prefix: String) -> [ManifoldID] {
-        let start = "\(prefix)/"
-        return self.nodes.indices.filter { self.nodes[$0].name.hasPrefix(start) && self.nodes[$0].manifold != nil }
+    /// Whether `name` stands for a prefix. If a manifold has the same name, it stands for that manifold.
+    func isPrefix(_ name: String) -> Bool {
+        self.scopes[name] != nil && self.ids[name].flatMap { self.nodes[$0].manifold } == nil
     }
 
     /// The installed manifold with this name, or else all manifolds under this prefix.
-    func manifolds(called name: String) -> [ManifoldID] {
-        guard let id = self.ids[name], self.nodes[id].manifold != nil else { return self.manifolds(under: name) }
+    package func manifolds(called name: String) throws(EngineError) -> [ManifoldID] {
+        if self.isPrefix(name) { return self.scopes.manifolds(under: name) }
+        guard let id = self.ids[name], self.nodes[id].manifold != nil else { throw .unknownManifold(name) }
         return [id]
     }
 
@@ -92,7 +92,7 @@ extension EngineMachine {
                 self.warnAboutMissingName(input.provider)
                 searchCount += 1
             }
-            for edge in self.nodes[id].manifold?.neededGroups ?? [] { self.warnIfEmpty(edge.group, neededBy: id) }
+            for edge in self.nodes[id].manifold?.edges ?? [] where edge.isGroup { self.warnIfEmpty(edge, of: id) }
         }
         self.missingNamesCheckAt = self.uncheckedIDs.isEmpty ? nil : self.now + .seconds(1)
     }
@@ -119,12 +119,22 @@ extension EngineMachine {
         self.warn(user.manifold, "needs \(name), which is not installed", similar)
     }
 
-    private mutating func warnIfEmpty(_ name: String, neededBy user: ManifoldID) {
+    private mutating func warnIfEmpty(_ edge: InputEdge, of user: ManifoldID) {
+        let name = edge.name
         guard let group = self.groupIDs[name], self.groups[group].members.isEmpty,
             self.checkedNames.updateValue(true, forKey: "group \(name)") == nil
         else { return }
-        let others = self.groups.lazy.filter { !$0.members.isEmpty }.map(\.name)
-        guard let similar = Self.mostSimilar(to: name, in: others) else { return }
+        // Compare only the groups of possible members, and not those of other tenants.
+        let others: [String] =
+            if let prefix = self.nodes[user].manifold?.prefix {
+                self.scopes.manifolds(under: prefix).flatMap { self.nodes[$0].manifold?.groups ?? [] }.map(
+                    \.declaredName
+                )
+            } else {
+                self.groups.filter { !$0.members.isEmpty && $0.name.parentPrefix == name.parentPrefix }.map(\.name)
+            }
+        guard let similar = Self.mostSimilar(to: edge.declaredName, in: others.filter { $0 != edge.declaredName })
+        else { return }
         self.warn(user, "needs the group \(name), which has no members", similar)
     }
 
@@ -134,7 +144,12 @@ extension EngineMachine {
 
     /// Returns the installed name that is most similar to `name`, or nil if none is similar.
     func similarName(to name: String, except own: String? = nil) -> String? {
-        Self.mostSimilar(to: name, in: self.nodes.lazy.filter { $0.manifold != nil && $0.name != own }.map(\.name))
+        // A name that its scope declares is not misspelt. Its manifold was removed.
+        if name.parentPrefix.flatMap({ self.scopes[$0]?.declaration })?.names.contains(name) == true { return nil }
+        return Self.mostSimilar(
+            to: name,
+            in: self.nodes.lazy.filter { $0.manifold != nil && $0.name != own }.map(\.name)
+        )
     }
 
     /// Returns the name that needs the fewest changes to become `name`, or nil if none is similar.

@@ -5,7 +5,7 @@ extension EngineMachine {
     func isWaitingForRequest(_ id: ManifoldID) -> Bool { self.parkReasons[id] == Self.requestReason }
 
     mutating func waitForRequest(_ id: ManifoldID) {
-        guard self.nodes[id].hold != .parkedOnRequest else { return }
+        guard !self.nodes[id].hasOwnPark else { return }
         self.parkReasons[id] = Self.requestReason
         self.park(id)
     }

@@ -1,4 +1,4 @@
-/// What a reload has done. Each list is sorted.
+/// What a reload or an update has done. Each list is sorted.
 public struct GraphChanges: Sendable {
     /// The workers that are new.
     public var added: [String] = []
@@ -6,23 +6,42 @@ public struct GraphChanges: Sendable {
     public var removed: [String] = []
     /// The workers whose declaration has changed, and those that had to stop with them.
     public var restarted: [String] = []
+    /// The nested prefixes that an update has left as they were, because their declarations are not valid. The log names them too.
+    public var rejected: [String: InstallError] = [:]
     /// The settings in the new declarations, and whether the previous declaration lacked them.
     package var settings: [(value: any Sendable, isNew: Bool)] = []
 }
 
 extension EngineMachine {
-    /// Replaces the manifolds `previous` in one step, and restarts only the workers whose declarations differ. Changes nothing if it throws.
-    mutating func reload(_ manifolds: [Manifold], replacing previous: [ManifoldID], now: Duration) throws(InstallError)
-        -> GraphChanges
-    {
+    /// Changes the graph in one step, and restarts only the workers whose declarations differ.
+    ///
+    /// For a reload, the sources of all settings must already return the new values.
+    mutating func apply(_ plan: GraphPlan, now: Duration) -> GraphChanges {
         self.now = max(self.now, now)
-        guard self.acceptsManifolds else { throw .ended }
-        let manifolds = manifolds.map { SharedManifold($0) }
-        var leaving = Set(previous.filter { self.futureManifold($0, without: []) != nil })
         self.releaseUnusedNames()
-        try self.check(manifolds, without: leaving)
+        for (prefix, declaration) in plan.scopes { self.scopes.change(prefix) { $0.declaration = declaration } }
+        self.scopes.removeDeclarations(plan.previousPrefixes.subtracting(plan.scopes.keys))
+        for prefix in plan.parkedPrefixes { self.scopes.change(prefix) { $0.isParked = true } }
+        guard plan.isReload else {
+            for id in plan.previous { self.reloadedNames.remove(self.nodes[id].name) }
+            return self.replace(plan.previous, with: plan.manifolds)
+        }
+        self.reloadedNames = Set(plan.manifolds.map(\.name))
+        var (previous, manifolds) = (plan.previous, plan.manifolds)
+        // A reload also reaches the manifolds that were installed at run time.
+        for id in self.nodes.indices {
+            guard var manifold = self.futureManifold(id, without: plan.previous)?.value,
+                manifold.settings.contains(where: { $0.source != nil })
+            else { continue }
+            manifold.settings = manifold.settings.map(\.latest)
+            previous.insert(id)
+            manifolds.append(SharedManifold(manifold))
+        }
+        return self.replace(previous, with: manifolds)
+    }
 
-        var changes = GraphChanges()
+    private mutating func replace(_ previous: Set<ManifoldID>, with manifolds: [SharedManifold]) -> GraphChanges {
+        var (leaving, changes) = (previous, GraphChanges())
         var (installed, replaced, outdated): ([SharedManifold], [ManifoldID], [ManifoldID]) = ([], [], [])
         var switched: [(id: ManifoldID, startsOnRequest: Bool)] = []
         for manifold in manifolds {

@@ -157,7 +157,7 @@ extension EngineMachine {
         case .down(.parkedByVerdict(let reason)): return reason
         case .down(.failedTooOften):
             return "failed \(failures.inARow) times, last error: \(failures.lastError ?? "none")"
-        case .down(.parkedOnRequest): return self.parkReasons[id] ?? self.text(of: .parked)
+        case .down(.parkedOnRequest): return self.parkReason(id) ?? self.text(of: .parked)
         case .down(nil): return self.waitingText(id)
         }
     }
@@ -191,7 +191,9 @@ extension EngineMachine {
             .filter { self.nodes[$0.manifold].inputs[$0.input].isInUse }
             .map(\.manifold)
         let awaited = users.isEmpty ? self.stopOrders.awaitedUsers(of: id).sorted() : users
-        return "waits for " + awaited.map { self.nodes[$0].name }.abbreviated() + " to end"
+        let count = self.nodes[id].borrowerCount
+        let borrowers = count == 0 ? [] : [count == 1 ? "a request" : "\(count) requests"]
+        return "waits for " + (borrowers + awaited.map { self.nodes[$0].name }).abbreviated() + " to end"
     }
 }
 
@@ -201,6 +203,28 @@ extension EngineMachine {
     package func explain(_ id: ManifoldID, now: Duration) -> Explanation {
         var seen: Set<ManifoldID> = []
         return self.explain(id, kind: nil, now: now, seen: &seen)
+    }
+
+    /// Explains a prefix as if it were a manifold that requires all manifolds under it.
+    func explain(prefix: String, now: Duration) -> Explanation {
+        var explanation = Explanation(
+            name: prefix,
+            state: .parked,
+            reason: self.text(of: .parked),
+            attempt: 1,
+            because: []
+        )
+        if let parked = self.scopes.parkedPrefix(above: prefix) {
+            explanation.reason = "its prefix \(parked) is parked"
+        } else if self.scopes[prefix]?.isParked != true {
+            let ids = self.scopes.manifolds(under: prefix)
+            let missing = ids.filter { !self.nodes[$0].isReady }.sorted { self.nodes[$0].name < self.nodes[$1].name }
+            var seen: Set<ManifoldID> = []
+            explanation.state = missing.isEmpty ? .ready : .waiting
+            explanation.reason = "\(ids.count - missing.count) of \(ids.count) workers are ready"
+            explanation.because = missing.map { self.explain($0, kind: .required, now: now, seen: &seen) }
+        }
+        return explanation
     }
 
     /// Suggests another name if this one is not installed.

@@ -51,11 +51,22 @@ extension EngineMachine {
 
     private mutating func beginGracefulShutdown() {
         let first = self.nodes.indices.filter {
-            self.nodes[$0].hasInstance && self.nodes[$0].manifold?.stopsFirst == true
+            self.nodes[$0].hasInstance && (self.nodes[$0].manifold?.stopsFirst == true || self.isInFrontOfTenants($0))
         }
         self.shutdown.stoppingFirst = Set(self.allUsers(of: first, isFollowed: self.canUseProvider).keys)
         for id in self.shutdown.stoppingFirst.sorted() { self.requestStop(id, .shutdown) }
         if first.isEmpty { self.drainAll() }
+    }
+
+    /// Whether a worker may use the values of tenants through the engine, and no tenant must stop before it.
+    private func isInFrontOfTenants(_ id: ManifoldID) -> Bool {
+        guard let manifold = self.nodes[id].manifold, manifold.needsEngine, !self.nodes[id].isFinishedJob,
+            self.scopes.hasPrefixes(under: manifold.prefix)
+        else { return false }
+        let start = manifold.prefix.map { "\($0)/" } ?? ""
+        return self.allUsers(of: [id], isFollowed: self.canUseProvider).keys.allSatisfy {
+            self.nodes[$0].manifold?.prefix?.hasPrefix(start) != true
+        }
     }
 
     private func canUseProvider(_ dependent: MachineNode.Dependent) -> Bool {

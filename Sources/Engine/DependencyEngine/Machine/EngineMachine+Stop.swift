@@ -17,6 +17,7 @@ extension EngineMachine {
         self.nodes[id].changeBegan = self.now
         // No other worker can use a worker that has not become ready.
         self.setState(id, .stopping(phase, MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady)))
+        if self.nodes[id].borrowerCount > 0 { self.setStateTimer(id, after: self.nodes[id].stopDeadlines.graceful) }
         self.newStops.append(id)
         self.stopStandbys(after: id)
     }
@@ -65,11 +66,35 @@ extension EngineMachine {
 
     private mutating func askToStopInTurn(_ id: ManifoldID) {
         guard case .stopping(_, let stop) = self.nodes[id].state, self.nodes[id].userCount == 0 else { return }
+        guard self.nodes[id].borrowerCount == 0 || self.shutdown.isForced else { return }
         if !stop.isUrgent, !self.newStops.isEmpty {
             self.undecidedStops.append(id)
         } else if stop.isUrgent || self.stopOrders.isTurn(of: id) {
             self.askToStop(id)
         }
+    }
+
+    /// Called when a call of `Engine.withValue` no longer uses the output of the current worker.
+    mutating func borrowEnded(_ id: ManifoldID) {
+        // The count is already 0 if the engine has stopped waiting.
+        guard self.nodes[id].borrowerCount > 0 else { return }
+        self.nodes[id].borrowerCount -= 1
+        self.askToStopInTurn(id)
+    }
+
+    /// Called when the calls of `Engine.withValue` have had the stop time of the worker.
+    mutating func stopWaitingForBorrowers(of id: ManifoldID) {
+        guard exchange(&self.nodes[id].borrowerCount, with: 0) > 0 else { return }
+        let problem = "a call of withValue still used its value after \(self.nodes[id].stopDeadlines.graceful)"
+        self.report(.warning, id, reason: "stops now", error: problem)
+        self.nodes[id].stopError = problem
+        self.stopFailed(id, problem)
+        self.askToStopInTurn(id)
+    }
+
+    /// Whether one of the stopping manifolds `ids` can end only after the worker of `user`.
+    func stops(_ ids: [ManifoldID], onlyAfter user: ManifoldID) -> Bool {
+        self.nodes[user].isStopping && self.allUsers(of: ids) { self.delaysProviders($0.manifold) }[user] != nil
     }
 
     /// Lets a stopping manifold wait only for the workers that have received its output, and not for those with a handle.
@@ -242,6 +267,7 @@ extension EngineMachine {
         let wasReady = self.nodes[id].isReady
         if self.nodes[id].isPublished { self.actions.append(.retract(id)) }
         self.endSettling(id)
+        self.nodes[id].borrowerCount = 0
         self.setDown(id, self.nodes[id].hold)
         if wasReady { self.stopStandbys(after: id) }
         self.stopWaitingForEnd(of: id)
@@ -313,25 +339,4 @@ extension EngineMachine {
         for user in self.withReceivers(id) { self.makeStopUrgent(user) }
     }
 
-    /// Stops a manifold, and keeps it stopped until it is resumed.
-    mutating func park(_ id: ManifoldID) {
-        guard self.nodes[id].manifold != nil, self.nodes[id].hold != .parkedOnRequest else { return }
-        self.endSettling(id)
-        self.report(.parked, id, reason: self.parkReasons[id] ?? "on request")
-        self.requestStop(id, .parked)
-        self.setHold(id, .parkedOnRequest)
-        self.startDelayedDependents(id)
-    }
-
-    /// Allows a manifold to start again after it was parked or has failed, and resets its number of failures in a row.
-    /// Does nothing if the manifold is running.
-    mutating func resume(_ id: ManifoldID) {
-        guard self.nodes[id].manifold != nil else { return }
-        let wasParked = self.nodes[id].hold != nil && self.nodes[id].retryAt == nil
-        self.setHold(id, nil)
-        if !self.nodes[id].isRunning { self.nodes[id].failures.forgetLatest() }
-        self.parkReasons[id] = nil
-        if wasParked { self.report(.resumed, id) }
-        self.startIfPossible(id)
-    }
 }

@@ -27,6 +27,9 @@ extension EngineMachine {
         case .shutdown(.graceful): self.shutDown(.graceful, because: "a shutdown was requested")
         case .shutdown(.cancelled): self.shutDown(.cancelled, because: "the task that runs it was cancelled")
         case .request(let request, let ids): for id in ids { self.transition(id, on: .request(request)) }
+        case .parkPrefix(let prefix): self.park(prefix: prefix)
+        case .resumePrefix(let prefix): self.resume(prefix: prefix)
+        case .borrowEnded(let id): self.borrowEnded(id)
         case .fail(let id, let failure): self.transition(id, on: .fail(failure))
         case .worker(let id, let generation, let message) where self.isCurrent(id, generation):
             self.transition(id, on: .worker(message))
@@ -75,7 +78,9 @@ extension EngineMachine {
         case (_, .worker(.requestsBounce(let reason))): self.workerRequestsBounce(id, reason)
         case (.stopping(.starting, let stop), .worker(.started)), (.stopping(.starting, let stop), .worker(.standby)):
             self.cancelledStartReturned(id, stop)
-        case (.stopping(_, let stop), .timeout) where stop.progress != .cancelled: self.cancelSlowStop(id)
+        case (.stopping(_, let stop), .timeout) where stop.progress == .waitingForDependents:
+            self.stopWaitingForBorrowers(of: id)
+        case (.stopping(_, let stop), .timeout) where stop.progress == .requested: self.cancelSlowStop(id)
         case (.stopping, .worker(.lostPermit)): self.cancelAfterLoss(id)
 
         // To `down`

@@ -26,6 +26,9 @@ package struct EngineMachine: Sendable {
     /// The missing names that `warnAboutMissingNames()` has already checked. The value is true if it has reported a
     /// warning.
     var checkedNames: [String: Bool] = [:]
+    var scopes = Scopes()
+    /// The installed manifolds that the latest reload has declared. The next one replaces only these.
+    var reloadedNames: Set<String> = []
     var groups: [MachineGroup] = []
     var groupIDs: [String: Int] = [:]
     /// The indices in `groups` that new groups can use.

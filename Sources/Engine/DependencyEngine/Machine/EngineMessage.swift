@@ -8,6 +8,10 @@ package enum EngineMessage: Sendable {
     case timer(Duration)
     case shutdown(ShutdownKind)
     case request(OperatorRequest, [ManifoldID])
+    case parkPrefix(String)
+    case resumePrefix(String)
+    /// A call of `Engine.withValue` no longer uses the output of the current worker.
+    case borrowEnded(ManifoldID)
     /// Treat the running worker as if it had thrown this error.
     indirect case fail(ManifoldID, MachineFailure)
     /// A message from a start function or a worker. The generation shows whether the message comes from the current
@@ -120,8 +124,15 @@ extension MachineFailure {
         }
         self.cause = cause
         self.message = KnownSecrets.hide(in: self.message)
-        self.isNormalInShutdown = (error as? any ExitError)?.isNormalInShutdown == true
+        self.isNormalInShutdown =
+            (error as? any ExitError)?.isNormalInShutdown == true || Self.isRefusalOfShutdown(error)
         self.isEndOfBatch = self.retryAfter == nil && (error as? any ExitError)?.isEndOfBatch == true
+    }
+
+    /// Whether an engine has rejected a call because it shuts down. A worker can make such a call just before it is asked to stop.
+    static func isRefusalOfShutdown(_ error: any Error) -> Bool {
+        if case EngineError.ended = error { return true }
+        return error as? InstallError == .ended
     }
 }
 

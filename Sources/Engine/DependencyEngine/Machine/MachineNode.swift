@@ -100,8 +100,12 @@ package struct MachineNode: Sendable {
     /// How many inputs of running workers use the output of this manifold. After a failure, some of these workers may
     /// still run while the manifold itself is down.
     var userCount = 0
+    /// How many calls of `Engine.withValue` use the output of the current worker.
+    var borrowerCount = 0
     /// Whether the manifold is removed or replaced as soon as its worker has ended.
     var isBeingRemoved = false
+    /// Whether the manifold itself was parked on request. It then stays parked when the park of its prefix ends.
+    var hasOwnPark = false
     /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
     /// members may stop soon too, so the engine waits for the settle window before the next start.
     var hasLostMember = false

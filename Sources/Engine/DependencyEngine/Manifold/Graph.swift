@@ -14,7 +14,9 @@
 public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// The manifolds in the order in which they are listed. They do not start in this order, but in the order of their
     /// dependencies.
-    public let manifolds: [Manifold]
+    public internal(set) var manifolds: [Manifold]
+    /// The blocks with a prefix, including empty ones. Each comes after the block that contains it.
+    var blocks: [PrefixBlock] = []
 
     /// Creates a graph of the listed manifolds.
     public init(@GraphBuilder _ manifolds: () throws -> Graph) rethrows {
@@ -24,33 +26,44 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// Creates a graph of an array of manifolds. The default is an empty graph.
     public init(_ manifolds: [Manifold] = []) {
         self.manifolds = manifolds
+        // The manifolds can come from another graph with prefixes.
+        var seen: Set<String> = []
+        for manifold in manifolds {
+            for (index, prefix) in manifold.prefixes.enumerated() where seen.insert(prefix).inserted {
+                let container = manifold.prefixes[..<index].last
+                self.blocks.append(PrefixBlock(prefix: prefix, container: container, site: manifold.site))
+            }
+        }
+    }
+
+    package init(joining graphs: [Graph]) {
+        self.manifolds = graphs.flatMap(\.manifolds)
+        self.blocks = graphs.flatMap(\.blocks)
     }
 
     /// Creates a graph of the manifolds in an array literal.
     public init(arrayLiteral manifolds: Manifold...) { self.init(manifolds) }
 
-    /// Creates a part of a program that can exist many times, such as the workers of one tenant.
+    /// Creates a scope: a part of a program that can exist many times, such as the workers of one tenant.
     ///
-    /// Each manifold gets the name `prefix/name`. An input refers to this graph's own manifold if it has one of that name, and otherwise to
-    /// the one outside. A group belongs to this graph if the graph both needs it and has a member.
-    public init(prefix: String, @GraphBuilder _ manifolds: () throws -> Graph) rethrows {
-        let manifolds = try manifolds().manifolds
-        let names = Set(manifolds.map(\.name))
-        let groups = Set(manifolds.flatMap(\.groups).map(\.group)).intersection(
-            manifolds.flatMap(\.neededGroups).map(\.group)
-        )
-        self.manifolds = manifolds.map { original in
-            var manifold = original
-            manifold.name = "\(prefix)/\(original.name)"
-            manifold.prefix = original.prefix.map { "\(prefix)/\($0)" } ?? prefix
-            for (index, edge) in original.edges.enumerated() where (edge.isGroup ? groups : names).contains(edge.name) {
-                manifold.edges[index].name = "\(prefix)/\(edge.name)"
-            }
-            for (index, edge) in original.groups.enumerated() where groups.contains(edge.group) {
-                manifold.groups[index].group = "\(prefix)/\(edge.group)"
-            }
-            return manifold
+    /// Each manifold gets the name `prefix/name`. An input refers to the nearest scope that declares its name. A member joins the nearest
+    /// scope in which a manifold needs its group. An engine accepts only one declaration of each prefix.
+    public init(
+        prefix: String,
+        fileID: StaticString = #fileID,
+        line: UInt = #line,
+        @GraphBuilder _ manifolds: () throws -> Graph
+    ) rethrows {
+        self = try manifolds()
+        func prefixed(_ name: String) -> String { "\(prefix)/\(name)" }
+        for index in self.manifolds.indices {
+            self.manifolds[index].name = prefixed(self.manifolds[index].name)
+            self.manifolds[index].prefixes = [prefix] + self.manifolds[index].prefixes.map(prefixed)
         }
+        let nested = self.blocks.map {
+            PrefixBlock(prefix: prefixed($0.prefix), container: $0.container.map(prefixed) ?? prefix, site: $0.site)
+        }
+        self.blocks = [PrefixBlock(prefix: prefix, container: nil, site: "\(fileID):\(line)")] + nested
     }
 
     /// The names of the manifolds, in the order in which they are listed.
@@ -60,13 +73,30 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// engine only waits for such inputs.
     public var missingInputs: [String] {
         let installed = Set(self.names)
-        let required = self.manifolds.flatMap(\.edges).filter { $0.kind == .required }.map(\.name)
+        let scopes = ScopeDeclaration.all(in: self, owner: .runTime)
+        let required = self.manifolds.map { $0.resolved { scopes[$0] } }.flatMap(\.edges).filter {
+            $0.kind == .required
+        }.map(\.name)
         return Set(required).subtracting(installed).sorted()
     }
 
     /// Returns a copy with more manifolds.
     public func adding(@GraphBuilder _ more: () throws -> Graph) rethrows -> Graph {
-        Graph(self.manifolds + (try more()).manifolds)
+        Graph(joining: [self, try more()])
+    }
+
+    /// Returns a copy that belongs to a plugin. Its workers can be quarantined.
+    package func ofPlugin(_ origin: String) -> Graph {
+        var graph = self
+        graph.manifolds = self.manifolds.map { $0.origin(origin).quarantinable() }
+        for index in graph.blocks.indices { graph.blocks[index].origin = origin }
+        return graph
+    }
+
+    package func filter(_ isIncluded: (Manifold) -> Bool) -> Graph {
+        var graph = self
+        graph.manifolds = self.manifolds.filter(isIncluded)
+        return graph
     }
 
     /// Returns a copy in which `manifold` replaces the manifold of the same name, also in its groups.
@@ -74,17 +104,14 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// Throws an error if the graph has no manifold of this name. So a test that misspells the name fails, instead of
     /// running the real worker.
     public func replacing(_ manifold: Manifold) throws(GraphError) -> Graph {
-        var manifolds = self.manifolds
+        var graph = self
         let index = try self.index(of: manifold.name)
-        let old = exchange(&manifolds[index], with: manifold)
-        manifolds[index].prefix = old.prefix
-        for (position, edge) in manifold.edges.enumerated() {
-            // Under a prefix, an input refers to the same manifold as in the old declaration.
-            let same = old.edges.first { $0.declaredName == edge.name && $0.isGroup == edge.isGroup }
-            manifolds[index].edges[position].name = same?.name ?? edge.name
+        let old = exchange(&graph.manifolds[index], with: manifold)
+        graph.manifolds[index].prefixes = old.prefixes
+        graph.manifolds[index].groups += old.groups.filter { edge in
+            !manifold.groups.contains { $0.group == edge.group }
         }
-        manifolds[index].groups += old.groups.filter { edge in !manifold.groups.contains { $0.group == edge.group } }
-        return Graph(manifolds)
+        return graph
     }
 
     /// Returns a copy in which a constant value replaces the manifold that provides `resource`. Throws an error if the
@@ -125,32 +152,29 @@ public enum GraphError: Error, Sendable, Hashable, CustomStringConvertible {
 @resultBuilder
 public enum GraphBuilder {
     /// Accepts a manifold.
-    public static func buildExpression(_ manifold: Manifold) -> [Manifold] { [manifold] }
+    public static func buildExpression(_ manifold: Manifold) -> Graph { [manifold] }
 
     /// Accepts an array of manifolds.
-    public static func buildExpression(_ manifolds: [Manifold]) -> [Manifold] { manifolds }
+    public static func buildExpression(_ manifolds: [Manifold]) -> Graph { Graph(manifolds) }
 
     /// Accepts another graph.
-    public static func buildExpression(_ graph: Graph) -> [Manifold] { graph.manifolds }
+    public static func buildExpression(_ graph: Graph) -> Graph { graph }
 
-    /// Combines the manifolds of all statements into one array.
-    public static func buildBlock(_ parts: [Manifold]...) -> [Manifold] { parts.flatMap { $0 } }
+    /// Combines the manifolds of all statements into one graph.
+    public static func buildBlock(_ parts: Graph...) -> Graph { Graph(joining: parts) }
 
     /// Supports `if` without `else`.
-    public static func buildOptional(_ part: [Manifold]?) -> [Manifold] { part ?? [] }
+    public static func buildOptional(_ part: Graph?) -> Graph { part ?? [] }
 
     /// Supports `if` and `switch`.
-    public static func buildEither(first part: [Manifold]) -> [Manifold] { part }
+    public static func buildEither(first part: Graph) -> Graph { part }
 
     /// Supports `if` and `switch`.
-    public static func buildEither(second part: [Manifold]) -> [Manifold] { part }
+    public static func buildEither(second part: Graph) -> Graph { part }
 
     /// Supports `for`.
-    public static func buildArray(_ parts: [[Manifold]]) -> [Manifold] { parts.flatMap { $0 } }
+    public static func buildArray(_ parts: [Graph]) -> Graph { Graph(joining: parts) }
 
     /// Supports `if #available`.
-    public static func buildLimitedAvailability(_ part: [Manifold]) -> [Manifold] { part }
-
-    /// Creates the graph.
-    public static func buildFinalResult(_ manifolds: [Manifold]) -> Graph { Graph(manifolds) }
+    public static func buildLimitedAvailability(_ part: Graph) -> Graph { part }
 }

@@ -230,16 +230,16 @@ extension Manifold {
         isProbed: Bool,
         start: @escaping @Sendable @concurrent (InputValues) async throws -> StartedWorker
     ) {
-        let settings = edges.compactMap(\.setting)
         self.init(
             name: resource.name,
             site: site,
-            edges: settings.isEmpty ? edges : edges.filter { $0.setting == nil },
+            edges: edges.filter(\.isDependency),
             outputType: Provided.self,
             start: start,
             readiness: isProbed ? .probed() : .started,
             hasProbe: isProbed,
-            settings: settings
+            settings: edges.compactMap(\.setting),
+            needsEngine: edges.contains(where: \.isEngine)
         )
     }
 

@@ -46,8 +46,8 @@ public struct Manifold: Sendable {
 
     /// The manifold's name, which is also the name of the resource that it provides.
     public internal(set) var name: String
-    /// The part of `name` before the declared name; see `Graph.init(prefix:_:)`.
-    var prefix: String?
+    /// The full prefixes of the blocks that contain the manifold, from the outermost to the innermost; see `PrefixBlock`.
+    var prefixes: [String] = []
     /// Where the manifold was declared, as `Module/File.swift:line`.
     package var site: String
     /// The file name of the plugin that declares the manifold, or nil if the manifold was compiled into the program.
@@ -70,6 +70,8 @@ public struct Manifold: Sendable {
     package var hasProbe = false
     /// The values of the inputs that are settings. A reload restarts the worker if they differ.
     var settings: [DeclaredSetting] = []
+    /// Whether the manifold has the input `.engine`.
+    var needsEngine = false
     package var liveness: Liveness?
     /// Whether the manifold was declared with `quarantinable()`.
     package var isQuarantinable = false
@@ -174,10 +176,16 @@ public struct Manifold: Sendable {
 /// members.
 package struct GroupEdge: Sendable {
     package var group: String
+    /// The name of the group without the prefix of its scope.
+    let declaredName: String
     /// The type that the manifold expects for the values of all members. `Engine.install` throws an error if two
     /// manifolds use the group with different types.
     package let valueType: any Sendable.Type
     package let site: String
+
+    init(group: String, valueType: any Sendable.Type, site: String) {
+        (self.group, self.declaredName, self.valueType, self.site) = (group, group, valueType, site)
+    }
 }
 
 extension Manifold {
@@ -202,6 +210,9 @@ extension Manifold {
         }
         return self.liveness?.problem
     }
+
+    /// The part of `name` before the declared name.
+    var prefix: String? { self.prefixes.last }
 
     package var isJob: Bool { self.form == .job }
 

@@ -39,10 +39,11 @@ extension Engine {
     /// Explains why a manifold is in its current state. If some of its inputs are not available, the result also
     /// explains each of them, down to the root causes.
     ///
-    /// `name` can also be a manifold that is not installed, for example one that another manifold needs.
+    /// `name` can also be a prefix, or a manifold that is not installed, for example one that another manifold needs.
     ///
     /// - Throws: `EngineError.unknownManifold` if the name is neither installed nor needed.
     public func why(_ name: String) throws(EngineError) -> Explanation {
+        if self.machine.isPrefix(name) { return self.machine.explain(prefix: name, now: self.clock.elapsed) }
         guard let id = self.machine.ids[name] else { throw .unknownManifold(name) }
         return self.machine.explain(id, now: self.clock.elapsed)
     }

@@ -1,18 +1,18 @@
 /// A program's settings, or a part of them such as `settings.http.port`, as the input of a manifold.
 ///
-/// The start function receives the value with which the manifold was declared. If a reload declares it with another value, it restarts,
-/// even if it has failed. Thread-safe.
+/// If a reload changes the value, the manifold restarts, even if it has failed. That includes manifolds that a worker has installed.
+/// Thread-safe.
 @dynamicMemberLookup
 public struct Setting<Value: Equatable & Sendable>: Input {
     private let value: Value
-    private var latest: (@Sendable () -> Value?)?
+    private var source: SettingSource?
 
     /// Creates settings that never change, for example for a test.
     public init(_ value: Value) { self.value = value }
 
-    /// The value with which the graph is declared. For the whole settings, a running worker gets those of the latest reload instead.
+    /// The value of the latest reload. While the main graph or a plugin is being declared, this is already the new value.
     public var current: Value {
-        Graph.isBeingDeclared ? self.value : self.latest?() ?? self.value
+        Graph.isBeingDeclared ? self.value : self.source?.latest().flatMap { $0 as? Value } ?? self.value
     }
 
     /// Calls a closure that declares a graph for `value`. Running workers later get the result of `latest` as `current`.
@@ -20,29 +20,54 @@ public struct Setting<Value: Equatable & Sendable>: Input {
         rethrows -> Graph
     {
         var setting = Self(value)
-        setting.latest = latest
+        setting.source = SettingSource { latest().map { $0 as any Sendable } }
         return try Graph.$isBeingDeclared.withValue(true) { try graph(setting) }
     }
 
-    /// A part of the value. Reloads do not change it.
-    public subscript<Part>(dynamicMember path: KeyPath<Value, Part>) -> Setting<Part> {
-        Setting<Part>(self.value[keyPath: path])
+    /// A part of the value, which follows reloads too.
+    public subscript<Part>(dynamicMember path: any KeyPath<Value, Part> & Sendable) -> Setting<Part> {
+        var part = Setting<Part>(self.value[keyPath: path])
+        part.source = self.source.map { whole in
+            SettingSource { whole.latest().flatMap { $0 as? Value }.map { $0[keyPath: path] as any Sendable } }
+        }
+        return part
     }
 
-    /// Passes the value to the manifold, so that a reload can compare it.
+    /// Passes the value and its source to the manifold, so that a reload can compare it.
     @_documentation(visibility: internal)
-    public var edges: [InputEdge] { [InputEdge(setting: self.value)] }
+    public var edges: [InputEdge] { [InputEdge(DeclaredSetting(self.value, source: self.source))] }
 
-    /// Returns the value.
+    /// Returns the value of the latest reload before this start.
     @_documentation(visibility: internal)
-    public func received(from values: InputValues) -> Value { self.value }
+    public func received(from values: InputValues) -> Value {
+        guard let source = self.source else { return self.value }
+        return values.worker.manifold.settings.first { $0.source === source }.flatMap { $0.value as? Value }
+            ?? self.value
+    }
 }
 
-/// The value that a setting had when a manifold was declared. A reload compares it with the new value.
+extension Setting where Value: RandomAccessCollection, Value.Element: Equatable & Sendable {
+    /// The current element of a list, as a fixed value. After a reload, the position could be invalid or have another element.
+    public subscript(position: Value.Index) -> Setting<Value.Element> { Setting<Value.Element>(self.current[position]) }
+}
+
+/// Reads the latest value of one setting.
+final class SettingSource: Sendable {
+    /// Returns nil if the setting no longer exists, because its plugin was removed.
+    let latest: @Sendable () -> (any Sendable)?
+
+    init(_ latest: @escaping @Sendable () -> (any Sendable)?) { self.latest = latest }
+}
+
+/// The value of a setting in a manifold's declaration. A reload compares it with the new value.
 final class DeclaredSetting: Equatable, Sendable {
     let value: any Sendable
+    let source: SettingSource?
 
-    init(_ value: some Sendable) { self.value = value }
+    init(_ value: any Sendable, source: SettingSource? = nil) { (self.value, self.source) = (value, source) }
+
+    /// The same setting with the value of the latest reload.
+    var latest: DeclaredSetting { self.source?.latest().map { DeclaredSetting($0, source: self.source) } ?? self }
 
     static func == (left: DeclaredSetting, right: DeclaredSetting) -> Bool { areEqual(left.value, right.value) }
 }

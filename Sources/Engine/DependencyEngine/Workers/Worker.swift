@@ -221,7 +221,7 @@ extension WorkerContext {
     /// Replaces the time limit for heartbeats, or turns it off if `limit` is zero. Has no effect if the liveness is probed.
     package func expectHeartbeats(within limit: Duration) { self.send(.heartbeatLimit(limit)) }
 
-    /// Sets the function that `Engine.signalSender(of:)` returns. Its result says whether a program has got the signal.
+    /// Sets the function that `Engine.signalSenders(of:)` returns. Its result says whether a program has got the signal.
     package func acceptSignals(_ send: (@Sendable (Int32) -> Bool)?) {
         self.stop.state.state.withLock { $0.sendSignal = send }
     }

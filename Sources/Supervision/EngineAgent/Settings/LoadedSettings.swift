@@ -83,7 +83,7 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
                 )
             }
         }.get()
-        return Graph(graph.manifolds.map { $0.origin(origin).quarantinable() })
+        return graph.ofPlugin(origin)
     }
 
     /// The names under `plugins` that belong to no plugin.

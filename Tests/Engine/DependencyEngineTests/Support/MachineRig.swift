@@ -41,7 +41,9 @@ struct MachineRig {
     var timeline: Timeline { TimelineBuilder(self.machine).timeline(now: self.now) }
 
     func graph(_ format: GraphFormat) -> String { self.report.graph(format) }
-    func impact(of name: String) -> Impact { self.machine.impact(of: self.id(name), now: self.now) }
+    func impact(of name: String) -> Impact {
+        do { return try self.machine.impact(of: name, now: self.now) } catch { preconditionFailure("\(error)") }
+    }
 
     func id(_ name: String) -> ManifoldID {
         guard let id = self.machine.ids[name] else { preconditionFailure("the graph of this test has no \(name)") }
@@ -113,6 +115,18 @@ struct MachineRig {
 
     private mutating func line(_ what: String, _ id: ManifoldID) {
         self.lines.append("\(what) \(self.machine.nodes[id].name)")
+    }
+}
+
+extension EngineMachine {
+    /// Removes and adds manifolds in one step. A name in both lists is replaced, as after a reload that has changed its inputs.
+    mutating func update(removing names: [String], installing manifolds: [Manifold], now: Duration) throws(InstallError)
+    {
+        var removal = GraphPlan()
+        for name in names { removal.previous.formUnion(try self.plan(removing: name).previous) }
+        let plan = try self.plan(Graph(manifolds), owner: .runTime, replacing: removal)
+        _ = self.apply(GraphPlan(scopes: plan.scopes), now: now)
+        self.change(removing: removal.previous.sorted(), installing: plan.manifolds, restarting: [])
     }
 }
 

@@ -30,7 +30,7 @@ extension RandomWorld {
         let isCollector = index >= self.size / 2 && self.chance(0.2)
         let isSignalled = self.chance(0.35)
         var manifold = declare(
-            "m\(index)",
+            Self.name(index),
             needs: needs,
             optional: optional,
             deferred: deferred,
@@ -45,7 +45,7 @@ extension RandomWorld {
         )
         manifold.stopsFirst = self.chance(0.05)
         manifold.settings = [DeclaredSetting(self.random.next())]
-        return Self.name(index) == manifold.name ? manifold : Graph(prefix: "tenant") { manifold }.manifolds[0]
+        return manifold
     }
 
     /// Every third manifold is under a prefix.
@@ -61,7 +61,9 @@ extension RandomWorld {
             if isComplete || index == 0 || self.chance(0.9) { graph.append(self.declared[index]) }
         }
         try self.step { [now] machine in
-            _ = try machine.reload(graph, replacing: Array(machine.nodes.indices), now: now)
+            let all = machine.nodes.indices.filter { machine.futureManifold($0, without: []) != nil }
+            let plan = try machine.plan(Graph(graph), owner: .reloadedGraph, replacing: GraphPlan(previous: Set(all)))
+            _ = machine.apply(plan, now: now)
             return machine.takeActions()
         }
     }
@@ -108,7 +110,7 @@ extension RandomWorld {
         case 6:
             let name = self.chance(0.3) ? "tenant" : self.machine.nodes[id].name
             if self.chance(0.5) {
-                self.send(.request(.bounce, self.machine.manifolds(called: name)))
+                self.send(.request(.bounce, (try? self.machine.manifolds(called: name)) ?? []))
             } else {
                 try? self.update(removing: [name], installing: [])
             }

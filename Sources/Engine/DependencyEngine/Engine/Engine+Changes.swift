@@ -1,0 +1,114 @@
+import HoldfastUtilities
+
+// All changes of the graph follow the same rules. The machine checks a `GraphPlan`, and `apply` carries it out in one step.
+extension Engine {
+    /// Adds the manifolds of a graph. If the engine is running, it starts them in dependency order.
+    ///
+    /// The providers of their inputs can be installed later. If the graph is not valid, or one of its names or prefixes is in use,
+    /// this method throws an error and adds nothing. It does not wait for the workers.
+    public func install(_ graph: Graph) throws(InstallError) {
+        self.apply(try self.machine.plan(installing: graph, owner: .runTime))
+    }
+
+    /// Adds a graph that consists of these manifolds.
+    public func install(_ manifolds: [Manifold]) throws(InstallError) { try self.install(Graph(manifolds)) }
+
+    /// Adds a prefix, or makes its workers match `graph`. Does not wait for them.
+    ///
+    /// As in a reload, workers with the same inputs and settings keep running. Prefixes that were installed separately under this one stay
+    /// as they are. So does a prefix directly in `graph` that is not valid; see `GraphChanges.rejected`.
+    ///
+    /// Throws the errors of `graph` and `InstallError`, and then changes nothing. A prefix of the main graph or of a plugin cannot be updated.
+    @discardableResult
+    public nonisolated func update(
+        prefix: String,
+        fileID: StaticString = #fileID,
+        line: UInt = #line,
+        @GraphBuilder _ graph: () throws -> Graph
+    ) async throws -> GraphChanges {
+        try await self.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line, graph))
+    }
+
+    private func update(_ prefix: String, to graph: Graph) throws(InstallError) -> GraphChanges {
+        self.apply(try self.machine.plan(updating: prefix, to: graph))
+    }
+
+    /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers have ended.
+    ///
+    /// If those workers can end only after the caller, this method returns at once. So a worker can remove its own tenant.
+    ///
+    /// Throws `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin. If a worker does not stop cleanly,
+    /// it is still removed, and this method throws `EngineError.failedStops`.
+    public func uninstall(_ name: String) async throws {
+        let plan = try self.machine.plan(removing: name)
+        let workers = plan.previous.compactMap { self.slots[$0].handle }
+        let wereStarting = workers.map { $0.tasks.state.withLock { $0.stage == .startFunction } }
+        self.apply(plan)
+        if self.workersDelayedByCaller.contains(where: { self.machine.stops(workers.map(\.id), onlyAfter: $0) }) {
+            return
+        }
+        var problems: [String: String] = [:]
+        for (worker, wasStarting) in zip(workers, wereStarting) {
+            try await self.wait(for: .ended(worker))
+            let (error, isLate) = worker.tasks.state.withLock {
+                ($0.error, $0.stage != .ended || $0.isCancelled && !wasStarting)
+            }
+            if isLate { problems[worker.log.manifold] = "it did not end in time" }
+            if let failure = error.map({ MachineFailure($0) }), failure.isError {
+                problems[worker.log.manifold] = failure.message
+            }
+        }
+        if !problems.isEmpty { throw EngineError.failedStops(problems) }
+    }
+
+    /// The worker of the current task, and the workers whose values the task uses in `withValue`.
+    private var workersDelayedByCaller: [ManifoldID] {
+        let logs = Self.borrowed.map(\.log) + [WorkerContext.current?.log].compactMap(\.self)
+        return logs.compactMap { log in
+            self.machine.ids[log.manifold].flatMap { self.slots[$0].handle?.log === log ? $0 : nil }
+        }
+    }
+
+    /// Replaces the graph of the previous call, and restarts the workers whose declarations or settings differ. Changes nothing if it throws.
+    ///
+    /// - Parameter commit: makes the new settings current. Called after the graph has been checked, and before any of its workers starts.
+    package func reload(_ graph: Graph, commit: @Sendable () -> Void) throws(InstallError) -> GraphChanges {
+        let plan = try self.machine.plan(reloading: graph)
+        commit()
+        return self.apply(plan)
+    }
+
+    /// Returns the error with which `reload(_:commit:)` would reject this graph.
+    package func problem(reloading graph: Graph) -> InstallError? {
+        do { _ = try self.machine.plan(reloading: graph) } catch { return error }
+        return nil
+    }
+
+    @discardableResult
+    func apply(_ plan: GraphPlan) -> GraphChanges {
+        var changes = self.machine.apply(self.addingSavedParks(to: plan), now: self.clock.elapsed)
+        changes.rejected = plan.rejected
+        for (prefix, error) in plan.rejected {
+            self.warn("was rejected", about: prefix.cut(to: 200), error: "\(error)")
+        }
+        self.performChange()
+        return changes
+    }
+
+    /// Marks the new prefixes and the new quarantinable manifolds that must be installed as parked.
+    private func addingSavedParks(to plan: GraphPlan) -> GraphPlan {
+        guard let parkReason = self.parkReason else { return plan }
+        var plan = plan
+        for (index, shared) in plan.manifolds.enumerated() where shared.isQuarantinable {
+            guard self.machine.ids[shared.name].flatMap({ self.machine.nodes[$0].manifold }) == nil else { continue }
+            var manifold = shared.value
+            manifold.parkReason = parkReason(manifold.name, manifold.origin)
+            plan.manifolds[index] = SharedManifold(manifold)
+        }
+        let prefixes = Set(plan.scopes.keys).union(
+            (plan.scopes.keys + plan.manifolds.map(\.name)).flatMap(\.enclosingPrefixes)
+        )
+        plan.parkedPrefixes = prefixes.filter { self.machine.scopes[$0] == nil && parkReason("\($0)/", nil) != nil }
+        return plan
+    }
+}

@@ -1,0 +1,89 @@
+/// Gives the values of workers to code that has not declared them as inputs.
+extension Engine {
+    /// The workers whose values the current task uses in `withValue`.
+    @TaskLocal static var borrowed: [WorkerHandle] = []
+
+    /// Returns what a manifold provides. Nil if it is not ready, or provides another type.
+    ///
+    /// The worker can stop while the caller uses the value. To prevent that, declare an input or use `withValue(of:within:_:)`.
+    public func currentValue<Value>(of resource: Resource<Value>) -> Value? {
+        guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isReady else { return nil }
+        return self.slots[id].output?.value(as: Value.self)
+    }
+
+    /// Waits until a manifold is ready, and returns what it provides; see `currentValue(of:)`.
+    ///
+    /// Throws the errors of `ready(_:within:)`, or `InstallError.typeMismatch`. During a shutdown, throws `EngineError.ended` instead of waiting.
+    public func value<Value>(of resource: Resource<Value>, within limit: Duration? = nil) async throws -> Value {
+        try await self.waitForValue(of: resource, within: limit) { value, _ in value }
+    }
+
+    /// Calls `body` with what a manifold provides, and keeps its worker from stopping until `body` returns.
+    ///
+    /// ```swift
+    /// try await engine.withValue(of: .database.under("tenants/north"), within: .seconds(5)) { try await $0.query() }
+    /// ```
+    ///
+    /// Use this for each request of a server in front of tenants. A stop waits for `body` no longer than the worker's stop time; see
+    /// `Manifold.stopping(graceful:cancelled:)`. `body` runs with the caller's isolation.
+    ///
+    /// `limit` applies to the wait until the manifold is ready. Throws the errors of `value(of:within:)` and of `body`.
+    public nonisolated func withValue<Value, Result>(
+        of resource: Resource<Value>,
+        within limit: Duration? = nil,
+        _ body: (Value) async throws -> Result
+    ) async throws -> Result {
+        let (value, worker) = try await self.borrow(resource, within: limit)
+        defer { self.endBorrow(of: worker.id, log: worker.log) }
+        return try await Self.$borrowed.withValue(Self.borrowed + [worker]) { try await body(value) }
+    }
+
+    private func borrow<Value>(_ resource: Resource<Value>, within limit: Duration?) async throws -> (
+        Value, WorkerHandle
+    ) {
+        try await self.waitForValue(of: resource, within: limit) { value, worker in
+            self.machine.nodes[worker.id].borrowerCount += 1
+            return (value, worker)
+        }
+    }
+
+    private nonisolated func endBorrow(of id: ManifoldID, log: WorkerLog) {
+        self.onThread { engine in
+            guard engine.slots[id].handle?.log === log else { return }
+            // While the worker runs, nothing else changes, so the observers of `changes()` need not wake up.
+            if engine.machine.nodes[id].isRunning {
+                engine.machine.borrowEnded(id)
+            } else {
+                engine.process(.borrowEnded(id))
+            }
+        }
+    }
+
+    /// Calls `use` at a moment at which the manifold is ready.
+    private func waitForValue<Value, Result>(
+        of resource: Resource<Value>,
+        within limit: Duration?,
+        use: (Value, WorkerHandle) -> Result
+    ) async throws -> Result {
+        let (name, start) = (resource.name, self.clock.elapsed)
+        while true {
+            if let id = self.machine.ids[name], self.machine.nodes[id].isReady, let worker = self.slots[id].handle {
+                if let value = self.currentValue(of: resource) { return use(value, worker) }
+                throw InstallError.typeMismatch(
+                    name: name,
+                    provided: "\(worker.manifold.outputType)",
+                    needed: "\(Value.self)",
+                    by: "the caller"
+                )
+            }
+            // The machine keeps the name of a removed manifold for a while.
+            guard self.machine.ids[name].flatMap({ self.machine.futureManifold($0, without: []) }) != nil else {
+                throw EngineError.unknownManifold(name)
+            }
+            try await self.wait(
+                for: .ready([name], endsAtShutdown: true),
+                within: limit.map { $0 - (self.clock.elapsed - start) }
+            )
+        }
+    }
+}

@@ -1,0 +1,73 @@
+/// Parks on request. A manifold stays down while it has a park of its own, or while one of its prefixes has one.
+extension EngineMachine {
+    /// Stops a manifold, and keeps it stopped until it is resumed.
+    mutating func park(_ id: ManifoldID) {
+        guard self.nodes[id].manifold != nil else { return }
+        self.nodes[id].hasOwnPark = true
+        self.keepParked(id)
+    }
+
+    mutating func park(prefix: String) {
+        self.scopes.change(prefix) { $0.isParked = true }
+        let ids = self.scopes.manifolds(under: prefix)
+        // Otherwise, the park of a member would start the user of its group.
+        for id in ids { self.endSettling(id) }
+        for id in ids { self.keepParked(id) }
+    }
+
+    mutating func keepParked(_ id: ManifoldID) {
+        guard self.nodes[id].hold != .parkedOnRequest else { return }
+        self.endSettling(id)
+        self.report(.parked, id, reason: self.parkReason(id) ?? "on request")
+        self.requestStop(id, .parked)
+        self.setHold(id, .parkedOnRequest)
+        self.startDelayedDependents(id)
+    }
+
+    /// Nil if an ordinary request has parked the manifold itself.
+    func parkReason(_ id: ManifoldID) -> String? {
+        self.scopes.parkedPrefix(above: self.nodes[id].name).map { "its prefix \($0) is parked" }
+            ?? self.parkReasons[id]
+    }
+
+    /// Allows a manifold to start again after it was parked or has failed, and resets its number of failures in a row.
+    /// Does nothing if the manifold is running, or if its prefix is parked.
+    mutating func resume(_ id: ManifoldID) {
+        self.endHold(id)
+        self.startIfPossible(id)
+    }
+
+    /// Ends the park of a prefix. Manifolds and nested prefixes with a park of their own stay parked.
+    mutating func resume(prefix: String) {
+        self.scopes.change(prefix) { $0.isParked = false }
+        let ids = self.scopes.manifolds(under: prefix).filter { !self.nodes[$0].hasOwnPark }
+        // End all holds first, so that the user of a group waits for its members.
+        for id in ids { self.endHold(id) }
+        for id in ids { self.startIfPossible(id) }
+    }
+
+    private mutating func endHold(_ id: ManifoldID) {
+        guard self.nodes[id].manifold != nil, self.scopes.parkedPrefix(above: self.nodes[id].name) == nil else {
+            return
+        }
+        let wasParked = self.nodes[id].hold != nil && self.nodes[id].retryAt == nil
+        self.setHold(id, nil)
+        if !self.nodes[id].isRunning { self.nodes[id].failures.forgetLatest() }
+        self.nodes[id].hasOwnPark = false
+        self.parkReasons[id] = nil
+        if wasParked { self.report(.resumed, id) }
+    }
+
+    /// Returns the message for a request that names a manifold or a prefix.
+    func message(for request: OperatorRequest, name: String) throws(EngineError) -> EngineMessage {
+        let ids = try self.manifolds(called: name)
+        if request == .resume, let parked = self.scopes.parkedPrefix(above: name) {
+            throw .notReady(manifold: name, cause: "its prefix \(parked) is parked; resume that first")
+        }
+        return switch request {
+        case .park where self.isPrefix(name): .parkPrefix(name)
+        case .resume where self.isPrefix(name) && self.scopes[name]?.isParked == true: .resumePrefix(name)
+        default: .request(request, ids)
+        }
+    }
+}

@@ -1,0 +1,149 @@
+/// A change of the graph that has been checked. Each installation, update, removal and reload is such a change.
+struct GraphPlan {
+    /// The new declarations, with the full names of their inputs and groups.
+    var manifolds: [SharedManifold] = []
+    var scopes: [String: ScopeDeclaration] = [:]
+    /// The manifolds and prefixes that the change removes, unless it declares them again.
+    var previous: Set<ManifoldID> = []
+    var previousPrefixes: Set<String> = []
+    /// Whether the change replaces the graph of the previous reload.
+    var isReload = false
+    /// The prefixes that must be parked before their workers start.
+    var parkedPrefixes: [String] = []
+    /// See `GraphChanges.rejected`.
+    var rejected: [String: InstallError] = [:]
+}
+
+/// Determines what a change replaces, and checks it. These methods change nothing; `apply` does that.
+extension EngineMachine {
+    func plan(installing graph: Graph, owner: ScopeOwner) throws(InstallError) -> GraphPlan {
+        try self.plan(graph, owner: owner, replacing: GraphPlan())
+    }
+
+    func plan(reloading graph: Graph) throws(InstallError) -> GraphPlan {
+        let previous = self.reloadedNames.compactMap { self.ids[$0] }
+        let prefixes = self.scopes.all.filter { $0.value.declaration?.owner == .reloadedGraph }.keys
+        let removal = GraphPlan(previous: Set(previous), previousPrefixes: Set(prefixes), isReload: true)
+        return try self.plan(graph, owner: .reloadedGraph, replacing: removal)
+    }
+
+    /// Plans the removal of one manifold, or of a prefix of run time.
+    func plan(removing name: String) throws(InstallError) -> GraphPlan {
+        if let id = self.ids[name], self.futureManifold(id, without: []) != nil { return GraphPlan(previous: [id]) }
+        guard self.scopes[name]?.declaration != nil else { throw .notInstalled(name) }
+        return try self.plan(removingPrefix: name)
+    }
+
+    /// Plans the update of a prefix of run time, whose block is `graph`. A nested prefix that is not valid stays as it was.
+    func plan(updating prefix: String, to graph: Graph) throws(InstallError) -> GraphPlan {
+        var (graph, removal) = (graph, try self.plan(removingPrefix: prefix))
+        graph.blocks[0].container = self.scopes[prefix]?.declaration?.block.container
+        if let plan = try? self.plan(graph, owner: .runTime, replacing: removal) { return plan }
+
+        let (outer, tenants) = graph.splittingNestedBlocks()
+        _ = try self.plan(outer, owner: .runTime, replacing: removal)
+        for (name, tenant) in tenants {
+            do { _ = try self.plan(Graph(joining: [outer, tenant]), owner: .runTime, replacing: removal) } catch {
+                removal.rejected[name] = error
+            }
+        }
+        for name in removal.rejected.keys where removal.previousPrefixes.contains(name) {
+            let kept = try self.plan(removingPrefix: name)
+            removal.previous.subtract(kept.previous)
+            removal.previousPrefixes.subtract(kept.previousPrefixes)
+        }
+        let valid = tenants.filter { removal.rejected[$0.key] == nil }.sorted { $0.key < $1.key }.map(\.value)
+        // The outer block still declares the names of rejected prefixes, so that no input refers to another manifold instead.
+        removal.scopes[prefix] = ScopeDeclaration.all(in: graph, owner: .runTime)[prefix]
+        return try self.plan(Graph(joining: [outer] + valid), owner: .runTime, replacing: removal)
+    }
+
+    private func plan(removingPrefix prefix: String) throws(InstallError) -> GraphPlan {
+        guard let declaration = self.scopes[prefix]?.declaration else { return GraphPlan() }
+        guard declaration.owner == .runTime else { throw declaration.conflict }
+        let prefixes = self.scopes.declared(with: prefix)
+        let ids = self.scopes.manifolds(under: prefix).filter {
+            self.futureManifold($0, without: [])?.prefix.map(prefixes.contains) == true
+        }
+        return GraphPlan(previous: Set(ids), previousPrefixes: prefixes)
+    }
+
+    /// Adds the declarations of `graph` to a plan that only removes the previous ones.
+    func plan(_ graph: Graph, owner: ScopeOwner, replacing removal: GraphPlan) throws(InstallError) -> GraphPlan {
+        guard self.acceptsManifolds else { throw .ended }
+        var plan = removal
+        plan.scopes.merge(ScopeDeclaration.all(in: graph, owner: owner)) { given, _ in given }
+        try self.checkPrefixes(of: graph, owner: owner, in: plan)
+        plan.manifolds = graph.manifolds.map { declared in
+            var manifold = declared.resolved { self.declaration(of: $0, after: plan) }
+            // A worker can declare a graph with a `Setting` from before the latest reload.
+            if !plan.isReload { manifold.settings = manifold.settings.map(\.latest) }
+            return SharedManifold(manifold)
+        }
+        try self.check(plan.manifolds, without: plan.previous)
+        return plan
+    }
+
+    private func declaration(of prefix: String, after plan: GraphPlan) -> ScopeDeclaration? {
+        plan.scopes[prefix] ?? (plan.previousPrefixes.contains(prefix) ? nil : self.scopes[prefix]?.declaration)
+    }
+
+    /// Checks that all names are valid, and that each prefix has only one declaration.
+    ///
+    /// A manifold that is called `north/mailer` outside the block `north` counts as a second one, because it would get the outer inputs.
+    private func checkPrefixes(of graph: Graph, owner: ScopeOwner, in plan: GraphPlan) throws(InstallError) {
+        var seen: [String: PrefixBlock] = [:]
+        for block in graph.blocks {
+            let prefix = block.prefix
+            try Self.checkName(prefix, site: block.site)
+            if prefix.split(separator: "/", omittingEmptySubsequences: false).contains("") {
+                throw .badName(prefix, site: block.site)
+            }
+            if let first = seen.updateValue(block, forKey: prefix) {
+                throw ScopeDeclaration(block: first, owner: owner).conflict
+            }
+            guard let scope = self.scopes[prefix], !plan.previousPrefixes.contains(prefix) else { continue }
+            if let first = scope.declaration { throw first.conflict }
+            if let other = scope.members.sorted().lazy.compactMap({ self.futureManifold($0, without: plan.previous) })
+                .first
+            {
+                throw .prefixInUse(prefix, declaration: "by the name \(other.name) (\(other.site))")
+            }
+        }
+        for manifold in graph.manifolds {
+            try Self.checkName(manifold.name, site: manifold.site)
+            for prefix in manifold.name.enclosingPrefixes.prefix(while: { $0 != manifold.prefix }) {
+                if let first = self.declaration(of: prefix, after: plan) { throw first.conflict }
+            }
+        }
+    }
+
+    private static func checkName(_ name: String, site: String) throws(InstallError) {
+        let isPrintable = name.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7F }
+        guard !name.isEmpty, name.utf8.count <= 200, isPrintable else {
+            throw .badName(String(name.prefix(200)), site: site)
+        }
+    }
+}
+
+extension Graph {
+    /// Splits a graph that consists of one block into the block's own manifolds, and the blocks directly in it by their prefixes.
+    fileprivate func splittingNestedBlocks() -> (outer: Graph, nested: [String: Graph]) {
+        var (outer, nested) = (Graph(), [String: Graph]())
+        outer.blocks = [self.blocks[0]]
+        var keys: [String: String] = [:]
+        for block in self.blocks.dropFirst() {
+            let key = block.container.flatMap { keys[$0] } ?? block.prefix
+            keys[block.prefix] = key
+            nested[key, default: Graph()].blocks.append(block)
+        }
+        for manifold in self.manifolds {
+            if manifold.prefixes.count == 1 {
+                outer.manifolds.append(manifold)
+            } else {
+                nested[manifold.prefixes[1], default: Graph()].manifolds.append(manifold)
+            }
+        }
+        return (outer, nested)
+    }
+}

@@ -1,0 +1,156 @@
+/// One use of `Graph.init(prefix:fileID:line:_:)`.
+struct PrefixBlock: Sendable {
+    /// The full prefix, such as `tenants/north`.
+    let prefix: String
+    /// The prefix of the block that contains this one. Nil if there is none, even if `prefix` has a slash.
+    var container: String?
+    let site: String
+    /// See `Manifold.origin`.
+    var origin: String?
+}
+
+/// Determines which calls may replace or remove a prefix.
+enum ScopeOwner: Sendable {
+    /// The graph with which the engine was created. No call changes its prefixes.
+    case initialGraph
+    /// The graph of an agent and its plugins, or a `ReloadableGraph`. Only a reload changes its prefixes.
+    case reloadedGraph
+    /// Any caller may update or remove the prefix.
+    case runTime
+}
+
+/// What a prefix has declared. This stays the same if single workers are removed.
+struct ScopeDeclaration: Sendable {
+    let block: PrefixBlock
+    let owner: ScopeOwner
+    /// The full names of the manifolds in the block, including those in nested blocks.
+    var names: Set<String> = []
+    /// The groups that the block's own manifolds need, without the prefix.
+    var groups: Set<String> = []
+
+    static func all(in graph: Graph, owner: ScopeOwner) -> [String: ScopeDeclaration] {
+        var scopes: [String: ScopeDeclaration] = [:]
+        for block in graph.blocks { scopes[block.prefix] = ScopeDeclaration(block: block, owner: owner) }
+        for manifold in graph.manifolds {
+            guard let own = manifold.prefix else { continue }
+            for prefix in manifold.prefixes { scopes[prefix]?.names.insert(manifold.name) }
+            for edge in manifold.edges where edge.isGroup { scopes[own]?.groups.insert(edge.declaredName) }
+        }
+        return scopes
+    }
+
+    /// The error for another declaration that wants to use this prefix.
+    var conflict: InstallError {
+        let owner =
+            self.block.origin.map { "by the plugin \($0)" }
+            ?? (self.owner == .runTime ? "at run time" : "by the main graph")
+        return .prefixInUse(self.block.prefix, declaration: "\(owner) (\(self.block.site))")
+    }
+}
+
+extension Manifold {
+    /// Returns a copy whose inputs and groups have the full names of the nearest scopes that declare them.
+    func resolved(in declaration: (_ prefix: String) -> ScopeDeclaration?) -> Manifold {
+        guard let prefix = self.prefix else { return self }
+        var (scopes, next) = ([ScopeDeclaration](), Optional(prefix))
+        while let current = next {
+            let scope = declaration(current)
+            if let scope { scopes.append(scope) }
+            // A block does not see its neighbours, even if their prefixes are `acme` and `acme/eu`.
+            next = scope?.block.container ?? current.parentPrefix
+        }
+        func fullName(of name: String, isGroup: Bool) -> String {
+            for scope in scopes {
+                let fullName = "\(scope.block.prefix)/\(name)"
+                if isGroup ? scope.groups.contains(name) : scope.names.contains(fullName) { return fullName }
+            }
+            return name
+        }
+        var manifold = self
+        for (index, edge) in self.edges.enumerated() {
+            manifold.edges[index].name = fullName(of: edge.declaredName, isGroup: edge.isGroup)
+        }
+        for (index, edge) in self.groups.enumerated() {
+            manifold.groups[index].group = fullName(of: edge.declaredName, isGroup: true)
+        }
+        return manifold
+    }
+}
+
+/// The tree of an engine's prefixes.
+///
+/// It also contains prefixes without a declaration, such as `tenants` if only `tenants/north` is declared. These can be parked too.
+struct Scopes: Sendable {
+    struct Scope: Sendable {
+        var declaration: ScopeDeclaration?
+        var isParked = false
+        /// The installed manifolds whose names have no further slash after the prefix.
+        var members: Set<ManifoldID> = []
+        fileprivate var children: Set<String> = []
+
+        fileprivate var isUnused: Bool {
+            self.declaration == nil && !self.isParked && self.members.isEmpty && self.children.isEmpty
+        }
+    }
+
+    private(set) var all: [String: Scope] = [:]
+
+    subscript(prefix: String) -> Scope? { self.all[prefix] }
+
+    /// Changes a scope. Adds it to the tree if it is new, and removes it if it is no longer used.
+    mutating func change(_ prefix: String, _ body: (inout Scope) -> Void) {
+        let existed = self.all[prefix] != nil
+        body(&self.all[prefix, default: Scope()])
+        let exists = self.all[prefix]?.isUnused == false
+        if !exists { self.all[prefix] = nil }
+        guard exists != existed, let parent = prefix.parentPrefix else { return }
+        self.change(parent) { if exists { $0.children.insert(prefix) } else { $0.children.remove(prefix) } }
+    }
+
+    /// The prefix and all prefixes under it, each after its parent.
+    func subtree(_ prefix: String) -> [String] {
+        [prefix] + (self.all[prefix]?.children ?? []).flatMap(self.subtree)
+    }
+
+    func manifolds(under prefix: String) -> [ManifoldID] {
+        self.subtree(prefix).flatMap { self.all[$0]?.members ?? [] }.sorted()
+    }
+
+    /// The prefix and the nested prefixes of its declaration. Those that were installed separately are left out.
+    func declared(with prefix: String) -> Set<String> {
+        var prefixes = Set([prefix])
+        for nested in self.subtree(prefix) {
+            if let container = self.all[nested]?.declaration?.block.container, prefixes.contains(container) {
+                prefixes.insert(nested)
+            }
+        }
+        return prefixes
+    }
+
+    /// Whether there is a prefix under this one. Nil stands for the whole graph.
+    func hasPrefixes(under prefix: String?) -> Bool {
+        guard let prefix else { return !self.all.isEmpty }
+        return self.all[prefix]?.children.isEmpty == false
+    }
+
+    /// The nearest parked prefix that contains the manifold or prefix with this name.
+    func parkedPrefix(above name: String) -> String? { name.enclosingPrefixes.first { self.all[$0]?.isParked == true } }
+
+    /// Removes declarations together with their parks. A park stays if it also holds a prefix that was installed separately.
+    mutating func removeDeclarations(_ prefixes: Set<String>) {
+        for prefix in prefixes { self.change(prefix) { $0.declaration = nil } }
+        for prefix in prefixes where self.all[prefix]?.isParked == true {
+            if self.subtree(prefix).allSatisfy({ self.all[$0]?.declaration == nil }) {
+                self.change(prefix) { $0.isParked = false }
+            }
+        }
+    }
+}
+
+extension String {
+    /// The part before the last slash. Nil if there is no slash.
+    var parentPrefix: String? { self.utf8.lastIndex(of: UInt8(ascii: "/")).map { String(self[..<$0]) } }
+
+    /// For `a/b/c`, these are `a/b` and `a`.
+    var enclosingPrefixes: [String] { Array(sequence(first: self, next: \.parentPrefix).dropFirst()) }
+}

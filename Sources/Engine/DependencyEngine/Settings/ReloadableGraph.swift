@@ -1,0 +1,27 @@
+import HoldfastUtilities
+
+/// Installs a graph that depends on settings, and reloads it as an agent does. Use it in tests, and in programs that are not agents.
+///
+/// Thread-safe, but call `reload` from only one task at a time. An engine can have one such graph.
+public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
+    private let engine: Engine
+    private let graph: @Sendable (Setting<Settings>) throws -> Graph
+    private let latest: Locked<Settings>
+
+    /// Installs the graph for the first settings. Throws the errors of `graph` and of `Engine.install`.
+    public init(_ settings: Settings, in engine: Engine, graph: @escaping @Sendable (Setting<Settings>) throws -> Graph)
+        async throws
+    {
+        (self.engine, self.graph, self.latest) = (engine, graph, Locked(settings))
+        try await self.reload(settings)
+    }
+
+    /// Adds, removes and restarts workers, so that they match the graph for these settings. Does not wait for them.
+    ///
+    /// Throws if the closure `graph` throws or returns an invalid graph. The workers then stay as they are.
+    @discardableResult
+    public func reload(_ settings: Settings) async throws -> GraphChanges {
+        let graph = try Setting.declare(settings, latest: { [latest] in latest.withLock { $0 } }, graph: self.graph)
+        return try await self.engine.reload(graph) { self.latest.withLock { $0 = settings } }
+    }
+}
