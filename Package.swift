@@ -27,6 +27,7 @@ func controllerSystemLibrary(_ name: String) -> Target.Dependency {
 
 let argumentParser = optionalProduct("ArgumentParser", "swift-argument-parser", traits: "EngineAgent")
 let deque = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
+let elf = controllerSystemLibrary("HoldfastCElf")
 let heap = Target.Dependency.product(name: "HeapModule", package: "swift-collections")
 let histogram = optionalProduct("Histogram", "hdrhistogram-swift")
 let lifecycle = Target.Dependency.product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
@@ -185,6 +186,7 @@ let package = Package(
             pkgConfig: "libcrypto",
             providers: [.apt(["libssl-dev"])]
         ),
+        .systemLibrary(name: "HoldfastCElf", path: "Sources/Support/C/CElf"),
         .systemLibrary(name: "HoldfastCRaft", path: "Sources/Support/C/CRaft"),
         .systemLibrary(
             name: "HoldfastCSQLite",
@@ -236,7 +238,6 @@ let package = Package(
         ),
         library("Sources/Engine/DependencyEngineTools", ["DependencyEngine", heap]),
         library("Sources/Engine/DependencyEngineTesting", ["DependencyEngine", logging]),
-        library("Sources/Engine/EnginePlugins", ["HoldfastCCrash", "DependencyEngine", logging]),
 
         // Supervision: the process around an engine
         .target(name: "HoldfastCAgent", path: "Sources/Supervision/CAgent"),
@@ -260,7 +261,7 @@ let package = Package(
             [
                 "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess",
                 "DependencyEngine", "DependencyEngineTools", "HoldfastJSON",
-                "HoldfastCAgent", "HoldfastCCrash", "HoldfastCYAML", "EnginePlugins", "HoldfastListening",
+                "HoldfastCAgent", "HoldfastCCrash", "HoldfastCYAML", "HoldfastListening",
                 "HoldfastProcesses",
                 "ProcessWorkers", "HoldfastPrometheus",
                 "HoldfastSystemd",
@@ -310,6 +311,7 @@ let package = Package(
         ),
         .target(name: "HoldfastCDashboard", path: "Sources/Controller/CDashboard"),
         library("Sources/Controller/Dashboard", ["HoldfastCDashboard"], exclude: ["Page"]),
+        library("Sources/Controller/EnginePlugins", ["HoldfastCCrash", "DependencyEngine", elf, logging]),
         library("Sources/Controller/ControllerServices", ["DependencyEngine", metrics]),
         library(
             "Sources/Controller/HoldfastController",
@@ -433,8 +435,8 @@ let package = Package(
             "DependencyEngineTests",
             in: "Engine",
             [
-                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "EnginePlugins",
-                "HoldfastEngineProcess", lifecycle, logging, metrics, metricsTestKit,
+                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "HoldfastEngineProcess",
+                lifecycle, logging, metrics, metricsTestKit,
             ],
             exclude: ["behaviours.md", "CompilerMessages", "DocumentationTests", "EngineProcess"]
         ),
@@ -470,7 +472,8 @@ let package = Package(
             in: "Controller",
             [
                 "HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastLogStore", "HoldfastPeerLink",
-                "HoldfastPeerTesting", nioCore, nioEmbedded, nioPosix, nioSSL,
+                "HoldfastPeerTesting", "DependencyEngine", "EnginePlugins", logging, nioCore, nioEmbedded, nioPosix,
+                nioSSL,
             ],
             exclude: ["Dashboard", "PeerTesting"]
         ),

@@ -16,12 +16,19 @@ struct SharedObjects: SharedObjectLoader {
         let loader = try self.loader.mapError {
             ConfigurationError("plugin \(file.name) cannot be loaded, because \($0)")
         }.get()
-        if !loader.hasLoaded(file.name) { faults?.setVersion(file.checksum, of: file.name) }
+        let loaded = loader.loadedChecksum(of: file.name)
+        if loaded == nil { faults?.setVersion(file.checksum, of: file.name) }
         if let reason = faults?.quarantineReason(of: file.name) {
             throw ConfigurationError(
                 "plugin \(file.name) was \(reason) outside its workers: replace the file with a corrected one"
             )
         }
-        return try loader.load(file)
+        do {
+            let plugin = try loader.load(file.bytes, named: file.name, checksum: file.checksum)
+            guard loaded == nil || loaded == file.checksum else {
+                throw PluginRejection(plugin: file.name, reason: .needsRestart)
+            }
+            return plugin
+        } catch let error as SharedObjectError { throw ConfigurationError("plugin \(file.name) \(error.problem)") }
     }
 }

@@ -1,6 +1,5 @@
 import ArgumentParser
 import DependencyEngine
-import EnginePlugins
 import FoundationEssentials
 import Glibc
 import HoldfastAPIMessages

@@ -1,7 +1,6 @@
 import ArgumentParser
 import CoreMetrics
 import DependencyEngine
-import EnginePlugins
 import FoundationEssentials
 import Glibc
 import HoldfastAgentCommands

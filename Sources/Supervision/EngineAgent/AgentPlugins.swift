@@ -1,5 +1,4 @@
 package import DependencyEngine
-package import EnginePlugins
 import FoundationEssentials
 import Glibc
 import HoldfastAPIMessages

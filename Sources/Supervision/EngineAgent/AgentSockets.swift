@@ -1,4 +1,3 @@
-import EnginePlugins
 import FoundationEssentials
 import Glibc
 import HoldfastAPIMessages

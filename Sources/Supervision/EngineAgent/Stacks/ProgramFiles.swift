@@ -1,5 +1,4 @@
 import DependencyEngine
-import EnginePlugins
 import HoldfastCommandLineSupport
 import HoldfastJSON
 

@@ -126,6 +126,9 @@ package enum PluginDirectoryError: Error, Sendable, Hashable, CustomStringConver
 
 /// The content of a plugin's file. The loader uses only this copy, so the file can change at any time.
 package struct PluginFile: Sendable {
+    /// The maximum size of a shared object, in bytes.
+    package static let largestSize = 256 << 20
+
     package let name: String
     package let path: String
     package let bytes: [UInt8]
@@ -136,7 +139,7 @@ package struct PluginFile: Sendable {
     package init(
         _ name: String,
         in directory: PluginDirectory,
-        largest: Int = PluginLoader.largestFile,
+        largest: Int = Self.largestSize,
         isProtected: Bool = true
     )
         throws(PluginRejection)
@@ -173,13 +176,5 @@ package struct PluginFile: Sendable {
 
     package static func checksum(of bytes: [UInt8]) -> UInt64 {
         bytes.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
-    }
-}
-
-struct PluginFileError: Error {
-    let reason: PluginRejection.Reason
-
-    init(_ reason: PluginRejection.Reason) {
-        self.reason = reason
     }
 }

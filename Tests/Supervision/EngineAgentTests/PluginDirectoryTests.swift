@@ -1,17 +1,9 @@
-import DependencyEngine
 import Foundation
-import Logging
 import Testing
 
-@testable import EnginePlugins
+@testable import EngineAgent
 
-@Suite struct PluginLoaderTests {
-    private static func rejections(in folder: PluginFolder) throws -> [PluginRejection] {
-        let loader = PluginLoader(host: ElfMaker.host, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
-        return try folder.directory.list().compactMap { name in
-            #expect(throws: PluginRejection.self) { _ = try loader.load(PluginFile(name, in: folder.directory)) }
-        }
-    }
+@Suite struct PluginDirectoryTests {
 
     @Test("a missing or unsafe directory is rejected, and the error says what to do")
     func directories() throws {
@@ -70,63 +62,48 @@ import Testing
     func files() throws {
         let folder = try PluginFolder()
         try folder.write("a.so", [1, 2, 3])
-        try folder.write("b.so", ElfMaker.plugin().bytes(), mode: 0o666)
+        try folder.write("b.so", [], mode: 0o666)
         try FileManager.default.createSymbolicLink(atPath: "\(folder.path)/c.so", withDestinationPath: "a.so")
         try FileManager.default.createDirectory(atPath: "\(folder.path)/d.so", withIntermediateDirectories: false)
         try folder.write("e.so", [])
-        truncate("\(folder.path)/e.so", PluginLoader.largestFile + 1)
+        truncate("\(folder.path)/e.so", PluginFile.largestSize + 1)
         mkfifo("\(folder.path)/f.so", 0o600)
-        let rejections = try Self.rejections(in: folder)
-        #expect(rejections.map(\.plugin) == ["a.so", "b.so", "c.so", "d.so", "e.so", "f.so"])
-        #expect(
-            rejections.map(\.reason) == [
-                .notAPlugin("it is too short to be a shared object"), .writableByOthers("is writable by all users"),
-                .notAPlugin("it is too short to be a shared object"), .notAFile,
-                .tooLarge(bytes: PluginLoader.largestFile + 1, limit: PluginLoader.largestFile), .notAFile,
-            ]
-        )
-    }
-
-    @Test("a rejection contains the error of the dynamic loader")
-    func notLoaded() async throws {
-        let folder = try PluginFolder()
-        // Both files pass the inspection, but the dynamic loader cannot load them.
-        try folder.write("a.so", ElfMaker.plugin().bytes())
-        try await folder.compile("b.so", Self.source(entry: "return missing(request);"))
-        let rejections = try Self.rejections(in: folder)
-        #expect(rejections.count == 2)
-        guard case .notLoaded(let why)? = rejections.last?.reason else {
-            Issue.record("\(rejections)")
-            return
+        let rejections = try folder.directory.list().compactMap { name -> PluginRejection? in
+            do throws(PluginRejection) { _ = try PluginFile(name, in: folder.directory) } catch { return error }
+            return nil
         }
-        #expect(why.contains("missing"))
-    }
-
-    @Test("a compiled shared object can be inspected")
-    func inspected() async throws {
-        let folder = try PluginFolder()
-        var stamp = ElfMaker.host.stamp
-        stamp.build = "0123"
-        try await folder.compile("a.so", Self.source(stamp: stamp, entry: "return 0;"))
-        try await folder.compile("b.so", "int nothing(void) { return 0; }")
-        try await folder.compile("c.so", Self.source(entry: "return 0;"), ["-Wl,--hash-style=sysv"])
-        let engine = "const char engine[] __asm__(\"\(EngineSymbols.engineDescriptor)\") = \"engine\";"
-        try await folder.compile("d.so", Self.source(entry: "return 0;") + engine)
-        let rejections = try Self.rejections(in: folder)
+        #expect(rejections.map(\.plugin) == ["b.so", "d.so", "e.so", "f.so"])
         #expect(
             rejections.map(\.reason) == [
-                .otherBuild(built: "0123", here: "abcd"), .noStamp, .ownEngine(in: nil), .ownEngine(in: nil),
+                .writableByOthers("is writable by all users"),
+                .notAFile,
+                .tooLarge(bytes: PluginFile.largestSize + 1, limit: PluginFile.largestSize), .notAFile,
             ]
         )
     }
+}
 
-    /// The C source of a plugin. `entry` is the body of its entry function.
-    private static func source(stamp: PluginStamp = ElfMaker.host.stamp, entry: String) -> String {
-        """
-        extern void *missing(const void *) __asm__("$s13EnginePlugins7missing");
-        const char holdfast_plugin_stamp[] = "\(stamp.text)";
-        void *holdfast_plugin_entry(const void *request) { \(entry) }
+/// A temporary directory for plugins. It is deleted when this object is deallocated.
+private final class PluginFolder {
+    let path: String
+    var directory: PluginDirectory { PluginDirectory(path: self.path) }
 
-        """
+    init() throws {
+        self.path = NSTemporaryDirectory() + "plugins-\(UUID().uuidString)"
+        try FileManager.default.createDirectory(
+            atPath: self.path,
+            withIntermediateDirectories: false,
+            attributes: [.posixPermissions: 0o755]
+        )
+    }
+
+    deinit {
+        try? FileManager.default.removeItem(atPath: self.path)
+    }
+
+    func write(_ name: String, _ bytes: [UInt8], mode: Int = 0o644) throws {
+        let path = "\(self.path)/\(name)"
+        try Data(bytes).write(to: URL(fileURLWithPath: path))
+        try FileManager.default.setAttributes([.posixPermissions: mode], ofItemAtPath: path)
     }
 }

@@ -17,7 +17,7 @@ package struct PluginHost: Sendable, Hashable {
         guard let runtime = Self.object(with: "swift_retain"), runtime.base != engine.base else {
             throw .runtimeNotShared
         }
-        guard let build = Self.buildID(ofObjectAt: engine.base) else { throw .noBuildID }
+        guard let build = Self.buildID() else { throw .noBuildID }
         return PluginHost(stamp: PluginStamp(engine: Engine.version, toolchain: SwiftToolchain.version, build: build))
     }
 
@@ -31,22 +31,11 @@ package struct PluginHost: Sendable, Hashable {
         return SharedObject.containing(address)
     }
 
-    /// Reads the build id, with which the linker identifies a build. It is read from memory, because the program's file
-    /// may have been replaced since the program was started.
-    private static func buildID(ofObjectAt base: UnsafeRawPointer) -> String? {
-        func image(_ count: Int) -> ElfImage? {
-            try? ElfImage(
-                ElfBytes(count: count) { range in
-                    Array(UnsafeRawBufferPointer(start: base + range.lowerBound, count: range.count))
-                }
-            )
-        }
-        // First read the size of the first segment from the first 4096 bytes of the file, which are always in memory.
-        // Then search this segment, because the linker usually stores the build id there.
-        guard let first = image(4096)?.segments.first(where: { $0.type == ElfImage.load && $0.offset == 0 }),
-            let whole = image(Int(clamping: first.fileSize))
-        else { return nil }
-        return (try? whole.buildID()) ?? nil
+    /// Reads the id with which the linker identifies this build. This works even if the program's file has been replaced since its start.
+    private static func buildID() -> String? {
+        let descriptor = open("/proc/self/exe", O_RDONLY | O_CLOEXEC)
+        defer { close(descriptor) }
+        return try? ElfFile(descriptor: descriptor).buildID
     }
 }
 
