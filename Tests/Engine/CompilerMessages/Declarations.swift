@@ -49,3 +49,9 @@ extension Input where Self == Resource<Server> {
 extension Input where Self == Resource<Poller> {
     static var poller: Self { .init("poller") }
 }
+
+// These jobs have only one statement, whose result they ignore.
+let updatingJobs = Graph {
+    Manifold.job("one", needs: .engine) { try await $0.update(prefix: "north") { Manifold("cache") { Cache() } } }
+    Manifold.job("two", needs: .engine) { try await $0.update(prefix: "tenants") { Graph(prefix: "north") {} } }
+}

@@ -29,6 +29,17 @@ extension Engine {
         try await self.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line, graph))
     }
 
+    /// The same call for a single manifold, where Swift does not apply the builder; see findings/result-builder-skipped-in-pack-closure.sh.
+    @_documentation(visibility: internal) @_disfavoredOverload @discardableResult
+    public nonisolated func update(
+        prefix: String,
+        fileID: StaticString = #fileID,
+        line: UInt = #line,
+        _ manifold: () throws -> Manifold
+    ) async throws -> GraphChanges {
+        try await self.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line) { try manifold() })
+    }
+
     private func update(_ prefix: String, to graph: Graph) throws(InstallError) -> GraphChanges {
         self.apply(try self.machine.plan(updating: prefix, to: graph))
     }

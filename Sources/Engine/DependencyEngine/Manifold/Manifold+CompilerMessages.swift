@@ -9,6 +9,8 @@ extension Manifold {
     /// A closure that receives one argument for each input.
     public typealias InputClosure<Result, each I: Input> =
         @Sendable @concurrent (repeat (each I).Received) async throws -> Result
+    /// The type of the argument `ready:`.
+    public typealias Probe<Value> = (@Sendable @concurrent (Value) async throws -> Void)?
 }
 
 // MARK: Missing arguments
@@ -46,6 +48,42 @@ extension Manifold {
         start: @escaping @Sendable @concurrent (First, repeat each Other) async throws -> W,
         provides: @escaping @Sendable (W) -> Value
     ) { fatalError() }
+
+    /// Reports that `needs:` is missing.
+    public static func job<First, each Other>(
+        _: String,
+        work: @Sendable @concurrent (First, repeat each Other) async throws -> Void
+    ) -> Manifold { fatalError() }
+
+    /// Reports that `needs:` is missing.
+    public static func service<First, each Other, S: Service>(
+        _: String,
+        start: @Sendable @concurrent (First, repeat each Other) async throws -> S
+    ) -> Manifold { fatalError() }
+
+    /// Reports that `needs:` is missing.
+    public static func computed<First, each Other, Value>(
+        _: Resource<Value>,
+        compute: @Sendable @concurrent (First, repeat each Other) async throws -> Value
+    ) -> Manifold { fatalError() }
+
+    /// Reports that `needs:` is missing.
+    public static func scoped<First, Value>(
+        _: Resource<Value>,
+        body: @Sendable @concurrent (First, Provide<Value>) async throws -> Void
+    ) -> Manifold { fatalError() }
+}
+
+@available(*, unavailable, message: "the closure must have one argument for each input, and then `provide`")
+extension Manifold {
+    /// Reports a closure whose only argument is `provide`.
+    public static func scoped<First: Input, each Other: Input, Value>(
+        _: Resource<Value>,
+        needs _: First,
+        _: repeat each Other,
+        body: @Sendable @concurrent (Provide<Value>) async throws -> Void,
+        ready: Probe<Value> = nil
+    ) -> Manifold { fatalError() }
 }
 
 // MARK: Wrong inputs
@@ -103,14 +141,23 @@ extension Manifold {
 
 // MARK: Wrong arguments of closures
 
+// These overloads are disfavoured. Otherwise, the message for a wrong number of arguments could list their types in reverse.
+
 @available(*, unavailable, message: "write the closure's arguments in the same order as the inputs in `needs:`")
 extension Manifold {
     /// Reports two arguments in the wrong order.
-    public init<A: Input, B: Input, W: Worker>(_: String, needs _: A, _: B, start: @escaping InputClosure<W, B, A>) {
+    @_disfavoredOverload
+    public init<A: Input, B: Input, W: Worker>(
+        _: String,
+        needs _: A,
+        _: B,
+        start: @escaping InputClosure<W, B, A>
+    ) {
         fatalError()
     }
 
     /// Reports two arguments in the wrong order.
+    @_disfavoredOverload
     public init<A: Input, B: Input, W: Worker, Value: Sendable>(
         _: Resource<Value>,
         needs _: A,
@@ -118,125 +165,6 @@ extension Manifold {
         start: @escaping InputClosure<W, B, A>,
         provides: @escaping @Sendable (W) -> Value
     ) { fatalError() }
-}
-
-// With the overloads below, the compiler reports how many arguments a closure must have. It cannot do that for functions
-// with parameter packs. So each overload accepts a fixed number of inputs. Its own message is usually not shown.
-@available(*, unavailable, message: "the closure must have one argument for each input")
-extension Manifold {
-    /// Reports a wrong number of arguments.
-    public init<A: Input, W: Worker>(_: String, needs _: A, start: @escaping InputClosure<W, A>) { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public init<A: Input, B: Input, W: Worker>(_: String, needs _: A, _: B, start: @escaping InputClosure<W, A, B>) {
-        fatalError()
-    }
-
-    /// Reports a wrong number of arguments.
-    public init<A: Input, B: Input, C: Input, W: Worker>(
-        _: String,
-        needs _: A,
-        _: B,
-        _: C,
-        start: @escaping InputClosure<W, A, B, C>
-    ) { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public init<A: Input, W: Worker, Value: Sendable>(
-        _: Resource<Value>,
-        needs _: A,
-        start: @escaping InputClosure<W, A>,
-        provides: @escaping @Sendable (W) -> Value
-    ) { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public init<A: Input, B: Input, W: Worker, Value: Sendable>(
-        _: Resource<Value>,
-        needs _: A,
-        _: B,
-        start: @escaping InputClosure<W, A, B>,
-        provides: @escaping @Sendable (W) -> Value
-    ) { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public init<A: Input, B: Input, C: Input, W: Worker, Value: Sendable>(
-        _: Resource<Value>,
-        needs _: A,
-        _: B,
-        _: C,
-        start: @escaping InputClosure<W, A, B, C>,
-        provides: @escaping @Sendable (W) -> Value
-    ) { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func service<A: Input, S: Service>(_: String, needs _: A, start: @escaping InputClosure<S, A>)
-        -> Manifold
-    { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func service<A: Input, B: Input, S: Service>(
-        _: String,
-        needs _: A,
-        _: B,
-        start: @escaping InputClosure<S, A, B>
-    ) -> Manifold { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func service<A: Input, S: Service, Value: Sendable>(
-        _: Resource<Value>,
-        needs _: A,
-        start: @escaping InputClosure<S, A>,
-        provides: @escaping @Sendable (S) -> Value
-    ) -> Manifold { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func service<A: Input, B: Input, S: Service, Value: Sendable>(
-        _: Resource<Value>,
-        needs _: A,
-        _: B,
-        start: @escaping InputClosure<S, A, B>,
-        provides: @escaping @Sendable (S) -> Value
-    ) -> Manifold { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func job<A: Input>(_: String, needs _: A, work: @escaping InputClosure<Void, A>) -> Manifold {
-        fatalError()
-    }
-
-    /// Reports a wrong number of arguments.
-    public static func job<A: Input, B: Input>(_: String, needs _: A, _: B, work: @escaping InputClosure<Void, A, B>)
-        -> Manifold
-    { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func job<A: Input, Value: Sendable>(
-        _: Resource<Value>,
-        needs _: A,
-        work: @escaping InputClosure<Value, A>
-    ) -> Manifold { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func job<A: Input, B: Input, Value: Sendable>(
-        _: Resource<Value>,
-        needs _: A,
-        _: B,
-        work: @escaping InputClosure<Value, A, B>
-    ) -> Manifold { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func computed<A: Input, Value: Sendable>(
-        _: Resource<Value>,
-        needs _: A,
-        compute: @escaping InputClosure<Value, A>
-    ) -> Manifold { fatalError() }
-
-    /// Reports a wrong number of arguments.
-    public static func computed<A: Input, B: Input, Value: Sendable>(
-        _: Resource<Value>,
-        needs _: A,
-        _: B,
-        compute: @escaping InputClosure<Value, A, B>
-    ) -> Manifold { fatalError() }
 }
 
 // MARK: Missing steps between inputs

@@ -203,15 +203,21 @@ extension Manifold {
     }
 
     /// Declares a job without a result, like the method that takes a resource. Others can need it as a
-    /// `Resource<Void>`.
-    public static func job<each I: Input>(
+    /// `Resource<Void>`. If `work` returns a value, it is ignored.
+    public static func job<each I: Input, Ignored>(
         _ name: String,
         needs input: repeat each I,
-        work: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Void,
+        work: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Ignored,
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
-        .job(Resource<Void>(name), needs: repeat each input, work: work, fileID: fileID, line: line)
+        .job(
+            Resource<Void>(name),
+            needs: repeat each input,
+            work: { (received: repeat (each I).Received) in _ = try await work(repeat each received) },
+            fileID: fileID,
+            line: line
+        )
     }
 
     /// Turns a probe for a part of a worker into a probe for the worker.
