@@ -4,8 +4,7 @@ import EngineAgent
 /// Each manifold receives one part of the settings, so a reload restarts only those whose part has changed.
 @main struct Bookmarks: Agent {
     static func graph(_ settings: Setting<Configuration>) -> Graph {
-        Manifold.database(settings.database)
+        Manifold.tenants(settings)
         Manifold.http(settings.http)
-        Manifold.tidier(settings.tidier)
     }
 }

@@ -9,18 +9,26 @@ struct Configuration: AgentSettings {
     }
 
     struct Database: Codable, Sendable, Equatable {
-        var path = "bookmarks.sqlite"
+        /// How long a statement waits while another program, such as a backup, has locked the file.
+        var busySeconds = 5.0
     }
 
     struct Tidier: Codable, Sendable, Equatable {
         var seconds = 60.0
     }
 
+    static let restartKeys = ["directory"]
+
+    /// Contains one database file for each tenant.
+    var directory = "tenants"
     var http = HTTP()
     var database = Database()
     var tidier = Tidier()
 
     func validate() throws {
+        guard (0...60).contains(self.database.busySeconds) else {
+            throw ConfigurationError(#""database.busySeconds" must be between 0 and 60"#)
+        }
         guard (1...86_400).contains(self.tidier.seconds) else {
             throw ConfigurationError(#""tidier.seconds" must be between 1 and 86400"#)
         }

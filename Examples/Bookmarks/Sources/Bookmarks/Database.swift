@@ -19,9 +19,8 @@ struct BookmarkStore: Sendable {
     let queue: DatabaseQueue
 
     /// Creates the table for the bookmarks if it does not exist yet.
-    init(_ queue: DatabaseQueue) throws {
-        self.queue = queue
-        try queue.write { database in
+    static func migrate(_ queue: DatabaseQueue) async throws {
+        try await queue.write { database in
             try database.create(table: Bookmark.databaseTableName, ifNotExists: true) { table in
                 table.autoIncrementedPrimaryKey("id")
                 table.column("url", .text).notNull()
@@ -50,16 +49,23 @@ struct BookmarkStore: Sendable {
     }
 }
 
-extension Input where Self == Resource<BookmarkStore> {
+extension Input where Self == Resource<DatabaseQueue> {
     static var database: Self { .init("database") }
 }
 
+extension Input where Self == Resource<BookmarkStore> {
+    /// The database after its migration.
+    static var store: Self { .init("store") }
+}
+
 extension Manifold {
-    /// Opens the database. It is closed after all manifolds that use it have stopped.
-    static func database(_ settings: Setting<Configuration.Database>) -> Manifold {
+    /// Opens a database. It is closed after all manifolds and requests that use it have ended.
+    static func database(at path: String, _ settings: Setting<Configuration.Database>) -> Manifold {
         .scoped(.database, needs: settings) { settings, provide in
-            let queue = try DatabaseQueue(path: settings.path)
-            await provide(try BookmarkStore(queue))
+            var configuration = GRDB.Configuration()
+            configuration.busyMode = .timeout(settings.busySeconds)
+            let queue = try DatabaseQueue(path: path, configuration: configuration)
+            await provide(queue)
             try queue.close()
         }
     }

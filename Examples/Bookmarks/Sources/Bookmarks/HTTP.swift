@@ -1,6 +1,5 @@
 import DependencyEngine
 import EngineAgent
-import GRDB
 import HTTPTypes
 import Hummingbird
 import Logging
@@ -13,10 +12,10 @@ extension Input where Self == Resource<Int> {
 }
 
 extension Manifold {
-    /// The HTTP server. It waits for the database at its start, keeps its port open while the database restarts, and stops before it.
+    /// The HTTP server. It keeps its port open while tenants come, restart and go.
     static func http(_ settings: Setting<Configuration.HTTP>) -> Manifold {
-        .service(.http, needs: settings, .database.after) { settings, database in
-            HTTPServer(settings, makeRouter(database))
+        .service(.http, needs: settings, .tenants) { settings, tenants in
+            HTTPServer(settings, makeRouter(tenants))
         } provides: {
             $0.port.current
         }
@@ -51,41 +50,39 @@ struct HTTPServer: Service {
 
 extension Bookmark: ResponseEncodable {}
 
-func makeRouter(_ database: Deferred<BookmarkStore>) -> Router<BasicRequestContext> {
+func makeRouter(_ tenants: Tenants) -> Router<BasicRequestContext> {
     let router = Router()
-    router.get("bookmarks") { _, _ in
-        try await database.use { try await $0.all() }
+    let tenant = router.group("tenants/:name")
+    tenant.put { _, context in
+        try await tenants.add(context.parameters.require("name"))
+        return HTTPResponse.Status.noContent
     }
-    router.post("bookmarks") { request, context in
+    tenant.delete { _, context in
+        try await tenants.remove(context.parameters.require("name"))
+        return HTTPResponse.Status.noContent
+    }
+    tenant.get("bookmarks") { _, context in
+        try await tenants.withStore(of: context.parameters.require("name")) { try await $0.all() }
+    }
+    tenant.post("bookmarks") { request, context in
+        // Read the body first, so that a slow client does not delay a restart of the tenant.
         let bookmark = try await request.decode(as: Bookmark.self, context: context)
-        return EditedResponse(status: .created, response: try await database.use { try await $0.add(bookmark) })
+        let added = try await tenants.withStore(of: context.parameters.require("name")) { try await $0.add(bookmark) }
+        return EditedResponse(status: .created, response: added)
     }
-    router.get("events") { _, _ in
-        Response(status: .ok, headers: [.contentType: "text/event-stream"], body: counts(in: database))
+    tenant.get("events") { _, context in
+        let body = counts(of: try context.parameters.require("name"), in: tenants)
+        return Response(status: .ok, headers: [.contentType: "text/event-stream"], body: body)
     }
     return router
 }
 
-extension Deferred<BookmarkStore> {
-    /// Calls `body` with the current database. During a restart of the database, waits for the next one.
-    func use<Result>(_ body: (BookmarkStore) async throws -> Result) async throws -> Result {
-        while let store = try? await self.value(timeout: .seconds(5)) {
-            do {
-                return try await body(store)
-            } catch DatabaseError.SQLITE_MISUSE where self.current?.queue !== store.queue {
-                // The database was closed before the statement began, so it is safe to try again.
-            }
-        }
-        throw HTTPError(.serviceUnavailable)
-    }
-}
-
 /// Sends the number of bookmarks once a second, until the server stops.
-func counts(in database: Deferred<BookmarkStore>) -> ResponseBody {
+func counts(of name: String, in tenants: Tenants) -> ResponseBody {
     ResponseBody { writer in
         let ticks = AsyncStream { try? await Task.sleep(for: .seconds(1)) }
         for await _ in ticks.cancelOnGracefulShutdown() {
-            let count = try await database.use { try await $0.all().count }
+            let count = try await tenants.withStore(of: name) { try await $0.all().count }
             try await writer.write(ByteBuffer(string: "data: \(count)\n\n"))
         }
         try await writer.finish(nil)

@@ -4,7 +4,7 @@ import Logging
 
 extension Manifold {
     static func tidier(_ settings: Setting<Configuration.Tidier>) -> Manifold {
-        Manifold("tidier", needs: settings, .database) { settings, store in
+        Manifold("tidier", needs: settings, .store) { settings, store in
             Tidier(store: store, interval: .seconds(settings.seconds))
         }
     }

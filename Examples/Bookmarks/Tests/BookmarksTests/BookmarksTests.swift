@@ -12,91 +12,85 @@ import class GRDB.DatabaseQueue
     import FoundationNetworking
 #endif
 
-/// All manifolds of the server, with a database in memory and a free port.
-private struct Fixture {
-    let store: BookmarkStore
-    /// The port of the server, or 0 until the manifold `client` starts.
-    let port: Watched<Int>
-    let graph: Graph
-
-    init(port: UInt16 = 0) throws {
-        let settings = Setting(Configuration(http: .init(port: port)))
-        let (port, portSetter) = Watched.make(0)
-        self.port = port
-        self.store = try BookmarkStore(DatabaseQueue())
-        self.graph = try Bookmarks.graph(settings)
-            .replacing(.database, with: self.store)
-            .adding {
-                Manifold("client", needs: .http) { port in
-                    portSetter.set(port)
-                    return ClosureWorker { await $0.stop.wait() }
-                }
-            }
-    }
-
-    /// Sends a GET request, or a POST request if there is a body.
-    func request(_ path: String, body: String? = nil) async throws -> (status: Int, text: String) {
-        var request = URLRequest(url: try #require(URL(string: "http://127.0.0.1:\(self.port.current)/\(path)")))
-        if let body {
-            request.httpMethod = "POST"
-            request.httpBody = Data(body.utf8)
-            request.setValue("application/json", forHTTPHeaderField: "content-type")
-        }
+extension Engine {
+    /// Sends a request to the server. A POST adds a bookmark.
+    fileprivate func request(_ method: String, _ path: String) async throws -> (status: Int, text: String) {
+        let port = try await self.value(of: .http)
+        var request = URLRequest(url: try #require(URL(string: "http://127.0.0.1:\(port)/tenants/\(path)")))
+        request.httpMethod = method
+        if method == "POST" { request.httpBody = Data(#"{"url": "https://swift.org", "title": "Swift"}"#.utf8) }
         let (data, response) = try await URLSession.shared.data(for: request)
         return (try #require(response as? HTTPURLResponse).statusCode, String(decoding: data, as: UTF8.self))
     }
 }
 
-@Suite(.timeLimit(.minutes(1))) struct BookmarksTests {
+/// Each test has its own directory and a free port.
+@Suite(.timeLimit(.minutes(1))) final class BookmarksTests {
+    private var settings = Configuration(directory: NSTemporaryDirectory() + UUID().uuidString, http: .init(port: 0))
+    private var graph: Graph { Bookmarks.graph(Setting(self.settings)) }
+
+    deinit { try? FileManager.default.removeItem(atPath: self.settings.directory) }
+
     @Test("the tidier removes duplicates from the database that the test provides")
     func tidying() async throws {
-        let fixture = try Fixture()
-        for _ in 0..<3 { _ = try await fixture.store.add(Bookmark(url: "https://swift.org", title: "Swift")) }
-        try await withEngine(fixture.graph) { engine in
-            try await engine.ready(["http", "tidier"])
-            while try await fixture.store.all().count > 1 {
-                try Task.checkCancellation()
-                await Task.yield()
-            }
+        let store = BookmarkStore(queue: try DatabaseQueue())
+        try await BookmarkStore.migrate(store.queue)
+        for _ in 0..<3 { _ = try await store.add(Bookmark(url: "https://swift.org", title: "Swift")) }
+        let tenant = Graph.tenant(file: URL(filePath: "unused"), Setting(self.settings))
+        try await withEngine(tenant.replacing(.database, with: store.queue)) { _ in
+            while try await store.all().count > 1 { try Task.checkCancellation() }
         }
     }
 
-    @Test("a changed interval restarts only the tidier, and a changed address only the HTTP server")
+    @Test("tenants have their own bookmarks, and can be parked and removed")
+    func tenants() async throws {
+        try await withEngine(self.graph) { engine in
+            for name in ["north", "south"] { #expect(try await engine.request("PUT", name).status == 204) }
+            #expect(try await engine.request("POST", "north/bookmarks").status == 201)
+            #expect(try await engine.request("GET", "north/bookmarks").text.contains("swift.org"))
+            try await engine.park("tenants/north")
+            #expect(try await engine.request("GET", "north/bookmarks").status == 503)
+            #expect(try await engine.request("DELETE", "north").status == 204)
+            #expect(try await engine.request("GET", "north/bookmarks").status == 404)
+            #expect(try await engine.request("GET", "south/bookmarks").text == "[]")
+        }
+    }
+
+    @Test("a start finds the existing tenants, even beside a damaged file and an invalid name")
+    func existing() async throws {
+        try FileManager.default.createDirectory(atPath: self.settings.directory, withIntermediateDirectories: true)
+        let longest = String(repeating: "x", count: 64)
+        for (name, content) in [longest: "", longest + "x": "", "damaged": "not a database"] {
+            try content.write(toFile: "\(self.settings.directory)/\(name).sqlite", atomically: false, encoding: .utf8)
+        }
+        try await withEngine(self.graph, failing: ["tenants/damaged"]) { engine in
+            let statuses = try await [
+                engine.request("GET", "\(longest)/bookmarks").status, engine.request("PUT", "\(longest)x").status,
+            ]
+            #expect(statuses == [200, 400])
+        }
+    }
+
+    @Test("a changed interval restarts only the tidiers, and a changed address only the HTTP server")
     func configuration() async throws {
-        let store = try BookmarkStore(DatabaseQueue())
         try await withEngine { engine in
-            let graph = try await ReloadableGraph(Configuration(http: .init(port: 0)), in: engine) {
-                try Bookmarks.graph($0).replacing(.database, with: store)
-            }
-            try await engine.ready(["http", "tidier"])
-            var changed = Configuration(http: .init(port: 0), tidier: .init(seconds: 5))
-            #expect(try await graph.reload(changed).restarted == ["tidier"])
-            changed.http.host = "localhost"
-            #expect(try await graph.reload(changed).restarted == ["http"])
-        }
-    }
-
-    @Test("bookmarks can be added and listed over HTTP")
-    func requests() async throws {
-        let fixture = try Fixture()
-        try await withEngine(fixture.graph) { engine in
-            try await engine.ready(["client"])
-            let added = try await fixture.request("bookmarks", body: #"{"url": "https://swift.org", "title": "Swift"}"#)
-            #expect(added.status == 201)
-            #expect(try await fixture.request("bookmarks").text.contains("swift.org"))
+            let graph = try await ReloadableGraph(self.settings, in: engine, graph: Bookmarks.graph)
+            try await engine.value(of: .tenants).add("north")
+            try await engine.ready(["http", "tenants"])
+            self.settings.tidier.seconds = 5
+            #expect(try await graph.reload(self.settings).restarted == ["tenants/north/tidier"])
+            self.settings.http.host = "localhost"
+            #expect(try await graph.reload(self.settings).restarted == ["http"])
         }
     }
 
     @Test("the server is ready when its port is bound, and the explanation shows if the port is in use")
     func portInUse() async throws {
-        let first = try Fixture()
-        try await withEngine(first.graph) { engine in
-            try await engine.ready(["client"])
-            let second = try Fixture(port: UInt16(first.port.current))
-            try await withEngine(second.graph, failing: ["http"]) { engine in
+        try await withEngine(self.graph) { first in
+            self.settings.http.port = UInt16(try await first.value(of: .http))
+            try await withEngine(self.graph, failing: ["http"]) { engine in
                 try await until(engine) { $0["http"]?.state == .backingOff }
-                let why = try await engine.why("client").text
-                #expect(why.contains("http: backing-off") && why.contains("in use"), "\(why)")
+                #expect(try await engine.why("http").text.contains("in use"))
             }
         }
     }

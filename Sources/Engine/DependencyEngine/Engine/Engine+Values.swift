@@ -76,14 +76,19 @@ extension Engine {
                     by: "the caller"
                 )
             }
-            // The machine keeps the name of a removed manifold for a while.
-            guard self.machine.ids[name].flatMap({ self.machine.futureManifold($0, without: []) }) != nil else {
-                throw EngineError.unknownManifold(name)
+            try self.requireInstalled(name)
+            let remaining = limit.map { $0 - (self.clock.elapsed - start) }
+            do { try await self.wait(for: .ready([name], endsAtShutdown: true), within: remaining) } catch {
+                // If the manifold was removed during the wait, throw the same error as for a later call.
+                try self.requireInstalled(name)
+                throw error
             }
-            try await self.wait(
-                for: .ready([name], endsAtShutdown: true),
-                within: limit.map { $0 - (self.clock.elapsed - start) }
-            )
+        }
+    }
+
+    private func requireInstalled(_ name: String) throws(EngineError) {
+        guard let id = self.machine.ids[name], self.machine.futureManifold(id, without: []) != nil else {
+            throw .unknownManifold(name)
         }
     }
 }
