@@ -57,11 +57,11 @@ import Testing
 
     @Test(
         "the user of a group waits for a restarting member until that is ready or stays down",
-        arguments: ["ready", "failed", "parked", "off", "no input", "removed"]
+        arguments: ["ready", "failed", "parked", "off", "no input", "no deferred input", "removed"]
     )
     func restartingMember(outcome: String) throws {
         var rig = try MachineRig([
-            declare("c", collects: ["g"]), declare("x"), declare("m", needs: ["x"], joins: ["g"]),
+            declare("c", collects: ["g"]), declare("x"), declare("m", needs: ["x"], deferred: ["y"], joins: ["g"]),
         ])
         rig.started("x", "m", "c")
         rig.send(.request(.bounce, rig.id("m")))
@@ -75,6 +75,7 @@ import Testing
         case "failed": rig.failed("m")
         case "parked": rig.send(.request(.park, rig.id("m")))
         case "off": rig.send(.waits(for: "a flag", onPurpose: true), from: "m")
+        case "no deferred input": rig.send(.awaitsInput("y"), from: "m")
         case "removed": try rig.update(removing: ["m"])
         default:
             rig.failed("x")

@@ -142,7 +142,10 @@ import Testing
                 try await engine.park("north")
                 #expect(try await engine.why("north/b").reason.hasSuffix("waits for a request to end"))
                 #expect(try await engine.why("north/a").reason == "parked on request; waits for north/b to end")
-                await #expect(throws: EngineError.self) { try await engine.withValue(of: .b.under("north")) { _ in } }
+                // The same request can still get the values that it keeps, but a new one cannot.
+                #expect(try await engine.withValue(of: .a.under("north")) { $0 } == "north")
+                let next = Task.detached { try await engine.withValue(of: .b.under("north")) { $0 } }
+                await #expect(throws: EngineError.self) { try await next.value }
                 guard isTooSlow else { return }
                 clock.advance(by: .seconds(10))
                 try await until(engine) { $0["north/a"]?.state == .parked }
@@ -154,14 +157,20 @@ import Testing
     @Test("a shutdown stops the tenants after the server in front of them, and a refused update is no failure")
     func shutdown() async throws {
         let journal = Journal()
-        let server = Manifold("server", needs: .engine) { engine in
+        let manager = Resource<Engine>("manager")
+        let server = Manifold("server", needs: manager) { engine in
             ClosureWorker { context in
                 await context.stop.wait()
                 try await engine.withValue(of: .b.under("north")) { journal.append($0) }
                 try await engine.update(prefix: "south") {}
             }
         }
-        try await withEngine(self.tenant("north").adding { server }) { try await $0.ready(["server", "north"]) }
+        let graph = Graph {
+            server
+            Manifold.computed(manager, needs: .engine) { $0 }
+            Graph(prefix: "north") { Manifold.computed(.b, needs: manager) { _ in "north" } }
+        }
+        try await withEngine(graph) { try await $0.ready(["server", "north"]) }
         #expect(journal.lines == ["north"])
     }
 
@@ -183,6 +192,14 @@ import Testing
                 try await graph.reload("new")
                 #expect(try await engine.value(of: .b.under("south")) == "new")
             }
+        }
+    }
+
+    @Test("the removal of a tenant leaves a worker of the same name alone")
+    func sameName() async throws {
+        try await withEngine(self.tenant("a").adding { Manifold.constant(.a, "shared") }) { engine in
+            try await engine.uninstall("a")
+            #expect(await engine.report().manifolds.map(\.name) == ["a"])
         }
     }
 }

@@ -62,8 +62,9 @@ actor Tenants {
     /// Waits until the tenant's requests have ended and its database is closed, and then deletes the file.
     func remove(_ name: String) async throws {
         try await self.change(name) { file in
+            // Delete the file even after a failed stop, so that the next start does not bring the tenant back.
+            defer { try? FileManager.default.removeItem(at: file) }
             try await self.engine.uninstall("tenants/\(name)")
-            do { try FileManager.default.removeItem(at: file) } catch CocoaError.fileNoSuchFile {}
         }
     }
 

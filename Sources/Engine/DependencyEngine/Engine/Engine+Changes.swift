@@ -16,7 +16,7 @@ extension Engine {
     /// Adds a prefix, or makes its workers match `graph`. Does not wait for them.
     ///
     /// As in a reload, workers with the same inputs and settings keep running. Prefixes that were installed separately under this one stay
-    /// as they are. So does a prefix directly in `graph` that is not valid; see `GraphChanges.rejected`.
+    /// as they are. If `graph` contains several prefixes, each invalid one keeps its old workers; see `GraphChanges.rejected`.
     ///
     /// Throws the errors of `graph` and `InstallError`, and then changes nothing. A prefix of the main graph or of a plugin cannot be updated.
     @discardableResult
@@ -46,7 +46,7 @@ extension Engine {
 
     /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers have ended.
     ///
-    /// If those workers can end only after the caller, this method returns at once. So a worker can remove its own tenant.
+    /// A worker or a request can remove its own tenant. The tenant then waits for the caller, so this method returns while its workers still run.
     ///
     /// Throws `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin. If a worker does not stop cleanly,
     /// it is still removed, and this method throws `EngineError.failedStops`.

@@ -33,9 +33,20 @@ extension Engine {
         within limit: Duration? = nil,
         _ body: (Value) async throws -> Result
     ) async throws -> Result {
+        if !Self.borrowed.isEmpty, let value = await self.valueKeptByCaller(resource) { return try await body(value) }
         let (value, worker) = try await self.borrow(resource, within: limit)
         defer { self.endBorrow(of: worker.id, log: worker.log) }
         return try await Self.$borrowed.withValue(Self.borrowed + [worker]) { try await body(value) }
+    }
+
+    /// Returns the value of a worker whose stop already waits for an enclosing call of `withValue`. Waiting for its restart would deadlock.
+    private func valueKeptByCaller<Value>(_ resource: Resource<Value>) -> Value? {
+        guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isStopping, self.slots[id].isPublished
+        else { return nil }
+        let isKept = Self.borrowed.contains {
+            self.slots[$0.id].handle === $0 && self.machine.stops([id], onlyAfter: $0.id)
+        }
+        return isKept ? self.slots[id].output?.value(as: Value.self) : nil
     }
 
     private func borrow<Value>(_ resource: Resource<Value>, within limit: Duration?) async throws -> (

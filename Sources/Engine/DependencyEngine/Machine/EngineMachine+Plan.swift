@@ -29,7 +29,11 @@ extension EngineMachine {
 
     /// Plans the removal of one manifold, or of a prefix of run time.
     func plan(removing name: String) throws(InstallError) -> GraphPlan {
-        if let id = self.ids[name], self.futureManifold(id, without: []) != nil { return GraphPlan(previous: [id]) }
+        // A tenant can have the name of a worker. Its removal must not remove that worker instead.
+        let isTenant = self.scopes[name]?.declaration?.owner == .runTime
+        if !isTenant, let id = self.ids[name], self.futureManifold(id, without: []) != nil {
+            return GraphPlan(previous: [id])
+        }
         guard self.scopes[name]?.declaration != nil else { throw .notInstalled(name) }
         return try self.plan(removingPrefix: name)
     }

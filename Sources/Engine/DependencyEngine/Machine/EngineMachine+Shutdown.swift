@@ -50,23 +50,28 @@ extension EngineMachine {
     }
 
     private mutating func beginGracefulShutdown() {
-        let first = self.nodes.indices.filter {
-            self.nodes[$0].hasInstance && (self.nodes[$0].manifold?.stopsFirst == true || self.isInFrontOfTenants($0))
+        let first = self.nodes.indices.filter { self.nodes[$0].hasInstance }.flatMap { id in
+            self.nodes[id].manifold?.stopsFirst == true ? [id] : self.workersInFrontOfTenants(using: id)
         }
         self.shutdown.stoppingFirst = Set(self.allUsers(of: first, isFollowed: self.canUseProvider).keys)
         for id in self.shutdown.stoppingFirst.sorted() { self.requestStop(id, .shutdown) }
         if first.isEmpty { self.drainAll() }
     }
 
-    /// Whether a worker may use the values of tenants through the engine, and no tenant must stop before it.
-    private func isInFrontOfTenants(_ id: ManifoldID) -> Bool {
-        guard let manifold = self.nodes[id].manifold, manifold.needsEngine, !self.nodes[id].isFinishedJob,
+    /// Returns the workers that can reach the values of tenants, because `id` has the engine: `id` itself and its users.
+    ///
+    /// Leaves out the tenants and the workers that they use, because those must keep running for the last requests.
+    private func workersInFrontOfTenants(using id: ManifoldID) -> [ManifoldID] {
+        guard let manifold = self.nodes[id].manifold, manifold.needsEngine,
             self.scopes.hasPrefixes(under: manifold.prefix)
-        else { return false }
+        else { return [] }
         let start = manifold.prefix.map { "\($0)/" } ?? ""
-        return self.allUsers(of: [id], isFollowed: self.canUseProvider).keys.allSatisfy {
-            self.nodes[$0].manifold?.prefix?.hasPrefix(start) != true
+        var workers = Set(self.allUsers(of: [id], isFollowed: self.canUseProvider).keys)
+        var excluded = Array(workers.filter { self.nodes[$0].manifold?.prefix?.hasPrefix(start) == true })
+        while let next = excluded.popLast() {
+            if workers.remove(next) != nil { excluded += self.nodes[next].inputs.map(\.provider) }
         }
+        return Array(workers)
     }
 
     private func canUseProvider(_ dependent: MachineNode.Dependent) -> Bool {

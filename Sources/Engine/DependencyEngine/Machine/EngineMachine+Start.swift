@@ -4,6 +4,7 @@ extension EngineMachine {
     /// Starts the manifold if its required inputs are ready and nothing else keeps it down. Does nothing otherwise.
     ///
     /// If an optional input is likely to be ready soon, the start is delayed by a short time (the settle window).
+    /// For group members that are restarting, the delay can last until `longestWaitForMembers`.
     ///
     /// - Parameter hasSettled: Whether the manifold has already waited for that time.
     mutating func startIfPossible(_ id: ManifoldID, hasSettled: Bool = false) {
@@ -161,6 +162,7 @@ extension EngineMachine {
             let index = self.nodes[id].inputs.firstIndex(where: { $0.provider == provider && $0.kind == .deferred })
         else { return }
         self.nodes[id].inputs[index].isAwaited = true
+        self.startDelayedDependents(id)
     }
 
     private mutating func forgetAwaitedInputs(of id: ManifoldID) {
@@ -196,7 +198,9 @@ extension EngineMachine {
     func isRestartingMember(_ input: MachineNode.Input) -> Bool {
         let id = input.provider
         guard input.group != nil, !self.nodes[id].isReady, self.nodes[id].hold == nil else { return false }
-        if self.nodes[id].isOff || self.nodes[id].isStandby { return false }
+        if self.nodes[id].isOff || self.nodes[id].isStandby || self.nodes[id].inputs.contains(where: \.isAwaited) {
+            return false
+        }
         if self.nodes[id].hasInstance, self.now - self.nodes[id].changeBegan >= Self.longestWaitForMembers {
             return false
         }

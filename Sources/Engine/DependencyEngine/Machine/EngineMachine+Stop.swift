@@ -34,7 +34,7 @@ extension EngineMachine {
         for id in exchange(&self.undecidedStops, with: []) + reordered + new { self.askToStopInTurn(id) }
     }
 
-    /// Whether stopping providers wait for the stop of this manifold or of its users. A worker that keeps running can do without them.
+    /// Whether stopping providers wait for the stop of this manifold or of its users. They do not wait for a worker that keeps running.
     private func delaysProviders(_ id: ManifoldID) -> Bool { !self.nodes[id].isRunning || self.nodes[id].isFinishedJob }
 
     /// Returns those of the new stops and of their direct or indirect providers that still wait for their turn.

@@ -11,7 +11,7 @@ struct PrefixBlock: Sendable {
 
 /// Determines which calls may replace or remove a prefix.
 enum ScopeOwner: Sendable {
-    /// The graph with which the engine was created. No call changes its prefixes.
+    /// The graph with which the engine was created. Its prefixes cannot be replaced or removed.
     case initialGraph
     /// The graph of an agent and its plugins, or a `ReloadableGraph`. Only a reload changes its prefixes.
     case reloadedGraph
@@ -56,7 +56,7 @@ extension Manifold {
         while let current = next {
             let scope = declaration(current)
             if let scope { scopes.append(scope) }
-            // A block does not see its neighbours, even if their prefixes are `acme` and `acme/eu`.
+            // A nested block continues with its container. So within one block, `acme/eu` does not see its neighbour `acme`.
             next = scope?.block.container ?? current.parentPrefix
         }
         func fullName(of name: String, isGroup: Bool) -> String {
