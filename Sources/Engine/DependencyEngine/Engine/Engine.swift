@@ -177,7 +177,7 @@ public actor Engine: Service {
         Task(executorPreference: WorkerThreads.shared) { [turns = self.launches.stream, clock = self.clock] in
             await EngineClock.$current.withValue(clock) {
                 await withDiscardingTaskGroup { group in
-                    for await workers in turns { group.addTask { for worker in workers { worker.createTask() } } }
+                    for await workers in turns { group.addTask { for worker in workers { await worker.createTask() } } }
                 }
             }
         }

@@ -38,26 +38,22 @@ final class WorkerHandle: TaskExecutor {
     func setInputs(_ inputs: [InputValues.Entry]) { self.tasks.state.withLock { $0.inputs = inputs } }
 
     /// Creates the task that calls the start function and then runs the worker. See `Engine.startLauncher`.
-    func createTask() {
-        // The task inherits the logger as `Logger.current`.
-        withLogger(self.log.makeLogger()) { _ in
-            guard !self.coverages.isEmpty else { return self.createTask(for: nil) }
-            Permits.$current.withValue(.current.adding(self.coverages)) { self.createTask(for: nil) }
+    func createTask() async {
+        // The task inherits these task-local values. Binding them inside the task would enlarge its stack for its whole life.
+        await withOwnGracefulShutdown { shutDown in
+            self.callAtStop(shutDown)
+            withLogger(self.log.makeLogger()) { _ in
+                WorkerContext.$current.withValue(self.context()) {
+                    guard !self.coverages.isEmpty else { return self.createTask(for: nil) }
+                    Permits.$current.withValue(.current.adding(self.coverages)) { self.createTask(for: nil) }
+                }
+            }
         }
     }
 
     /// Creates a task that runs a worker. If `started` is nil, the task first calls the start function.
     private func createTask(for started: Manifold.StartedWorker?) {
-        let task = Task(executorPreference: self) {
-            // A second task inherits the graceful shutdown and the context of the first.
-            guard started == nil else { return await self.run(started) }
-            await withOwnGracefulShutdown { shutDown in
-                await WorkerContext.$current.withValue(self.context()) {
-                    self.callAtStop(shutDown)
-                    await self.run(nil)
-                }
-            }
-        }
+        let task = Task(executorPreference: self) { await self.run(started) }
         let isCancelled = self.tasks.state.withLock { state -> Bool in
             // The first task may already have created the second one, and must not replace it.
             guard state.stage != .ended, state.hasSecondTask == (started != nil) else { return false }
