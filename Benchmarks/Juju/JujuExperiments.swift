@@ -35,24 +35,29 @@ enum JujuExperiment: String, Sendable, CaseIterable {
         }
     }
 
-    /// Starts one `leaseclaimer` for each step, and returns their results. They all end at the same time.
+    /// Starts one `leaseclaimer` for each step, and returns their results. A step begins when its units have connected,
+    /// and all end at the same time.
     ///
     /// - Parameter divisor: divides the number of leaderships.
     func run(stepSeconds: Int, divisor: Int, on cluster: LocalCluster, _ children: ChildProcesses) async throws
         -> [LoadResult]
     {
         var loads: [LoadProcess] = []
-        for (step, (first, end)) in zip([0] + self.totals, self.totals).enumerated() {
-            let units = (first / divisor..<end / divisor).flatMap { number in
-                (0..<3).shuffled().map { "app\(number)/\($0)" }
-            }
-            let times = "--sleep \(step * stepSeconds)s --for \((self.totals.count - step) * stepSeconds)s"
-            let arguments = "--claimtime 5s --renewtime 4.5s --dials 8 --quiet \(times) \(units.joined(separator: " "))"
+        for (previous, total) in zip([0] + self.totals, self.totals) {
+            // The ramp-up is a multiple of the time between renewals, so that these arrive evenly.
+            let times = "--claim-time 5s --renewtime 4.5s --ramp-up \(stepSeconds < 30 ? "4.5s" : "18s")"
             // An administrator's token is valid for every unit.
-            loads.append(try await LoadProcess(arguments, on: cluster, file: cluster.administratorFile, children))
+            let load = try await LoadProcess(
+                "--leases \((total - previous) / divisor) --dials 8 \(times)",
+                on: cluster,
+                file: cluster.administratorFile,
+                children
+            )
+            loads.append(load)
+            try await load.waitForUnits()
+            try await Task.sleep(for: .seconds(stepSeconds), clock: .continuous)
         }
-        var results: [LoadResult] = []
-        for load in loads { results.append(try await load.result()) }
+        let results = try await LoadProcess.finishUnits(loads)
         guard results.allSatisfy({ $0.claimsGranted > 0 }) else { throw BenchmarkError("a step has no leaders") }
         return results
     }

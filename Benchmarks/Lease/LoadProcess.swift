@@ -1,4 +1,5 @@
 import FoundationEssentials
+import Glibc
 import HoldfastLoadReport
 
 /// A running `leaseclaimer` process.
@@ -39,12 +40,42 @@ struct LoadProcess: Sendable {
         try await self.init(arguments.split(separator: " ").map(String.init), on: cluster, file: file, children)
     }
 
+    /// Waits until Juju's units have connected, and begin to claim.
+    func waitForUnits() async throws { try await self.wait { self.logText.contains("the units have connected") } }
+
+    /// Ends the runs of Juju's units together. No process closes its connections before all have written their results.
+    static func finishUnits(_ loads: [LoadProcess]) async throws -> [LoadResult] {
+        for load in loads { kill(load.child.id, SIGTERM) }
+        for load in loads { try await load.wait { FileManager.default.fileExists(atPath: load.output) } }
+        var results: [LoadResult] = []
+        for load in loads {
+            await load.children.end(load.child, with: SIGKILL)
+            results.append(try await load.result())
+        }
+        return results
+    }
+
+    private var logText: String {
+        FileManager.default.contents(atPath: self.log).map { String(decoding: $0, as: UTF8.self) } ?? ""
+    }
+
+    private var failure: BenchmarkError {
+        BenchmarkError("\(self.command.joined(separator: " ")) failed: \(self.logText.suffix(2_000))")
+    }
+
+    private func wait(until condition: () -> Bool) async throws {
+        let deadline = ContinuousClock.now + .seconds(300)
+        while !condition() {
+            guard .now < deadline else { throw self.failure }
+            try await Task.sleep(for: .milliseconds(100), clock: .continuous)
+        }
+    }
+
     /// Waits until `leaseclaimer` has ended, and returns its result.
     func result() async throws -> LoadResult {
         _ = await self.children.status(of: self.child)
         guard let data = FileManager.default.contents(atPath: self.output) else {
-            let log = FileManager.default.contents(atPath: self.log).map { String(decoding: $0, as: UTF8.self) } ?? ""
-            throw BenchmarkError("\(self.command.joined(separator: " ")) failed: \(log.suffix(2_000))")
+            throw self.failure
         }
         return try LoadResult(json: data)
     }

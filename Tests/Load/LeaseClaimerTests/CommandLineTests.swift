@@ -50,12 +50,13 @@ struct CommandLineTests {
         "invalid options are usage errors",
         arguments: [
             ["--leases", "0"], ["--contenders", "0"], ["--claim-time", "1s"],
-            ["--no-obey-hints"], ["--revoke", "--rate", "500"], ["--for", "0s"],
+            ["--no-obey-hints"], ["--for", "0s"],
             ["--connections", "none"], ["--format", "xml"], ["--prefix", ""], ["--unknown"],
             ["--rate", "0"], ["--rate", "5", "--schedule", "1s:5"], ["--schedule", "1s"], ["--mix", "claim=0"],
             ["--mix", "nothing=1"], ["--bulk", "10"], ["--bulk", "0"], ["--steps", "40,20"], ["--watch-pids", "x"],
             ["--steps", "20", "--leases", "20"], ["--rate", "10", "--leases", "4000"], ["noslash"],
-            ["--claimtime", "4s"], ["--rate", "5", "a/0"], ["--outstanding", "0", "--rate", "5"],
+            ["--renewtime", "1s", "--claim-time", "4s"], ["--rate", "500", "--renewtime", "1s"],
+            ["--outstanding", "0", "--rate", "5"],
         ]
     )
     func wrongUsage(arguments: [String]) {
@@ -63,36 +64,23 @@ struct CommandLineTests {
         #expect(error.map { RunCommand.exitCode(for: $0).rawValue } == 64)
     }
 
-    @Test("the options of Juju's tool select the same load as that tool")
+    @Test("with a time for renewals, each contender is a unit with its own connection")
     func juju() throws {
-        let command = try RunCommand.parse([
-            "--hosts", "10.0.0.1,10.0.0.2", "--password", "secret", "--uuid", "m", "--claimtime", "1m", "--insecure",
-            "--quiet", "a0/0", "a0/1", "b0/0",
-        ])
-        let options = command.options()
+        let options = try RunCommand.parse(["--leases", "2", "--claim-time", "5s", "--renewtime", "4.5s"]).options()
         guard case .juju(let plan) = options.kind else {
             Issue.record("\(options.kind)")
             return
         }
-        #expect(plan.units.map(\.name) == ["a0/0", "a0/1", "b0/0"])
-        #expect(plan.claimTime == .seconds(60))
-        #expect(plan.renewTime == .seconds(30))
-        #expect(options.leases == 2)
-        #expect(options.lines == .quiet)
-        #expect(options.sleep == .seconds(1))
-        #expect(options.dials == 1)
-        let target = try command.juju.target()
-        #expect(target.controllers == ["10.0.0.1:17070", "10.0.0.2:17070"])
-        #expect(target.caCertificate.isEmpty)
-        #expect(target.token == "secret")
-        #expect(try LoadTarget(target).path == "/model/m/api")
+        #expect(plan == .init(unitsPerLease: 3, claimTime: .seconds(5), renewTime: .milliseconds(4_500)))
+        #expect(plan.unit(5, prefix: "x") == ("x-app1", "unit-x-app1-2"))
+        #expect(options.connectionCount(controllers: 3) == 6)
     }
 
-    @Test("a schedule selects an open loop, whose load is distributed among the event loops")
+    @Test("a schedule selects an open loop")
     func open() throws {
         let command = try RunCommand.parse([
             "--schedule", "10s:1000,30s:10000", "--leases", "2000", "--claim-time", "30s", "--mix", "extend=1,claim=1",
-            "--threads", "2", "--outstanding", "9000",
+            "--outstanding", "9000",
         ])
         let options = command.options()
         guard case .open(let plan) = options.kind else {
@@ -103,7 +91,7 @@ struct CommandLineTests {
         #expect(plan.schedule.phases.map(\.rate) == [1_000, 10_000])
         #expect(plan.mix.share(of: .extend) == 0.5)
         #expect(plan.outstanding == 9_000)
-        #expect(options.connectionCount(ofLoop: 0, controllers: 3) == 9)
+        #expect(options.connectionCount(controllers: 3) == 18)
     }
 
     @Test("with several steps, each step starts more leases")

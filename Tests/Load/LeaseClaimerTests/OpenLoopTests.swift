@@ -8,8 +8,8 @@ import Testing
 struct OpenLoopTests {
     private let start = Instant(nanoseconds: 1_000_000_000_000)
 
-    private func arrivals(_ text: String, _ spacing: Arrivals.Spacing, seed: UInt64 = 1) throws -> [Double] {
-        var arrivals = Arrivals(try #require(RateSchedule(text)), spacing: spacing, start: self.start, seed: seed)
+    private func arrivals(_ text: String, seed: UInt64 = 1) throws -> [Double] {
+        var arrivals = Arrivals(try #require(RateSchedule(text)), start: self.start, seed: seed)
         var times: [Double] = []
         while let next = arrivals.next, times.count < 1_000_000 {
             times.append((next - self.start).inSeconds)
@@ -18,18 +18,17 @@ struct OpenLoopTests {
         return times
     }
 
-    @Test("constant arrivals follow the schedule")
-    func constant() throws {
-        let times = try self.arrivals("1s:10,2s:100,1s:0,1s:5", .constant)
-        #expect(abs(times.count - 215) <= 2)
-        #expect(times.filter { $0 >= 1 && $0 < 3 }.count >= 199)
+    @Test("arrivals follow the schedule")
+    func phases() throws {
+        let times = try self.arrivals("1s:10,2s:100,1s:0,1s:5")
+        #expect(times.filter { $0 >= 1 && $0 < 3 }.count >= 150)
         #expect(times.filter { $0 > 3.001 && $0 < 4 }.isEmpty)
         #expect(times == times.sorted())
     }
 
     @Test("random arrivals have the mean rate and an exponential distribution", arguments: [1, 2, 3] as [UInt64])
     func poisson(seed: UInt64) throws {
-        let times = try self.arrivals("10s:1000,10s:4000", .poisson, seed: seed)
+        let times = try self.arrivals("10s:1000,10s:4000", seed: seed)
         let (first, second) = (times.filter { $0 < 10 }.count, times.filter { $0 >= 10 }.count)
         #expect(abs(first - 10_000) < 500, "seed \(seed)")
         #expect(abs(second - 40_000) < 1_000, "seed \(seed)")

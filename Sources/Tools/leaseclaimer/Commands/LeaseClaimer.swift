@@ -32,24 +32,19 @@ struct OutputFlags: ParsableArguments {
     @Option(help: "The run's name in tables and charts.")
     var label = ""
 
-    @Option(help: "Print a line for each event of a holder: quiet (short) or verbose.")
-    var lines: LineWriter.Form?
-
     @Option(help: "Also measure the memory, processor time and disk writes of these processes, such as 123,124,125.")
     var watchPids: ProcessList?
 
     /// Prints the result, and writes the file that `--output` names.
     func write(_ result: LoadResult) throws {
         let json = try result.json()
-        if let output = self.output { try json.write(to: URL(filePath: output)) }
+        if let output = self.output { try json.write(to: URL(filePath: output), options: .atomic) }
         switch self.format {
         case .text: print(result.text)
         case .json: print(String(decoding: json, as: UTF8.self))
         }
     }
 }
-
-extension LineWriter.Form: ExpressibleByArgument {}
 
 /// Up to 64 process ids, separated by commas.
 struct ProcessList: ExpressibleByArgument, Sendable, Hashable {

@@ -8,7 +8,6 @@ import NIOCore
 struct LibraryRun: Sendable {
     struct Plan: Sendable, Hashable {
         var claimTime: TimeAmount
-        var revokesAtEnd = false
     }
 
     /// Each contender needs one of a connection's 16,384 waits. The others remain for waits that the library has cancelled.
@@ -46,16 +45,11 @@ struct LibraryRun: Sendable {
         try await self.connect()
         let start = Instant.now
         self.recorder.state.withLock { $0.statistics = Statistics(startingAt: start) }
-        async let started = self.startContenders(from: start)
-        var result = await self.measure(from: start, progress: progress)
-        let contenders = try await started
+        async let started: Void = self.startContenders(from: start)
+        let result = await self.measure(from: start, progress: progress)
+        try await started
         if let error = self.recorder.state.withLock({ $0.error }) { throw error }
-        // Unless they must revoke their leases, the contenders end with the process.
-        guard self.plan.revokesAtEnd else { return result }
-        for contender in contenders { contender.cancel() }
-        for contender in contenders { await contender.value }
-        for client in self.clients { await client.close() }
-        result.held = 0
+        // The contenders end with the process.
         return result
     }
 
@@ -75,8 +69,7 @@ struct LibraryRun: Sendable {
     // MARK: Contenders
 
     /// A task group would need minutes to end, because Swift searches the list of all children for each one that ends.
-    private func startContenders(from start: Instant) async throws -> [Task<Void, Never>] {
-        var contenders: [Task<Void, Never>] = []
+    private func startContenders(from start: Instant) async throws {
         for lease in 0..<self.options.leases {
             let begin =
                 start + self.steps.delay(ofLease: lease) + self.options.rampUp
@@ -90,10 +83,9 @@ struct LibraryRun: Sendable {
             }
             guard !self.recorder.hasEnded else { break }
             for number in 0..<self.contendersPerLease {
-                contenders.append(Task { await self.contend(for: lease, as: number) })
+                Task { await self.contend(for: lease, as: number) }
             }
         }
-        return contenders
     }
 
     /// The distance between the first clients of two consecutive leases.

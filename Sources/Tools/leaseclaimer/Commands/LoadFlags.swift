@@ -54,9 +54,6 @@ struct LoadFlags: ParsableArguments {
     )
     var namespace: String?
 
-    @Flag(help: "Revoke the leases at the end.")
-    var revoke = false
-
     @Option(help: "The number of operations in each call, at most 1000.")
     var bulk = 1
 
@@ -72,12 +69,9 @@ struct LoadFlags: ParsableArguments {
     @Flag(help: .hidden)
     var noObeyHints = false
 
-    @Option(help: "The number of event loops.")
-    var threads = 1
-
     @Option(
         help:
-            "How many connections are opened at the same time, on each event loop. (default: 32, or 1 with Juju's flags)"
+            "How many connections are opened at the same time. (default: 32)"
     )
     var dials: Int?
 
@@ -109,21 +103,20 @@ struct LoadFlags: ParsableArguments {
         )
         try require((1...1_000).contains(self.bulk), "--bulk must be 1 to 1000")
         try require(
-            isOpen || self.bulk == 1 && self.threads == 1 && !self.noObeyHints,
-            "--bulk, --threads and --no-obey-hints need --rate, --schedule or --in-flight"
+            isOpen || self.bulk == 1 && !self.noObeyHints,
+            "--bulk and --no-obey-hints need --rate, --schedule or --in-flight"
         )
         try require(
-            self.rampUp == nil || !isOpen && !isJuju,
-            "--ramp-up does not work with --rate, --schedule and Juju's units"
+            self.rampUp == nil || !isOpen,
+            "--ramp-up does not work with --rate and --schedule"
         )
         try require(
-            !self.library && self.configurationFiles.isEmpty && !self.revoke || !isOpen && !isJuju,
-            "--library, --config and --revoke do not work with --rate, --schedule and Juju's units"
+            !self.library && self.configurationFiles.isEmpty || !isOpen && !isJuju,
+            "--library and --config do not work with --rate, --schedule and Juju's units"
         )
-        try require((1...16).contains(self.threads), "--threads must be 1 to 16")
         try require((1...10_000).contains(self.dials ?? 1), "--dials must be 1 to 10000")
         try require(
-            isOpen || isJuju || self.leaseCount * self.contenders < 1 << 24,
+            isOpen || self.leaseCount * self.contenders < 1 << 24,
             "there can be at most 16 million contenders: use fewer --leases or --contenders"
         )
     }

@@ -22,9 +22,7 @@ struct LoadOptions: Sendable {
     var sharing: ConnectionSharing
     /// The maximum number of operations in a call during the measurement.
     var bulk: Int
-    /// The number of event loops. The leases and connections are distributed among them.
-    var threads: Int
-    /// The maximum number of connections that each event loop opens at the same time.
+    /// The maximum number of connections that are opened at the same time.
     var dials: Int
     /// The start of the leases' names.
     var prefix: String
@@ -35,11 +33,6 @@ struct LoadOptions: Sendable {
     var runID: String
     /// The ids of other processes whose memory and processor time are measured.
     var watchedPIDs: [Int]
-    /// The format of the lines that are printed when a lease is claimed, extended or lost. If this is `nil`, no such
-    /// lines are printed. Only Juju's units print them.
-    var lines: LineWriter.Form?
-    /// How long to wait before the first connection is opened.
-    var sleep: TimeAmount
     var label: String
     /// The most important options as text, by name. They are stored in the result of the run.
     var settings: [String: String]
@@ -49,34 +42,27 @@ struct LoadOptions: Sendable {
         switch self.kind {
         case .contend(_, let contendersPerLease, _): self.leases * contendersPerLease
         case .open: 0
-        case .juju(let plan): plan.units.count
+        case .juju(let plan): self.leases * plan.unitsPerLease
         }
     }
 
-    /// After this number of failed attempts in a row, a connection is abandoned. `nil` for no limit.
-    var connectAttempts: Int? { if case .juju = self.kind { 5 } else { nil } }
-
-    /// The number of connections that an event loop opens. The event loops are numbered from 0.
-    func connectionCount(ofLoop number: Int, controllers: Int) -> Int {
+    /// The number of connections to open.
+    func connectionCount(controllers: Int) -> Int {
         guard case .open(let plan) = self.kind else { return self.contenders }
         // How many calls can be unanswered at the same time, and how many of them should share a connection.
-        let (calls, callsPerConnection) = (plan.outstanding / self.threads / self.bulk, 500)
+        let (calls, callsPerConnection) = (plan.outstanding / self.bulk, 500)
         switch self.sharing {
         case .perContender: return calls
         case .shared: return max(controllers, (calls + callsPerConnection - 1) / callsPerConnection)
-        case .count(let count): return max((count + self.threads - 1 - number) / self.threads, 1)
+        case .count(let count): return count
         }
-    }
-
-    func makeLineWriter(claimTime: TimeAmount, renewTime: TimeAmount) -> LineWriter? {
-        self.lines.map { LineWriter($0, start: .now, claimTime: claimTime, renewTime: renewTime) }
     }
 }
 
 /// How many connections the program opens.
 enum ConnectionSharing: Sendable, Hashable, ExpressibleByArgument {
     case perContender
-    /// Each event loop opens one connection for each controller. It opens more if these could get too many unanswered
+    /// One connection for each controller, and more if these could get too many unanswered
     /// calls.
     case shared
     case count(Int)
@@ -126,11 +112,9 @@ struct LoadTarget: Sendable {
     let account: String
     let token: String
 
-    /// Takes the values from the configuration of a client. If it contains no CA certificate, the controllers'
-    /// certificates are not checked.
-    init(_ configuration: ClientConfiguration) throws {
+    init(_ configuration: ClientConfiguration, checksCertificates: Bool) throws {
         self.controllers = try configuration.controllers.map { try HostAndPort($0) }
-        if configuration.caCertificate.isEmpty {
+        if !checksCertificates {
             var tls = TLSConfiguration.makeClientConfiguration()
             tls.certificateVerification = .none
             self.tls = try NIOSSLContext(configuration: tls)

@@ -1,4 +1,5 @@
 import Glibc
+import HoldfastCommandLineSupport
 import HoldfastLoadReport
 import NIOCore
 import NIOPosix
@@ -18,10 +19,10 @@ struct LoadRun: Sendable {
         let eventLoop: any EventLoop
         private let bound: NIOLoopBound<LoadLoop>
 
-        init(_ number: Int, on eventLoop: any EventLoop, options: LoadOptions, target: LoadTarget) async throws {
+        init(on eventLoop: any EventLoop, options: LoadOptions, target: LoadTarget) async throws {
             self.eventLoop = eventLoop
             self.bound = try await eventLoop.submit {
-                NIOLoopBound(LoadLoop(number, on: eventLoop, options: options, target: target), eventLoop: eventLoop)
+                NIOLoopBound(LoadLoop(on: eventLoop, options: options, target: target), eventLoop: eventLoop)
             }.get()
         }
 
@@ -34,54 +35,39 @@ struct LoadRun: Sendable {
     }
 
     /// Generates the load for the duration in the options. Ends earlier after Ctrl-C, or if the workload has nothing
-    /// left to do.
+    /// left to do. The connections stay open until the process ends.
     ///
     /// - Throws: `LoadError` if the run cannot start, for example because no controller can be reached.
     @concurrent
     func run() async throws -> LoadResult {
         var result = LoadResult()
         result.cost.residentBeforeBytes = ProcessUsage(of: Int(getpid()))?.residentBytes ?? 0
-        try await Task.sleep(for: Duration(self.options.sleep), clock: .continuous)
-        let group = MultiThreadedEventLoopGroup(numberOfThreads: self.options.threads)
-        var loops: [LoopHandle] = []
-        let outcome: Result<Void, any Error>
-        do {
-            for number in 0..<self.options.threads {
-                loops.append(try await LoopHandle(number, on: group.next(), options: self.options, target: self.target))
-            }
-            try await self.connect(loops)
-            try await self.prepare(loops)
-            try await self.measure(loops, &result)
-            outcome = .success(())
-        } catch {
-            outcome = .failure(error)
-        }
-        for loop in loops { try? await loop { $0.stop() } }
-        try? await group.shutdownGracefully()
-        try outcome.get()
+        let loop = try await LoopHandle(
+            on: MultiThreadedEventLoopGroup.singleton.next(),
+            options: self.options,
+            target: self.target
+        )
+        try await self.connect(loop)
+        if case .juju = self.options.kind { Terminal.write("the units have connected\n", toStandardError: true) }
+        try await self.prepare(loop)
+        try await self.measure(loop, &result)
         return result
     }
 
     // MARK: Before the measurement
 
-    /// Opens the connections that are needed from the start. This happens before the measurement, so that the results
+    /// Opens the connections. This happens before the measurement, so that the results
     /// do not include TLS handshakes.
     ///
     /// Returns when all these connections are open. If no further one opens for 15 s, returns without the missing ones,
     /// which can still open later. Throws an error if there is no connection at all after 15 s, or already after 4 s if
     /// an attempt to connect has failed.
-    private func connect(_ loops: [LoopHandle]) async throws {
-        var wanted = 0
-        for loop in loops { wanted += try await loop { $0.connectInitial(now: .now) } }
+    private func connect(_ loop: LoopHandle) async throws {
+        let wanted = try await loop { $0.connectAll(now: .now) }
         var (open, lastProgress) = (0, Instant.now)
         while open < wanted, !Interruption.isRequested {
             try await Task.sleep(for: .milliseconds(20), clock: .continuous)
-            var (now, failure): (Int, String?) = (0, nil)
-            for loop in loops {
-                let (count, reason) = try await loop { ($0.openConnections, $0.lastConnectFailure) }
-                now += count
-                failure = failure ?? reason
-            }
+            let (now, failure) = try await loop { ($0.openConnections, $0.lastConnectFailure) }
             if now > open { (open, lastProgress) = (now, .now) }
             let limit: TimeAmount = open == 0 && failure != nil ? .seconds(4) : .seconds(15)
             guard Instant.now - lastProgress > limit else { continue }
@@ -90,45 +76,39 @@ struct LoadRun: Sendable {
         }
     }
 
-    private func prepare(_ loops: [LoopHandle]) async throws {
+    private func prepare(_ loop: LoopHandle) async throws {
         let deadline = Instant.now + .minutes(2)
-        for loop in loops {
-            while try await !loop({ try $0.workload?.prepare(now: .now) ?? true }), !Interruption.isRequested {
-                guard .now < deadline else {
-                    throw LoadError("the leases to extend could not all be claimed within two minutes")
-                }
-                try await Task.sleep(for: .milliseconds(20), clock: .continuous)
+        while try await !loop({ try $0.workload?.prepare(now: .now) ?? true }), !Interruption.isRequested {
+            guard .now < deadline else {
+                throw LoadError("the leases to extend could not all be claimed within two minutes")
             }
+            try await Task.sleep(for: .milliseconds(20), clock: .continuous)
         }
         // Discard the counters of the preparation, which is not part of the measurement.
-        for loop in loops { _ = try await loop { $0.report() } }
+        _ = try await loop { $0.report() }
     }
 
     // MARK: The measurement
 
-    private func measure(_ loops: [LoopHandle], _ result: inout LoadResult) async throws {
+    private func measure(_ loop: LoopHandle, _ result: inout LoadResult) async throws {
         let cpuBefore = Self.cpuSeconds()
         let start = Instant.now + .milliseconds(20)
-        for loop in loops { try await loop { $0.workload?.start(at: start, now: .now) } }
+        try await loop { $0.workload?.start(at: start, now: .now) }
         var sampler = ProcessSampler(pids: self.options.watchedPIDs)
         _ = sampler.sample()
         var total = LoopReport()
-        try await self.watch(loops, start, &sampler, &total, &result)
+        try await self.watch(loop, start, &sampler, &total, &result)
         let end = Instant.now
         result.cost.cpuSeconds = Self.cpuSeconds() - cpuBefore
 
-        for loop in loops { try await loop { $0.workload?.end(now: .now) } }
+        try await loop { $0.workload?.end(now: .now) }
         let deadline = Instant.now + .seconds(20)
-        while try await !self.areDone(loops), .now < deadline {
+        while try await !loop({ $0.workload?.isDone ?? true }), .now < deadline {
             try await Task.sleep(for: .milliseconds(20), clock: .continuous)
         }
-        total.add(try await self.report(of: loops))
-        var statistics = Statistics(startingAt: start)
-        for loop in loops {
-            guard var counted = try await loop({ $0.workload?.statistics }) else { continue }
-            counted.endGap(at: end)
-            statistics.add(counted)
-        }
+        total.add(try await loop { $0.report() })
+        var statistics = try await loop { $0.workload?.statistics } ?? Statistics(startingAt: start)
+        statistics.endGap(at: end)
         result.describe(self.options, controllers: self.target.controllers.count)
         result.connections = result.seconds.last?.connections ?? 0
         result.elapsedMilliseconds = (end - start).wholeMilliseconds
@@ -140,7 +120,7 @@ struct LoadRun: Sendable {
 
     /// Waits until the run is over. Collects a report every second.
     private func watch(
-        _ loops: [LoopHandle],
+        _ loop: LoopHandle,
         _ start: Instant,
         _ sampler: inout ProcessSampler,
         _ total: inout LoopReport,
@@ -150,10 +130,10 @@ struct LoadRun: Sendable {
         var next = start + .seconds(1)
         while true {
             let now = Instant.now
-            let areDone = try await self.areDone(loops)
+            let areDone = try await loop({ $0.workload?.isDone ?? true })
             let isOver = areDone || now >= end || Interruption.isRequested
             if now >= next || isOver {
-                let report = try await self.report(of: loops)
+                let report = try await loop { $0.report() }
                 total.add(report)
                 var second = report.second
                 second.at = ((now - start).inSeconds * 1_000).rounded() / 1_000
@@ -168,19 +148,6 @@ struct LoadRun: Sendable {
             let wake = min(now + .milliseconds(200), next, end)
             try await Task.sleep(for: Duration(max(wake - .now, .milliseconds(1))), clock: .continuous)
         }
-    }
-
-    private func report(of loops: [LoopHandle]) async throws -> LoopReport {
-        var sum = LoopReport()
-        for loop in loops { sum.add(try await loop { $0.report() }) }
-        return sum
-    }
-
-    private func areDone(_ loops: [LoopHandle]) async throws -> Bool {
-        for loop in loops {
-            if try await !loop({ $0.workload?.isDone ?? true }) { return false }
-        }
-        return true
     }
 
     private static func cpuSeconds() -> Double {

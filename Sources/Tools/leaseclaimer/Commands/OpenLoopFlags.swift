@@ -24,9 +24,6 @@ struct OpenLoopFlags: ParsableArguments {
     )
     var mix = OperationMix(claim: 70, extend: 30, critical: 0)
 
-    @Option(help: "The distribution of the operations over time: poisson or constant.")
-    var arrivals = Arrivals.Spacing.poisson
-
     @Option(
         help:
             "With --rate or --schedule, the maximum number of unanswered operations. Further ones are counted as not sent, and so are extensions while each lease has an unanswered one."
@@ -45,7 +42,9 @@ struct OpenLoopFlags: ParsableArguments {
     var text: String {
         if let rate = self.rate { return "\(rate)/s" }
         let phases = self.schedule?.phases ?? []
-        return phases.map { "\(LineWriter.text($0.duration)):\($0.rate)" }.joined(separator: ",")
+        return phases.map { "\(DurationArgument(milliseconds: $0.duration.wholeMilliseconds).text):\($0.rate)" }.joined(
+            separator: ","
+        )
     }
 
     /// Returns the value of `--schedule`, or a schedule with the value of `--rate` for the whole `duration`. Returns
@@ -70,8 +69,8 @@ struct OpenLoopFlags: ParsableArguments {
             "--schedule sets the duration of the run: remove --for"
         )
         try require(
-            (load.bulk * load.threads...4_000_000).contains(self.inFlight ?? self.outstanding),
-            "--outstanding and --in-flight must be at least --bulk times --threads, and at most 4000000"
+            (load.bulk...4_000_000).contains(self.inFlight ?? self.outstanding),
+            "--outstanding and --in-flight must be at least --bulk, and at most 4000000"
         )
         try require((100...60_000).contains(self.timeout.milliseconds), "--timeout must be 100ms to 60s")
         try require(
@@ -101,7 +100,6 @@ struct OpenLoopFlags: ParsableArguments {
     func plan(_ load: LoadFlags, _ schedule: RateSchedule) -> OpenWorkload.Plan {
         OpenWorkload.Plan(
             schedule: schedule,
-            spacing: self.arrivals,
             mix: self.mix,
             claimTime: load.claimTime.timeAmount,
             newLeaseDuration: self.freshTime.timeAmount,
@@ -120,5 +118,3 @@ extension OperationMix: ExpressibleByArgument {
 
     var defaultValueDescription: String { self.text }
 }
-
-extension Arrivals.Spacing: ExpressibleByArgument {}

@@ -3,6 +3,7 @@ import Glibc
 import HoldfastClient
 import HoldfastCommandLineSupport
 import HoldfastLoadReport
+import HoldfastUtilities
 import NIOCore
 
 /// `leaseclaimer run`, which is also the default command.
@@ -19,7 +20,8 @@ struct RunCommand: AsyncParsableCommand {
             With --rate or --schedule, operations start at fixed times, even if earlier ones have no answer yet. Their \
             latency is measured from these times. In this mode, --leases is the number of leases that are held and extended.
 
-            With --unit, --hosts or names of units, leaseclaimer behaves like Juju's own load tool and uses Juju's facade.
+            With --renewtime, each contender is one of Juju's units, with its own connection to Juju's facade. The run begins when \
+            all have connected. Without --for, a first SIGTERM or Ctrl-C writes the result, and a second one closes the connections.
 
             Exit status: 0 if no lease was lost, no extension failed and no lease had two holders, 1 otherwise. A failed call does not \
             count if a later one extends the lease in time.
@@ -42,7 +44,7 @@ struct RunCommand: AsyncParsableCommand {
         try self.load.validate(isOpen: self.open.isUsed, isJuju: self.juju.isUsed)
         try self.open.validate(self.load)
         try require(!self.open.isUsed || !self.juju.isUsed, "--rate and --schedule do not work with Juju's units")
-        try require(self.juju.isUsed || self.output.lines == nil, "--lines works only with Juju's units")
+        try self.juju.validate(self.load)
     }
 
     @concurrent
@@ -51,9 +53,7 @@ struct RunCommand: AsyncParsableCommand {
         do {
             Interruption.handleSignals()
             let options = self.options()
-            // Do not show the progress if there is a line for each event of a holder, because these lines would
-            // interrupt the progress line.
-            let showsProgress = Terminal.isStandardErrorTerminal && options.lines == nil
+            let showsProgress = Terminal.isStandardErrorTerminal
             let progress = { @Sendable (second: LoadResult.Second) in
                 if showsProgress { Terminal.write(Self.clearLine + second.progressLine, toStandardError: true) }
             }
@@ -61,13 +61,21 @@ struct RunCommand: AsyncParsableCommand {
             self.raiseFileLimit()
             if case .contend = options.kind {
                 let accounts = try self.load.configurationFiles.map { try ClientConfiguration.load(path: $0) }
-                result = try await LibraryRun(options, accounts: accounts.isEmpty ? [self.juju.target()] : accounts)
+                result = try await LibraryRun(options, accounts: accounts.isEmpty ? [.loadFromEnvironment()] : accounts)
                     .run(progress: progress)
             } else {
-                result = try await LoadRun(options: options, target: LoadTarget(self.juju.target()), progress: progress)
-                    .run()
+                // Like Juju's tool, the units save the time for checking certificates, but only if their token stays on this machine.
+                let configuration = try ClientConfiguration.loadFromEnvironment()
+                let isLocal = try configuration.controllers.allSatisfy { try HostAndPort($0).host == "127.0.0.1" }
+                let target = try LoadTarget(configuration, checksCertificates: !(self.juju.isUsed && isLocal))
+                result = try await LoadRun(options: options, target: target, progress: progress).run()
             }
             try self.output.write(result)
+            // Closing thousands of connections would disturb other generators that are still counting.
+            if self.juju.isUsed, self.load.runTime == nil, Interruption.isRequested {
+                fflush(nil)
+                try await Task.sleep(for: .seconds(3_600), clock: .continuous)
+            }
         } catch {
             Terminal.printError("\(error)")
             throw ExitCode(1)
@@ -90,7 +98,7 @@ struct RunCommand: AsyncParsableCommand {
     func options() -> LoadOptions {
         let load = self.load
         let runID = String(UInt32.random(in: .min ... .max), radix: 16)
-        let contenders = LibraryRun.Plan(claimTime: load.claimTime.timeAmount, revokesAtEnd: load.revoke)
+        let contenders = LibraryRun.Plan(claimTime: load.claimTime.timeAmount)
         var options = LoadOptions(
             kind: .contend(contenders, contendersPerLease: load.contenders, load.leaseSteps),
             leases: load.leaseCount,
@@ -98,33 +106,22 @@ struct RunCommand: AsyncParsableCommand {
             rampUp: load.rampUp?.timeAmount ?? load.claimTime.timeAmount * (1.0 / 3),
             sharing: load.connections ?? (self.open.isUsed || load.dials == nil ? .shared : .perContender),
             bulk: load.bulk,
-            threads: load.threads,
             dials: load.dials ?? 32,
-            prefix: load.prefix ?? "leaseclaimer-\(runID)",
+            prefix: load.prefix ?? "leaseclaimer-r\(runID)",
             namespace: load.namespace ?? "",
             runID: runID,
             watchedPIDs: self.output.watchPids?.pids ?? [],
-            lines: self.output.lines,
-            sleep: .zero,
             label: self.output.label,
             settings: self.settings
         )
         if let schedule = self.open.rates(for: load.runDuration) {
             options.kind = .open(self.open.plan(load, schedule))
             options.duration = schedule.duration
-        } else if self.juju.isUsed {
-            let plan = self.juju.plan
-            options.kind = .juju(plan)
-            options.leases = Set(plan.units.map(\.application)).count
-            // Without `--for`, the run lasts until Ctrl-C or until all of Juju's units (the simulated clients) have
-            // stopped, but at most a year.
+        } else if let renewTime = self.juju.renewTime?.timeAmount {
+            options.kind = .juju(
+                .init(unitsPerLease: load.contenders, claimTime: load.claimTime.timeAmount, renewTime: renewTime)
+            )
             options.duration = load.runTime?.timeAmount ?? .hours(24 * 365)
-            options.sharing = .perContender
-            options.threads = 1
-            // By default, open one connection after another, like Juju's tool.
-            options.dials = load.dials ?? 1
-            options.lines = self.output.lines ?? (self.juju.quiet ? .quiet : .verbose)
-            options.sleep = self.juju.sleep.timeAmount
         }
         return options
     }
@@ -132,11 +129,8 @@ struct RunCommand: AsyncParsableCommand {
     /// The most important options as text, by name. They are stored in the result of the run.
     private var settings: [String: String] {
         let load = self.load
-        if self.juju.isUsed {
-            let plan = self.juju.plan
-            return ["claim-time": LineWriter.text(plan.claimTime), "renew-time": LineWriter.text(plan.renewTime)]
-        }
-        var settings = ["claim-time": load.claimTime.text, "bulk": "\(load.bulk)", "threads": "\(load.threads)"]
+        var settings = ["claim-time": load.claimTime.text, "bulk": "\(load.bulk)"]
+        settings["renew-time"] = self.juju.renewTime?.text
         settings["connections-are"] = load.connections?.text
         if self.open.isUsed {
             settings["mix"] = self.open.mix.text
@@ -144,7 +138,6 @@ struct RunCommand: AsyncParsableCommand {
                 settings["in-flight"] = "\(inFlight)"
             } else {
                 settings["schedule"] = self.open.text
-                settings["arrivals"] = self.open.arrivals.rawValue
                 settings["outstanding"] = "\(self.open.outstanding)"
             }
         } else {

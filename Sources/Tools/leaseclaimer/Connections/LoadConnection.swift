@@ -13,13 +13,9 @@ final class LoadConnection {
         /// `--dials` allows.
         case queued
         case connecting, loggingIn, open
-        /// The connection stays closed for the rest of the run.
-        case abandoned
     }
 
     let index: Int32
-    /// The object that manages this connection. It must exist until the network channel is closed, because the channel
-    /// reports events until then. So this reference is strong. `LoadLoop.stop()` breaks the reference cycle.
     private let loop: LoadLoop
     /// The account's tag, such as `user-admin`.
     private let account: String
@@ -36,10 +32,6 @@ final class LoadConnection {
     var lastMessageTime = Instant(nanoseconds: 0)
     /// Whether `LoadLoop` will call `flush` at the end of the current turn of the event loop.
     var needsFlush = false
-    private var connectStarted = Instant(nanoseconds: 0)
-    /// How long it took to open the connection the last time, including the time in the queue, the TLS handshake and
-    /// the login.
-    private(set) var connectTime = TimeAmount.zero
 
     /// Creates a closed connection. `controller` is the index of the controller that it connects to first. Use
     /// different numbers for different connections, so that they are distributed among the controllers.
@@ -62,7 +54,6 @@ final class LoadConnection {
     func connect(now: Instant) {
         guard self.state == .closed else { return }
         self.state = .queued
-        self.connectStarted = now
         self.loop.connectQueue.append(self)
         self.loop.connectNext()
     }
@@ -92,7 +83,7 @@ final class LoadConnection {
             let (connection, handler) = bound.value
             switch result {
             case .success where connection.handler === handler: connection.logIn(now: .now)
-            // This attempt has already failed, or the connection was abandoned. So close the new channel.
+            // This attempt has already failed, so close the new channel.
             case .success(let channel): channel.close(promise: nil)
             case .failure(let error) where connection.handler === handler: connection.failed("\(error)", now: .now)
             case .failure: break
@@ -116,15 +107,13 @@ final class LoadConnection {
         guard self.state == .loggingIn else { return }
         self.state = .open
         self.backoff.reset()
-        self.connectTime = now - self.connectStarted
         self.loop.openConnections += 1
         self.loop.connectionAttemptEnded()
         if self.sendsPings { self.schedule(at: now + Self.pingInterval) }
         self.loop.workload?.connectionOpened(self, now: now)
     }
 
-    /// Handles a failed attempt to connect or to log in. Schedules another attempt, or abandons the connection after
-    /// too many failures.
+    /// Handles a failed attempt to connect or to log in. Schedules another attempt.
     func failed(_ reason: String, now: Instant) {
         guard self.state == .connecting || self.state == .loggingIn else { return }
         self.loop.lastConnectFailure = reason
@@ -132,12 +121,7 @@ final class LoadConnection {
         // Discard the login, which is the only call that can be unanswered here.
         _ = self.calls.removeAll()
         self.loop.connectionAttemptEnded()
-        if let limit = self.loop.options.connectAttempts, self.backoff.failures + 1 >= limit {
-            self.state = .abandoned
-            self.loop.workload?.connectionAbandoned(self, reason: reason, now: now)
-        } else {
-            self.reconnect(after: self.backoff.next(), now: now)
-        }
+        self.reconnect(after: self.backoff.next(), now: now)
         self.loop.flush(now)
     }
 
@@ -190,7 +174,7 @@ final class LoadConnection {
         case .open:
             self.send(.ping, "Pinger", version: 1, "Ping", [:], timeout: .seconds(30), now: now)
             self.schedule(at: now + Self.pingInterval)
-        case .queued, .connecting, .loggingIn, .abandoned: break
+        case .queued, .connecting, .loggingIn: break
         }
     }
 
@@ -220,13 +204,6 @@ final class LoadConnection {
         let calls = self.calls.removeAll()
         for call in calls { self.loop.fail(call, .connectionLost, now: now) }
         self.loop.flush(now)
-    }
-
-    /// Closes the connection for the rest of the run.
-    func abandon() {
-        if self.state == .open { self.loop.openConnections -= 1 }
-        self.state = .abandoned
-        self.closeChannel()
     }
 
     private func closeChannel() {

@@ -6,8 +6,7 @@ import HoldfastRPC
 import HoldfastUtilities
 import NIOCore
 
-/// The part of a run that uses one event loop. It has its own connections, timers, counters and `Workload`. A run has
-/// one `LoadLoop` for each of its `--threads`.
+/// The connections, timers, counters and `Workload` of a run. It exists until the process ends.
 ///
 /// This class is used only on its event loop, so it needs no locks. This program often runs on the same processors as
 /// the cluster, so it must use little processor time. Therefore, most operations are sent and answered without creating
@@ -33,8 +32,6 @@ final class LoadLoop {
     }
 
     let eventLoop: any EventLoop
-    /// The index of this `LoadLoop`, from 0.
-    let number: Int
     let options: LoadOptions
     let target: LoadTarget
     private(set) var connections: [LoadConnection] = []
@@ -56,15 +53,13 @@ final class LoadLoop {
     private var timers = Heap<Timer>()
     private var alarm: (task: Scheduled<Void>, due: Instant)?
     private var unflushed: [LoadConnection] = []
-    private var isStopped = false
     private var requests: LeaseRequestWriter
     /// The array for the answers in a response. It is stored here, so that the next response can reuse its memory.
     private var answers: [Answer] = []
 
     /// Creates the workload and the connections. The connections are not opened yet.
-    init(_ number: Int, on eventLoop: any EventLoop, options: LoadOptions, target: LoadTarget) {
+    init(on eventLoop: any EventLoop, options: LoadOptions, target: LoadTarget) {
         self.eventLoop = eventLoop
-        self.number = number
         self.options = options
         self.target = target
         self.requests = LeaseRequestWriter(
@@ -73,16 +68,10 @@ final class LoadLoop {
             runID: options.runID,
             namespace: options.namespace
         )
-        var units: [JujuUnit] = []
-        if case .juju(let plan) = options.kind { units = plan.units }
-        let count = options.connectionCount(ofLoop: number, controllers: target.controllers.count)
-        self.connections = (0..<count).map { index in
-            LoadConnection(
-                Int32(index),
-                loop: self,
-                account: units.isEmpty ? target.account : units[index].tag,
-                controller: units.isEmpty ? index * options.threads + number : units[index].number
-            )
+        self.connections = (0..<options.connectionCount(controllers: target.controllers.count)).map { index in
+            var account = target.account
+            if case .juju(let plan) = options.kind { account = plan.unit(index, prefix: options.prefix).tag }
+            return LoadConnection(Int32(index), loop: self, account: account, controller: index)
         }
         self.workload =
             switch options.kind {
@@ -92,29 +81,16 @@ final class LoadLoop {
             }
     }
 
-    /// Closes all connections immediately, and cancels the timers.
-    func stop() {
-        self.isStopped = true
-        self.alarm?.task.cancel()
-        for connection in self.connections { connection.abandon() }
-        // Release these objects. They have references to this `LoadLoop`, which would keep it in memory.
-        self.connections = []
-        self.connectQueue = []
-        self.unflushed = []
-        self.workload = nil
-    }
-
     // MARK: Opening connections
 
-    /// Opens the connections that the workload needs from the start, and returns their number.
-    func connectInitial(now: Instant) -> Int {
-        let initial = self.connections.filter { self.workload?.needsFromStart($0) ?? false }
-        for connection in initial { connection.connect(now: now) }
-        return initial.count
+    /// Begins to open the connections, and returns their number.
+    func connectAll(now: Instant) -> Int {
+        for connection in self.connections { connection.connect(now: now) }
+        return self.connections.count
     }
 
     func connectNext() {
-        while self.connecting < self.options.dials, !self.isStopped, let next = self.connectQueue.popFirst() {
+        while self.connecting < self.options.dials, let next = self.connectQueue.popFirst() {
             guard next.state == .queued else { continue }
             self.connecting += 1
             next.startConnecting()
@@ -143,7 +119,6 @@ final class LoadLoop {
 
     private func wakeUp() {
         self.alarm = nil
-        guard !self.isStopped else { return }
         let now = Instant.now
         while let timer = self.timers.min, timer.due <= now {
             self.timers.removeMin()
@@ -178,7 +153,6 @@ final class LoadLoop {
     /// Sends the frames that were written during this turn of the event loop, with one write for each connection. Also
     /// schedules the next wake-up for the timers. Call this method at the end of each turn.
     func flush(_ now: Instant) {
-        guard !self.isStopped else { return }
         self.flushConnections()
         guard let next = self.timers.min?.due, next < self.alarm?.due ?? .distantFuture else { return }
         self.alarm?.task.cancel()
@@ -240,7 +214,6 @@ final class LoadLoop {
 
     /// Processes a message that arrived on `connection`.
     func received(_ message: ByteBuffer, on connection: LoadConnection, now: Instant) {
-        guard !self.isStopped else { return }
         connection.lastMessageTime = now
         var answers = self.answers
         self.answers = []

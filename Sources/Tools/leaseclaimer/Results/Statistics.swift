@@ -61,22 +61,6 @@ struct Statistics: Sendable {
         self.tokenViolations = self.tenures.tokenViolations
     }
 
-    /// Adds the counters of another event loop, which has other leases.
-    mutating func add(_ other: Statistics) {
-        self.claimsGranted += other.claimsGranted
-        self.claimsDenied += other.claimsDenied
-        self.extendsGranted += other.extendsGranted
-        self.extendsFailed += other.extendsFailed
-        self.lost += other.lost
-        self.held += other.held
-        self.failures.merge(other.failures, uniquingKeysWith: +)
-        // Use the longest gap of all event loops. It can be longer than the longest gap of the whole run, because one
-        // event loop may get grants while another gets none.
-        if other.gap.longest > self.gap.longest { self.gap = other.gap }
-        self.overlaps += other.overlaps
-        self.tokenViolations += other.tokenViolations
-    }
-
     /// The problems of the run, with one sentence for each. Empty if there were none.
     var problems: [String] {
         var problems: [String] = []

@@ -41,24 +41,17 @@ struct RateSchedule: Sendable, Hashable {
     }
 }
 
-/// The times at which the calls of an open loop are due. They do not depend on the answers to earlier calls.
+/// The random times at which the calls of an open loop are due. They do not depend on the answers to earlier calls.
 struct Arrivals: Sendable {
-    enum Spacing: String, Sendable, Hashable, CaseIterable {
-        /// The calls are due at random times, like the calls of many independent clients.
-        case poisson
-        case constant
-    }
 
     private var phases: ArraySlice<RateSchedule.Phase>
-    private let spacing: Spacing
     private var random: SeededGenerator
     private var phaseStart: Instant
     /// When the next call is due. `nil` after the last one.
     private(set) var next: Instant?
 
-    init(_ schedule: RateSchedule, spacing: Spacing, start: Instant, seed: UInt64) {
+    init(_ schedule: RateSchedule, start: Instant, seed: UInt64) {
         self.phases = schedule.phases[...]
-        self.spacing = spacing
         self.random = SeededGenerator(seed: seed)
         self.phaseStart = start
         self.next = start
@@ -72,7 +65,7 @@ struct Arrivals: Sendable {
         guard var time = self.next else { return }
         // The time until the next call. Its unit is the mean time between two calls, which depends on the rate. So if
         // the rate changes before the next call, the rest of this time is simply converted with the new rate.
-        var distance = self.spacing == .constant ? 1 : -log(1 - self.random.nextUnit())
+        var distance = -log(1 - self.random.nextUnit())
         while let phase = self.phases.first {
             let end = self.phaseStart + phase.duration
             let callsLeft = (end - time).inSeconds * phase.rate

@@ -1,21 +1,28 @@
-import HoldfastCommandLineSupport
 import HoldfastJSON
 import HoldfastLoadReport
 import HoldfastRPC
+import HoldfastUtilities
 import NIOCore
 
 /// Generates the same load as Juju's own load tool. Units (instances of an application) claim the leadership of their
 /// application through Juju's own API. Each unit has its own connection, and stops when a request fails.
+///
+/// The units begin to claim when all have connected, so that their TLS handshakes delay no renewal.
 final class JujuWorkload: Workload {
     struct Plan: Sendable, Hashable {
-        var units: [JujuUnit]
+        var unitsPerLease: Int
         var claimTime: TimeAmount
         var renewTime: TimeAmount
+
+        /// The application of the unit with this index, and the unit's account, such as `unit-mysql-0`.
+        func unit(_ index: Int, prefix: String) -> (application: String, tag: String) {
+            let application = "\(prefix)-app\(index / self.unitsPerLease)"
+            return (application, "unit-\(application)-\(index % self.unitsPerLease)")
+        }
     }
 
     private struct Slot {
         var leadership = JujuLeadership()
-        var timer: UInt32 = 0
         var hasStopped = false
         /// When the current request or pause began.
         var began = Instant(nanoseconds: 0)
@@ -23,10 +30,8 @@ final class JujuWorkload: Workload {
         var safeUntil: Instant?
     }
 
-    /// The loop and this workload retain each other until `LoadLoop.stop()` releases the workload.
     private let loop: LoadLoop
     private let plan: Plan
-    private let lines: LineWriter?
     private var slots: [Slot]
     /// The number of units that have not stopped.
     private var active: Int
@@ -36,52 +41,37 @@ final class JujuWorkload: Workload {
     init(loop: LoadLoop, plan: Plan) {
         self.loop = loop
         self.plan = plan
-        self.lines = loop.options.makeLineWriter(claimTime: plan.claimTime, renewTime: plan.renewTime)
-        self.slots = plan.units.map { _ in Slot() }
-        self.active = plan.units.count
+        self.slots = loop.connections.map { _ in Slot() }
+        self.active = loop.connections.count
     }
 
     var isDone: Bool { self.active == 0 }
 
-    /// Always false, because all connections are opened during the measurement, as in Juju's tool.
-    func needsFromStart(_ connection: LoadConnection) -> Bool { false }
-
     func start(at start: Instant, now: Instant) {
         self.statistics = Statistics(startingAt: start)
-        for connection in self.loop.connections { connection.connect(now: now) }
+        let (leases, units) = (self.loop.options.leases, self.plan.unitsPerLease)
+        // The first unit of an application usually becomes its leader. The random order spreads the leaders over the controllers.
+        let order = (0..<leases).flatMap { lease in
+            (lease * units..<(lease + 1) * units).shuffled(using: &self.loop.random)
+        }
+        for (position, index) in order.enumerated() {
+            let delay = self.loop.options.rampUp * (Double(position) / Double(order.count))
+            self.loop.schedule(.workload, Int32(index), generation: 0, at: start + delay)
+        }
+        self.loop.flush(now)
     }
 
     func end(now: Instant) {
         self.isEnding = true
-        for connection in self.loop.connections where connection.state != .abandoned {
-            // Wait for the answer to a claim that was already sent.
-            if connection.isOpen, self.slots[Int(connection.index)].leadership.state == .claiming { continue }
-            self.finish(connection)
-        }
+        // Wait for the answers to the claims that were already sent.
+        for index in self.slots.indices where self.slots[index].leadership.state != .claiming { self.finish(index) }
     }
 
-    private func finish(_ connection: LoadConnection) {
-        self.active -= 1
-        self.slots[Int(connection.index)].hasStopped = true
-        // Closing thousands of connections at the end would delay the last answers, so leave that to `LoadLoop.stop`.
-        if !self.isEnding || !connection.isOpen { connection.abandon() }
+    private func finish(_ index: Int) {
+        if !exchange(&self.slots[index].hasStopped, with: true) { self.active -= 1 }
     }
 
-    func connectionOpened(_ connection: LoadConnection, now: Instant) {
-        let unit = self.plan.units[Int(connection.index)]
-        self.lines?.writeConnected(unit.name, took: connection.connectTime, at: now)
-        self.handle(connection.index, .ready, now)
-    }
-
-    func connectionAbandoned(_ connection: LoadConnection, reason: String, now: Instant) {
-        Terminal.printError("\(self.plan.units[Int(connection.index)].name) could not connect: \(reason)")
-        self.statistics.failures.add("connect: \(reason)")
-        if !self.slots[Int(connection.index)].hasStopped { self.active -= 1 }
-    }
-
-    func timerFired(_ index: Int32, generation: UInt32, now: Instant) {
-        if self.slots[Int(index)].timer == generation { self.handle(index, .ready, now) }
-    }
+    func timerFired(_ index: Int32, generation: UInt32, now: Instant) { self.handle(index, .ready, now) }
 
     func received(_ answers: [Answer], for call: Call, now: Instant) {
         let answer = answers[0]
@@ -99,29 +89,23 @@ final class JujuWorkload: Workload {
 
     private func handle(_ index: Int32, _ input: JujuLeadership.Input, _ now: Instant) {
         guard !self.slots[Int(index)].hasStopped,
-            let (step, event) = self.slots[Int(index)].leadership.handle(input, now: now)
+            let (step, event) = self.slots[Int(index)].leadership.handle(input)
         else { return }
-        let unit = self.plan.units[Int(index)]
-        if let event {
-            self.count(event, of: &self.slots[Int(index)], now)
-            let took = now - self.slots[Int(index)].began
-            self.lines?.write(event, lease: unit.application, unit: unit.name, took: took, at: now)
-        }
+        if let event { self.count(event, of: &self.slots[Int(index)], now) }
         self.slots[Int(index)].began = now
         let connection = self.loop.connections[Int(index)]
-        guard !self.isEnding, step != .end else { return self.finish(connection) }
+        guard !self.isEnding, step != .end else { return self.finish(Int(index)) }
         if step == .pause {
-            self.slots[Int(index)].timer &+= 1
-            let timer = self.slots[Int(index)].timer
-            self.loop.schedule(.workload, index, generation: timer, at: now + self.plan.renewTime)
-        } else if !self.send(step, unit, on: connection, now) {
+            self.loop.schedule(.workload, index, generation: 0, at: now + self.plan.renewTime)
+        } else if !self.send(step, on: connection, now) {
             self.handle(index, .failed("connection is shut down"), now)
         }
     }
 
-    private func send(_ step: JujuLeadership.Step, _ unit: JujuUnit, on connection: LoadConnection, _ now: Instant)
+    private func send(_ step: JujuLeadership.Step, on connection: LoadConnection, _ now: Instant)
         -> Bool
     {
+        let unit = self.plan.unit(Int(connection.index), prefix: self.loop.options.prefix)
         let operation = step == .claim ? LoadOperation.claim : .wait
         self.loop.counts[operation].totals.offered += 1
         let claim: JSONValue = [
@@ -139,7 +123,7 @@ final class JujuWorkload: Workload {
         )
     }
 
-    private func count(_ event: LineWriter.Event, of slot: inout Slot, _ now: Instant) {
+    private func count(_ event: JujuLeadership.Event, of slot: inout Slot, _ now: Instant) {
         let safeTime = SafeTime.of(self.plan.claimTime)
         let previousEnd = slot.safeUntil.take()
         switch event {
@@ -158,7 +142,6 @@ final class JujuWorkload: Workload {
             self.statistics.lost += 1
             self.statistics.held -= 1
         case .denied: self.statistics.claimsDenied += 1
-        case .unblocked: break
         case .blockFailed(let reason): self.statistics.failures.add("wait: \(reason)")
         case .claimFailed(let reason):
             self.statistics.failures.add("claim: \(reason)")
@@ -169,27 +152,6 @@ final class JujuWorkload: Workload {
     }
 }
 
-/// A unit (one instance) of a Juju application, such as `mysql/0`.
-struct JujuUnit: Sendable, Hashable {
-    let name: String
-    let application: String
-    let number: Int
-
-    /// Reads a name such as `mysql/0`. Returns `nil` if `name` does not have this form.
-    init?(_ name: String) {
-        let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
-        guard parts.count == 2, !parts[0].isEmpty, parts[0].utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }),
-            let number = Int(parts[1]), number >= 0
-        else { return nil }
-        self.name = name
-        self.application = parts[0]
-        self.number = number
-    }
-
-    /// The unit's account, such as `unit-mysql-0`.
-    var tag: String { "unit-\(self.application)-\(self.number)" }
-}
-
 /// Decides what one unit does next: claim the leadership, pause before it extends the leadership, or wait until another
 /// unit releases it. This is a state machine without I/O.
 struct JujuLeadership: Sendable, Hashable {
@@ -198,7 +160,7 @@ struct JujuLeadership: Sendable, Hashable {
     }
 
     enum Input: Sendable, Hashable {
-        /// The connection is open, or it is time to extend the leadership.
+        /// It is time to claim or to extend the leadership.
         case ready
         case granted, denied
         /// The leader has released the leadership, or its lease has expired.
@@ -213,28 +175,30 @@ struct JujuLeadership: Sendable, Hashable {
         case end
     }
 
+    enum Event: Sendable, Hashable {
+        case claimed, extended, lost, denied
+        case blockFailed(String)
+        case claimFailed(String)
+    }
+
     private(set) var state = State.idle
-    /// When the unit became the leader.
-    private var leaderSince: Instant?
+    private var isLeader = false
 
     /// Returns the next step and the event to report, or `nil` if the input is outdated.
-    mutating func handle(_ input: Input, now: Instant) -> (step: Step, event: LineWriter.Event?)? {
-        let since = self.leaderSince
+    mutating func handle(_ input: Input) -> (step: Step, event: Event?)? {
         switch (self.state, input) {
         case (.idle, .ready), (.pausing, .ready):
             self.state = .claiming
             return (.claim, nil)
         case (.claiming, .granted):
             self.state = .pausing
-            self.leaderSince = since ?? now
-            return (.pause, since.map { .extended(held: now - $0) } ?? .claimed)
+            return (.pause, exchange(&self.isLeader, with: true) ? .extended : .claimed)
         case (.claiming, .denied):
             self.state = .blocking
-            self.leaderSince = nil
-            return (.block, since.map { .lost(held: now - $0) } ?? .denied)
+            return (.block, exchange(&self.isLeader, with: false) ? .lost : .denied)
         case (.blocking, .released):
             self.state = .claiming
-            return (.claim, .unblocked)
+            return (.claim, nil)
         case (.claiming, .failed(let reason)):
             self.state = .ended
             return (.end, .claimFailed(reason))

@@ -8,7 +8,6 @@ final class OpenWorkload: Workload {
     struct Plan: Sendable {
         /// The number of operations per second, for all event loops together. If it is always 0, each answer causes the next call.
         var schedule: RateSchedule
-        var spacing: Arrivals.Spacing
         var mix: OperationMix
         /// The duration of the leases that are claimed before the measurement and extended during it. Critical operations
         /// (see `OperationMix`) claim leases with the same duration.
@@ -27,7 +26,6 @@ final class OpenWorkload: Workload {
     /// A call is large if it has at least this many operations.
     private static let largeCall = 16
 
-    /// The loop and this workload retain each other until `LoadLoop.stop()` releases the workload.
     private let loop: LoadLoop
     private let plan: Plan
     private let bulk: Int
@@ -60,8 +58,8 @@ final class OpenWorkload: Workload {
         self.loop = loop
         self.plan = plan
         self.bulk = loop.options.bulk
-        self.limit = plan.outstanding / loop.options.threads
-        let leases = plan.mix.share(of: .extend) > 0 ? max(loop.options.leases / loop.options.threads, 1) : 0
+        self.limit = plan.outstanding
+        let leases = plan.mix.share(of: .extend) > 0 ? loop.options.leases : 0
         self.held = HeldLeases(count: leases)
         self.unclaimed = (0..<Int32(leases)).reversed()
         self.random = SeededGenerator(seed: loop.random.next())
@@ -122,8 +120,8 @@ final class OpenWorkload: Workload {
 
     func start(at start: Instant, now: Instant) {
         self.counted = Statistics(startingAt: start)
-        let calls = self.plan.schedule.scaled(by: 1 / Double(self.bulk * self.loop.options.threads))
-        self.arrivals = Arrivals(calls, spacing: self.plan.spacing, start: start, seed: self.random.next())
+        let calls = self.plan.schedule.scaled(by: 1 / Double(self.bulk))
+        self.arrivals = Arrivals(calls, start: start, seed: self.random.next())
         self.timerFired(TimerIndex.arrival.rawValue, generation: 0, now: now)
         self.timerFired(TimerIndex.expiry.rawValue, generation: 0, now: now)
         self.loop.flush(now)
@@ -225,14 +223,13 @@ final class OpenWorkload: Workload {
             sent: now,
             deadline: now + timeout
         )
-        let (threads, thread) = (self.loop.options.threads, self.loop.number)
         let isFresh = call.owner & Self.freshMark != 0
         let terms = LeaseRequestWriter.Terms(
             group: operation == .critical ? "s" : isFresh ? "c" : "x",
             duration: isFresh ? self.plan.newLeaseDuration : self.plan.claimTime
         )
         self.loop.send(call, terms, on: connection) { owner in
-            Int(owner & ~Self.freshMark) * threads + thread
+            Int(owner & ~Self.freshMark)
         }
     }
 

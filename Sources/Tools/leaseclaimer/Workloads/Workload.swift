@@ -8,8 +8,6 @@ protocol Workload: AnyObject {
     /// Whether all operations have ended, and the workload will not send any more.
     var isDone: Bool { get }
 
-    /// Whether the run should open the connection before it starts to measure.
-    func needsFromStart(_ connection: LoadConnection) -> Bool
     /// Prepares the cluster for the measurement. For example, `OpenWorkload` claims the leases that it will extend.
     /// This method is called repeatedly, until it returns true.
     func prepare(now: Instant) throws(LoadError) -> Bool
@@ -19,8 +17,6 @@ protocol Workload: AnyObject {
     func end(now: Instant)
 
     func connectionOpened(_ connection: LoadConnection, now: Instant)
-    /// Called when all attempts to open the connection have failed.
-    func connectionAbandoned(_ connection: LoadConnection, reason: String, now: Instant)
     /// Called when a timer that the workload has set is due.
     func timerFired(_ index: Int32, generation: UInt32, now: Instant)
     /// Called when a controller has answered a call. There is one answer for each operation of the call, in the same
@@ -34,9 +30,7 @@ protocol Workload: AnyObject {
 }
 
 extension Workload {
-    func needsFromStart(_ connection: LoadConnection) -> Bool { true }
     func prepare(now: Instant) throws(LoadError) -> Bool { true }
     func connectionOpened(_ connection: LoadConnection, now: Instant) {}
-    func connectionAbandoned(_ connection: LoadConnection, reason: String, now: Instant) {}
     func callEnded(on connection: LoadConnection, now: Instant) {}
 }
