@@ -37,6 +37,8 @@ package struct Outbox: Sendable {
     /// The shortest and the longest time between two searches for calls that are overdue or cancelled.
     private static let checkInterval = Duration.milliseconds(50)...Duration.milliseconds(250)
     static let batchInterval = Duration.milliseconds(100)
+    /// Replaces `batchInterval` for renewals with little spare time, such as those of Juju's units.
+    private static let shortBatchInterval = Duration.milliseconds(20)
     /// A `notAfter` that the outbox chooses is this much later than the deadline, so that the client can still repeat the operation.
     private static let retryWindow = Duration.seconds(5)
     private static let backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
@@ -119,6 +121,7 @@ package struct Outbox: Sendable {
         var call = OpenCall(new, number: self.lastCall, now: now)
         // The replica may be behind, which is harmless unless it lacks a revoke that a client already knows of.
         let trustsReplica = self.route != nil && new.appliedIndex >= self.revokeIndex
+        let wasIdle = call.batchedCaller.map { self.sequentialCallers.isIdle($0, now: now) } ?? true
         let isSequential = call.batchedCaller.map { self.sequentialCallers.begin($0, now: now) } ?? false
         for position in call.entries.indices {
             let rank = call.entries[position].rank.rawValue
@@ -130,7 +133,9 @@ package struct Outbox: Sendable {
                 self.counts.heldLocally += 1
                 self.settle(position, of: &call, .applied(.held(by: grant), index: new.appliedIndex))
             } else if hasSpace {
-                let sendBy = isSequential ? .zero : self.sendBy(call.entries[position], timeout: call.timeout)
+                let sendBy =
+                    isSequential
+                    ? .zero : self.sendBy(call.entries[position], timeout: call.timeout, callerWasIdle: wasIdle)
                 self.enqueue(position, of: &call, sendBy: sendBy)
             } else {
                 self.refuse(position, of: &call)
@@ -143,8 +148,9 @@ package struct Outbox: Sendable {
     /// Lets due renewals and repeated candidacies wait for others, so that they share a message and a log entry.
     ///
     /// The delay counts from the previous message, so an idle controller adds none. Routine operations are sent ten times a second.
-    /// Late renewals wait only as long as the number of calls in the previous message justifies. So a client that has fallen behind catches up again.
-    private func sendBy(_ entry: OpenCall.Entry, timeout: Duration) -> Uptime {
+    /// Late renewals of idle callers are sent fifty times a second. Those of a busy caller wait only as long as the number of calls in the
+    /// previous message justifies, so that a client that has fallen behind catches up again.
+    private func sendBy(_ entry: OpenCall.Entry, timeout: Duration, callerWasIdle: Bool) -> Uptime {
         let (remaining, isRoutine): (UInt64, Bool)
         switch entry.assessment.urgency {
         case .immediate: return .zero
@@ -157,7 +163,10 @@ package struct Outbox: Sendable {
         let whenBusy =
             min(longest, entry.assessment.isSession ? .seconds(1) : Self.batchInterval) * min(self.lastSend.calls, 50)
             / 50
-        return self.lastSend.time + max(whenBusy, isRoutine ? min(longest, Self.batchInterval) : .zero)
+        // This delay matters only just after another message, whose log entry brings the global time up to date.
+        let shortest = min(min(.milliseconds(remaining), timeout) / 16, Self.shortBatchInterval)
+        return self.lastSend.time
+            + max(whenBusy, callerWasIdle ? shortest : .zero, isRoutine ? min(longest, Self.batchInterval) : .zero)
     }
 
     private mutating func enqueue(_ position: Int, of call: inout OpenCall, sendBy: Uptime = .zero) {

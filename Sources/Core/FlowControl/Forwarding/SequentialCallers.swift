@@ -10,6 +10,10 @@ struct SequentialCallers: Sendable {
         var lastAnswer: Uptime?
         /// How many calls in a row have followed an answer, and the shortest pause before one of them.
         var series = (count: 0, shortestPause: Outbox.batchInterval)
+
+        func isIdle(now: Uptime) -> Bool {
+            self.openCalls == 0 && now - (self.lastAnswer ?? now) >= Outbox.batchInterval
+        }
     }
 
     /// A shorter series can be a coincidence.
@@ -18,6 +22,9 @@ struct SequentialCallers: Sendable {
     private static let jitter = Duration.milliseconds(30)
 
     private var callers: [UInt64: Caller] = [:]
+
+    /// Whether a caller has no open call, and has not just received an answer. A short delay then holds up none of its other calls.
+    func isIdle(_ id: UInt64, now: Uptime) -> Bool { self.callers[id]?.isIdle(now: now) ?? true }
 
     /// Records a call, and returns whether its caller waits for each answer.
     mutating func begin(_ id: UInt64, now: Uptime) -> Bool {
@@ -40,6 +47,6 @@ struct SequentialCallers: Sendable {
     }
 
     mutating func removeIdle(now: Uptime) {
-        self.callers = self.callers.filter { $1.openCalls > 0 || now - ($1.lastAnswer ?? now) < Outbox.batchInterval }
+        self.callers = self.callers.filter { !$1.isIdle(now: now) }
     }
 }
