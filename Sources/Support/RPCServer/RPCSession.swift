@@ -114,7 +114,11 @@ final class RPCSession: ChannelDuplexHandler {
 
     // MARK: Channel events
 
-    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+    func handlerAdded(context: ChannelHandlerContext) {
+        self.context = context
+        // Without this option, SwiftNIO closes the socket as soon as the client has closed its end.
+        try? context.channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
+    }
 
     func handlerRemoved(context: ChannelHandlerContext) { self.connectionClosed() }
 
@@ -129,6 +133,16 @@ final class RPCSession: ChannelDuplexHandler {
         // Release the handler to break a reference cycle. The handler can retain the closure `close`, which retains
         // this session.
         self.dispatcher.take()?.handler.connectionClosed()
+    }
+
+    /// Ends the client's calls now, and closes the socket when other clients have had their turn.
+    private func clientHasLeft(endsTLS: Bool) {
+        guard let channel = self.context?.channel else { return }
+        self.connectionClosed()
+        self.scheduler.scheduleClose {
+            if endsTLS { channel.close(promise: nil) }
+            self.closeChannel()
+        }
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
@@ -156,6 +170,7 @@ final class RPCSession: ChannelDuplexHandler {
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if event is ConnectionLimiter.Resumed { self.proceed() }
+        if case ChannelEvent.inputClosed = event { self.clientHasLeft(endsTLS: true) }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
@@ -163,7 +178,7 @@ final class RPCSession: ChannelDuplexHandler {
             "connection failed",
             metadata: ["connection": "\(self.limiter.id)", "error": "\(error)"]
         )
-        context.close(promise: nil)
+        self.clientHasLeft(endsTLS: false)
     }
 
     // MARK: Requests

@@ -1,3 +1,4 @@
+import DequeModule
 import HoldfastFairness
 import NIOCore
 import Synchronization
@@ -26,10 +27,13 @@ final class SessionScheduler {
     private static let turn = TimeAmount.microseconds(250)
     /// After this time, the event loop reads its sockets again, so that it notices the requests of other clients.
     private static let longestRun = TimeAmount.milliseconds(4)
+    /// The time for closing sockets after each run.
+    private static let closingTurn = TimeAmount.microseconds(500)
 
     private let eventLoop: any EventLoop
     private var queue = FairQueue(costPerTurn: Int(turn.nanoseconds))
     private var sessions: [Int: (session: RPCSession, group: UInt64)] = [:]
+    private var pendingCloses = Deque<() -> Void>()
     private var isRunning = false
 
     init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }
@@ -38,6 +42,16 @@ final class SessionScheduler {
     func schedule(_ session: RPCSession, id: UInt64, group: ConnectionGroup?) {
         guard self.sessions.updateValue((session, group?.id ?? .max), forKey: Int(id)) == nil else { return }
         self.queue.insert(Int(id), account: group?.id ?? .max)
+        self.runSoon()
+    }
+
+    /// Calls `close` after the waiting requests have had a turn. Closing thousands of sockets in a row would delay them.
+    func scheduleClose(_ close: @escaping () -> Void) {
+        self.pendingCloses.append(close)
+        self.runSoon()
+    }
+
+    private func runSoon() {
         if !exchange(&self.isRunning, with: true) { self.eventLoop.assumeIsolated().execute { self.run() } }
     }
 
@@ -49,7 +63,15 @@ final class SessionScheduler {
             let start = exchange(&now, with: .now())
             self.queue.charge(Int((now - start).nanoseconds), to: group)
         }
-        if self.sessions.isEmpty { self.isRunning = false } else { self.run(afterTimers: 3) }
+        while let close = self.pendingCloses.popFirst() {
+            close()
+            if NIODeadline.now() - now > Self.closingTurn { break }
+        }
+        if self.sessions.isEmpty, self.pendingCloses.isEmpty {
+            self.isRunning = false
+        } else {
+            self.run(afterTimers: 3)
+        }
     }
 
     /// An event loop reads its sockets only when no task is ready. The first timers can expire during the tasks that the

@@ -135,6 +135,26 @@ struct RPCConnectionTests {
         }
     }
 
+    @Test(
+        "the server ends the calls and closes the socket of a client that has closed its end",
+        arguments: [true, false]
+    )
+    func halfClosed(endsTLS: Bool) async throws {
+        let (closings, continuation) = AsyncStream.makeStream(of: Void.self)
+        let router = ServerFixture.serving { _ in ClosureHandler(closed: { continuation.finish() }) { $1.succeed() } }
+        try await ServerFixture.with(router: router) { fixture in
+            let channel = try await fixture.webSocket().channel
+            try await channel.eventLoop.submit {
+                guard !endsTLS else { return channel.close(mode: .output, promise: nil) }
+                try channel.pipeline.syncOperations.context(handlerType: NIOSSLClientHandler.self)
+                    .close(mode: .output, promise: nil)
+            }.get()
+            for await _ in closings {}
+            try await channel.closeFuture.get()
+            #expect(fixture.server.connectionCount == 0)
+        }
+    }
+
     @Test("a server that closes the connection during the TLS handshake is not called untrusted")
     func closedDuringHandshake() async throws {
         let server = try await ServerBootstrap(group: ServerFixture.group)
