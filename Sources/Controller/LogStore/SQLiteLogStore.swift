@@ -21,7 +21,7 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         try connection.execute("PRAGMA locking_mode = EXCLUSIVE")
         // Each commit writes at least two pages, one for the entry and one for the count of commits. So larger pages would wear
         // out the disk. With smaller ones, large entries would need more system calls.
-        if isNew { try connection.execute("PRAGMA page_size = 4096; PRAGMA journal_mode = WAL") }
+        if isNew { try connection.execute("PRAGMA page_size = 1024; PRAGMA journal_mode = WAL") }
         try connection.execute("PRAGMA synchronous = FULL")
         // By default, Debian's SQLite overwrites deleted entries and snapshots with zeros, so each is written twice.
         try connection.execute("PRAGMA secure_delete = FAST")
