@@ -214,12 +214,15 @@ bench: setup
 	$(SWIFT_RELEASE) --product holdfast-benchmarks
 	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks measure $(if $(ONLY),--only $(ONLY))
 
-# Runs Juju's published experiments and writes docs/cluster/juju-experiments.md. STEP_SECONDS= sets the time of each step. QUICK=1 runs a
+# Runs Juju's published experiments three times, and writes docs/cluster/juju-experiments.md. STEP_SECONDS= sets the time of each step. QUICK=1 runs a
 # short test, and ONLY=library one experiment. Both write run/juju/experiments.md instead.
 bench-juju: setup
 	$(SWIFT_RELEASE) --product holdfast-benchmarks
-	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks juju $(if $(STEP_SECONDS),--step-seconds $(STEP_SECONDS)) $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
-	Benchmarks/Scripts/load-report run/juju/experiments.json --output $(if $(QUICK)$(ONLY),run/juju/experiments.md,docs/cluster/juju-experiments.md)
+	ulimit -n $$(ulimit -Hn) && for run in 1 2 3; do \
+	    .build/release/holdfast-benchmarks juju --output run/juju/$$run.json \
+	        $(if $(STEP_SECONDS),--step-seconds $(STEP_SECONDS)) $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) || exit; \
+	done
+	Benchmarks/Scripts/load-report run/juju/[123].json--output $(if $(QUICK)$(ONLY),run/juju/experiments.md,docs/cluster/juju-experiments.md)
 
 # Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over,contenders,python selects rows.
 bench-peers: setup

@@ -14,7 +14,7 @@ struct PeerBenchmark {
         /// The client library takes and releases leases. It knows all controllers.
         case library(tasks: Int, leases: Int)
         /// `leaseclaimer` runs with these arguments. It has 16 connections to the leader.
-        case generator(String)
+        case generator(String, leases: Int = 10_000, seconds: Int = 3_600)
         /// `holdfast lease run` runs `true`, again and again.
         case command
         /// One client releases a lease for which another waits at a follower, in an otherwise quiet cluster.
@@ -44,10 +44,15 @@ struct PeerBenchmark {
         Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
         Work(name: "one-claim", etcd: "claim:1", holdfast: .generator("--mix claim=1 --in-flight 1"), isLatency: true),
         // etcd answers heartbeats from memory. Holdfast replicates them in batches, so it needs more concurrent requests.
+        // A heartbeat is due after a quarter of its session's time. With these sessions, that is so up to 50,000 heartbeats a second.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",
-            holdfast: .generator("--mix extend=1 --in-flight 4096 --namespace session --timeout 400ms")
+            holdfast: .generator(
+                "--mix extend=1 --in-flight 4096 --namespace session --timeout 400ms",
+                leases: 200_000,
+                seconds: 16
+            )
         ),
     ]
 
@@ -92,7 +97,12 @@ struct PeerBenchmark {
             case .handOver: try await self.handOverTime(on: cluster)
             case .watchers: try await self.watchDelay(on: cluster)
             case .command: try await self.commandRuns(on: cluster)
-            case .generator(let flags): try await self.generateLoad(flags, isLatency: work.isLatency, on: cluster)
+            case .generator(let flags, let leases, let seconds):
+                try await self.generateLoad(
+                    "\(flags) --leases \(leases) --claim-time \(seconds)s",
+                    isLatency: work.isLatency,
+                    on: cluster
+                )
             }
         }
     }
@@ -194,7 +204,7 @@ struct PeerBenchmark {
     private func generateLoad(_ flags: String, isLatency: Bool, on cluster: LocalCluster) async throws -> Double {
         func run(_ more: String) async throws -> LoadResult {
             // As with etcd, no lease expires during a run.
-            let arguments = "\(flags) --leases 10000 --claim-time 1h --fresh-time 1h --connections 16 \(more)"
+            let arguments = "\(flags) --fresh-time 1h --connections 16 \(more)"
             return try await LoadProcess(
                 arguments,
                 on: cluster,
