@@ -120,16 +120,20 @@ final class RPCSession: ChannelDuplexHandler {
         try? context.channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
     }
 
-    func handlerRemoved(context: ChannelHandlerContext) { self.connectionClosed() }
+    func handlerRemoved(context: ChannelHandlerContext) { self.connectionClosed(context) }
 
     func channelInactive(context: ChannelHandlerContext) {
-        self.connectionClosed()
+        self.connectionClosed(context)
         context.fireChannelInactive()
     }
 
-    private func connectionClosed() {
-        guard let context = self.context.take() else { return }
+    private func connectionClosed(_ context: ChannelHandlerContext) {
         self.server.release(id: self.limiter.id, on: context.eventLoop)
+        self.endCalls()
+    }
+
+    private func endCalls() {
+        self.context = nil
         // Release the handler to break a reference cycle. The handler can retain the closure `close`, which retains
         // this session.
         self.dispatcher.take()?.handler.connectionClosed()
@@ -138,7 +142,8 @@ final class RPCSession: ChannelDuplexHandler {
     /// Ends the client's calls now, and closes the socket when other clients have had their turn.
     private func clientHasLeft(endsTLS: Bool) {
         guard let channel = self.context?.channel else { return }
-        self.connectionClosed()
+        self.state = .closing(since: .now())
+        self.endCalls()
         self.scheduler.scheduleClose {
             if endsTLS { channel.close(promise: nil) }
             self.closeChannel()
@@ -239,6 +244,8 @@ final class RPCSession: ChannelDuplexHandler {
         switch (event, self.state) {
         case (.close(let code), _):
             self.close(code.map { WebSocketErrorCode(codeNumber: Int($0)) } ?? .normalClosure, "")
+            // With half-closure, the TLS handler would not finish its shutdown when the client answers.
+            try? self.context?.channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: false)
             self.context?.close(promise: nil)
         case (.keepAlive, _), (_, .closing): break
         case (.text(let message), let state):

@@ -116,11 +116,9 @@ struct LimitTests {
         #expect(closed.values == [5, 6, 1])
     }
 
-    @Test("a request counts as delayed only if it has waited behind others for more than a second")
-    func delayedRequests() throws {
-        let (channel, handler) = (EmbeddedChannel(), Holding())
-        var limits = HTTPServerLimits()
-        limits.concurrentRequests = 1
+    /// Returns the server's channel for a client that has logged in.
+    private func session(_ handler: any RPCHandler, limits: HTTPServerLimits = .init()) throws -> EmbeddedChannel {
+        let channel = EmbeddedChannel()
         try HTTPServer.serve(channel, limits: limits, logger: Logger(label: "test")) { _ in
             .rpc { connection in
                 connection.logIn(nil)
@@ -130,6 +128,27 @@ struct LimitTests {
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         let upgrade = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: a"
         try channel.writeInbound(ByteBuffer(string: "GET /api HTTP/1.1\r\n\(upgrade)\r\n\r\n"))
+        channel.embeddedEventLoop.run()
+        return channel
+    }
+
+    @Test("the calls of a departed client end at once, but its socket waits for a turn")
+    func deferredClose() throws {
+        let closings = Recorder<Void>()
+        let channel = try self.session(ClosureHandler(closed: { closings.append(()) }) { $1.succeed() })
+        #expect(channel.allowRemoteHalfClosure)
+        channel.pipeline.fireUserInboundEventTriggered(ChannelEvent.inputClosed)
+        #expect(channel.isActive && closings.values.count == 1)
+        channel.embeddedEventLoop.run()
+        #expect(!channel.isActive && closings.values.count == 1)
+    }
+
+    @Test("a request counts as delayed only if it has waited behind others for more than a second")
+    func delayedRequests() throws {
+        let handler = Holding()
+        var limits = HTTPServerLimits()
+        limits.concurrentRequests = 1
+        let channel = try self.session(handler, limits: limits)
         for (methods, delays) in [(["M", "M"], 0), (["Hold", "M"], 1), (["M"], 1)] {
             var bytes = ByteBuffer()
             for method in methods { bytes.writeWebSocketFrame(.text, ByteBuffer(string: self.request(1, method))) }

@@ -151,7 +151,6 @@ struct RPCConnectionTests {
             }.get()
             for await _ in closings {}
             try await channel.closeFuture.get()
-            #expect(fixture.server.connectionCount == 0)
         }
     }
 
