@@ -222,7 +222,7 @@ bench-juju: setup
 	    .build/release/holdfast-benchmarks juju --output run/juju/$$run.json \
 	        $(if $(STEP_SECONDS),--step-seconds $(STEP_SECONDS)) $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) || exit; \
 	done
-	Benchmarks/Scripts/load-report run/juju/[123].json--output $(if $(QUICK)$(ONLY),run/juju/experiments.md,docs/cluster/juju-experiments.md)
+	Benchmarks/Scripts/load-report run/juju/[123].json --output $(if $(QUICK)$(ONLY),run/juju/experiments.md,docs/cluster/juju-experiments.md)
 
 # Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over,contenders,python selects rows.
 bench-peers: setup

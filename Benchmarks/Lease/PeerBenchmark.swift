@@ -203,14 +203,15 @@ struct PeerBenchmark {
 
     private func generateLoad(_ flags: String, isLatency: Bool, on cluster: LocalCluster) async throws -> Double {
         func run(_ more: String) async throws -> LoadResult {
-            // As with etcd, no lease expires during a run.
             let arguments = "\(flags) --fresh-time 1h --connections 16 \(more)"
-            return try await LoadProcess(
+            let result = try await LoadProcess(
                 arguments,
                 on: cluster,
                 file: cluster.clientFile(of: cluster.leader()),
                 self.children
             ).result()
+            guard result.lost == 0 else { throw BenchmarkError("\(result.lost) leases have expired during the run") }
+            return result
         }
         // As with etcd, the first second is not measured. `grantedPerSecond` also leaves out the last one.
         guard isLatency else {

@@ -32,8 +32,7 @@ package struct LoadResult: Codable, Sendable, Hashable {
     package var elapsedMilliseconds: Int64 = 0
     package var verdict = Verdict()
 
-    /// The number of leases that `leaseclaimer` still held when it ended. With `--revoke`, it first revokes its leases,
-    /// so this is usually 0.
+    /// The number of leases that `leaseclaimer` still held when it ended.
     package var held = 0
     /// How often a holder lost its lease without revoking it.
     package var lost = 0
@@ -45,9 +44,7 @@ package struct LoadResult: Codable, Sendable, Hashable {
     /// How often two contenders held one lease at the same time. Only checked in the mode `closed`.
     package var heldByTwo = 0
     package var tokensOutOfOrder = 0
-    /// The longest time during which no claim and no extension was granted. With `--threads`, each event loop measures
-    /// this time for its own operations, and this is the longest of the results. So it can be longer than the time
-    /// during which the whole program got no grant.
+    /// The longest time during which no claim and no extension was granted.
     package var longestGapMilliseconds: Int64 = 0
     /// When the longest time without a grant ended, counted from the start of the run.
     package var longestGapEndedMilliseconds: Int64 = 0

@@ -61,7 +61,7 @@ struct LoadRun: Sendable {
     ///
     /// Returns when all these connections are open. If no further one opens for 15 s, returns without the missing ones,
     /// which can still open later. Throws an error if there is no connection at all after 15 s, or already after 4 s if
-    /// an attempt to connect has failed.
+    /// an attempt to connect has failed. Juju's units need all their connections.
     private func connect(_ loop: LoopHandle) async throws {
         let wanted = try await loop { $0.connectAll(now: .now) }
         var (open, lastProgress) = (0, Instant.now)
@@ -72,6 +72,9 @@ struct LoadRun: Sendable {
             let limit: TimeAmount = open == 0 && failure != nil ? .seconds(4) : .seconds(15)
             guard Instant.now - lastProgress > limit else { continue }
             if open == 0 { throw LoadError(failure ?? "no controller answers") }
+            if case .juju = self.options.kind {
+                throw LoadError("only \(open) of \(wanted) units could connect: \(failure ?? "no answer")")
+            }
             return
         }
     }

@@ -74,6 +74,7 @@ struct RunCommand: AsyncParsableCommand {
             // Closing thousands of connections would disturb other generators that are still counting.
             if self.juju.isUsed, self.load.runTime == nil, Interruption.isRequested {
                 fflush(nil)
+                Terminal.write("the units stay connected: repeat the signal to end them\n", toStandardError: true)
                 try await Task.sleep(for: .seconds(3_600), clock: .continuous)
             }
         } catch {

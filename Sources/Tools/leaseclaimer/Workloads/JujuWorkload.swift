@@ -35,8 +35,8 @@ final class JujuWorkload: Workload {
     private var slots: [Slot]
     /// The number of units that have not stopped.
     private var active: Int
-    private var isEnding = false
-    private(set) var statistics = Statistics(startingAt: .now)
+    private var endTime: Instant?
+    private var counted = Statistics(startingAt: .now)
 
     init(loop: LoadLoop, plan: Plan) {
         self.loop = loop
@@ -47,8 +47,19 @@ final class JujuWorkload: Workload {
 
     var isDone: Bool { self.active == 0 }
 
+    /// After the end, a leadership also counts as lost if it has expired without an answer that says so.
+    var statistics: Statistics {
+        guard let end = self.endTime else { return self.counted }
+        let margin = self.plan.claimTime - SafeTime.of(self.plan.claimTime)
+        let expired = self.slots.compactMap(\.safeUntil).count { $0 + margin < end }
+        var statistics = self.counted
+        statistics.held -= expired
+        statistics.lost += expired
+        return statistics
+    }
+
     func start(at start: Instant, now: Instant) {
-        self.statistics = Statistics(startingAt: start)
+        self.counted = Statistics(startingAt: start)
         let (leases, units) = (self.loop.options.leases, self.plan.unitsPerLease)
         // The first unit of an application usually becomes its leader. The random order spreads the leaders over the controllers.
         let order = (0..<leases).flatMap { lease in
@@ -62,7 +73,7 @@ final class JujuWorkload: Workload {
     }
 
     func end(now: Instant) {
-        self.isEnding = true
+        self.endTime = now
         // Wait for the answers to the claims that were already sent.
         for index in self.slots.indices where self.slots[index].leadership.state != .claiming { self.finish(index) }
     }
@@ -94,7 +105,7 @@ final class JujuWorkload: Workload {
         if let event { self.count(event, of: &self.slots[Int(index)], now) }
         self.slots[Int(index)].began = now
         let connection = self.loop.connections[Int(index)]
-        guard !self.isEnding, step != .end else { return self.finish(Int(index)) }
+        guard self.endTime == nil, step != .end else { return self.finish(Int(index)) }
         if step == .pause {
             self.loop.schedule(.workload, index, generation: 0, at: now + self.plan.renewTime)
         } else if !self.send(step, on: connection, now) {
@@ -129,25 +140,25 @@ final class JujuWorkload: Workload {
         switch event {
         case .claimed:
             slot.safeUntil = slot.began + safeTime
-            self.statistics.claimsGranted += 1
-            self.statistics.held += 1
-            self.statistics.endGap(at: now)
+            self.counted.claimsGranted += 1
+            self.counted.held += 1
+            self.counted.endGap(at: now)
         case .extended:
             slot.safeUntil = slot.began + safeTime
             // A unit that renews after its safe time is always late, whatever the cluster does.
-            if let previousEnd, now > previousEnd, self.plan.renewTime < safeTime { self.statistics.extendsFailed += 1 }
-            self.statistics.extendsGranted += 1
-            self.statistics.endGap(at: now)
+            if let previousEnd, now > previousEnd, self.plan.renewTime < safeTime { self.counted.extendsFailed += 1 }
+            self.counted.extendsGranted += 1
+            self.counted.endGap(at: now)
         case .lost:
-            self.statistics.lost += 1
-            self.statistics.held -= 1
-        case .denied: self.statistics.claimsDenied += 1
-        case .blockFailed(let reason): self.statistics.failures.add("wait: \(reason)")
+            self.counted.lost += 1
+            self.counted.held -= 1
+        case .denied: self.counted.claimsDenied += 1
+        case .blockFailed(let reason): self.counted.failures.add("wait: \(reason)")
         case .claimFailed(let reason):
-            self.statistics.failures.add("claim: \(reason)")
+            self.counted.failures.add("claim: \(reason)")
             guard previousEnd != nil else { return }
-            self.statistics.lost += 1
-            self.statistics.held -= 1
+            self.counted.lost += 1
+            self.counted.held -= 1
         }
     }
 }

@@ -6,7 +6,7 @@ import NIOCore
 /// operation cannot be sent, for example because too many others have no response, it is dropped and counted.
 final class OpenWorkload: Workload {
     struct Plan: Sendable {
-        /// The number of operations per second, for all event loops together. If it is always 0, each answer causes the next call.
+        /// The number of operations per second. If it is always 0, each answer causes the next call.
         var schedule: RateSchedule
         var mix: OperationMix
         /// The duration of the leases that are claimed before the measurement and extended during it. Critical operations
@@ -14,7 +14,7 @@ final class OpenWorkload: Workload {
         var claimTime: TimeAmount
         /// The duration of the new leases that are claimed during the measurement.
         var newLeaseDuration: TimeAmount
-        /// The maximum number of unanswered operations, for all event loops together.
+        /// The maximum number of unanswered operations.
         var outstanding: Int
         var timeout: TimeAmount
     }
@@ -29,8 +29,6 @@ final class OpenWorkload: Workload {
     private let loop: LoadLoop
     private let plan: Plan
     private let bulk: Int
-    /// The maximum number of unanswered operations of this event loop.
-    private let limit: Int
     private var held: HeldLeases
     private var counted: Statistics
     private var random: SeededGenerator
@@ -58,7 +56,6 @@ final class OpenWorkload: Workload {
         self.loop = loop
         self.plan = plan
         self.bulk = loop.options.bulk
-        self.limit = plan.outstanding
         let leases = plan.mix.share(of: .extend) > 0 ? loop.options.leases : 0
         self.held = HeldLeases(count: leases)
         self.unclaimed = (0..<Int32(leases)).reversed()
@@ -164,7 +161,7 @@ final class OpenWorkload: Workload {
 
     /// Sends a call that is due, and returns false if that is not possible.
     private func offer(_ due: Instant, _ now: Instant, on connection: LoadConnection? = nil) -> Bool {
-        let hasRoom = self.loop.outstanding + self.bulk <= self.limit
+        let hasRoom = self.loop.outstanding + self.bulk <= self.plan.outstanding
         guard hasRoom || !self.isClosedLoop else { return false }
         let operation = self.plan.mix.draw(using: &self.random)
         self.loop.counts[operation].totals.offered += self.bulk
