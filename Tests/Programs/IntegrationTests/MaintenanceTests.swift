@@ -378,6 +378,9 @@ extension TestCluster {
             claim() { for _ in $(seq $1); do holdfast lease run db -- true; done; }
             # A stop moves all new pages to the database, so later checkpoints need no space.
             start; claim 1; kill $!; wait $!
+            # Leave free pages in the database, as the removal of old entries does.
+            python3 -c 'import sqlite3; log = sqlite3.connect("/mnt/1/data/raft.db")
+            log.executescript("CREATE TABLE old AS SELECT zeroblob(65536); DROP TABLE old"); log.close()'
             start; claim 3
             cat /dev/zero >/mnt/rest 2>/dev/null || true
             claim 6

@@ -207,10 +207,11 @@ struct PluginWorkshop {
 
     /// Builds a plugin that contains its own copy of the engine. The agent must reject such a plugin.
     func buildWithOwnEngine(named name: String) async throws {
-        let objects = "\(Self.build)/DependencyEngine.build"
-        let names = try FileManager.default.contentsOfDirectory(atPath: objects).filter { $0.hasSuffix(".o") }
-        try #require(!names.isEmpty)
-        try await self.buildTemplate(named: name, linking: names.map { "\(objects)/\($0)" })
+        // The build folder can still contain the objects of deleted source files, so ask which ones the program has used.
+        let list = try String(contentsOfFile: "\(Self.build)/holdfastd.product/Objects.LinkFileList", encoding: .utf8)
+        let objects = list.split(separator: "\n").filter { $0.contains("/DependencyEngine.build/") }
+        try #require(!objects.isEmpty)
+        try await self.buildTemplate(named: name, linking: objects.map { $0.replacing("'", with: "").description })
     }
 
     private static var build: String { program("holdfastd").deletingLastPathComponent().path }
