@@ -44,7 +44,7 @@ struct PeerBenchmark {
         Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
         Work(name: "one-claim", etcd: "claim:1", holdfast: .generator("--mix claim=1 --in-flight 1"), isLatency: true),
         // etcd answers heartbeats from memory. Holdfast replicates them in batches, so it needs more concurrent requests.
-        // A heartbeat is due after a quarter of its session's time. With these sessions, that is so up to 50,000 heartbeats a second.
+        // A heartbeat is due after 4 s, a quarter of its session's time. So all heartbeats are due if at most 50,000 are sent each second.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",

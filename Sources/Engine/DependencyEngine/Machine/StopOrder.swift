@@ -1,4 +1,4 @@
-/// The order of some stops that are in progress. A worker is asked to stop when no other stopping worker uses it, directly or indirectly.
+/// Orders the stops of related workers. A worker is asked to stop when no other stopping worker uses it, directly or indirectly.
 ///
 /// Every kind of input counts, and so do chains through finished jobs and manifolds that are down. A chain ends at a worker that keeps running,
 /// because that can do without its provider. Manifolds that use each other in a cycle form one
