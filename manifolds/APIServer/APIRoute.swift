@@ -42,8 +42,8 @@ struct APIRouter: Sendable {
     let limits: SessionLimits
     /// False if the metrics have a port of their own.
     var servesMetrics = true
-    /// See `APIServerOptions.admitsEmptyControllers`.
-    var admitsEmptyControllers = false
+    /// See `APIServerOptions.canFoundAlone`.
+    var canFoundAlone: @Sendable () -> Bool = { false }
 
     /// Routes a request on the port for clients. It also accepts other controllers, for clusters that have no peer addresses.
     func route(_ request: HTTPRequest) -> RouteDecision {
@@ -52,7 +52,7 @@ struct APIRouter: Sendable {
         switch request.path {
         case "/metrics" where !self.servesMetrics:
             return .respond(HTTPResponse(.notFound, "the metrics have their own port"))
-        case PeerLinks.path: return self.routePeer(request)
+        case PeerLinks.path, Enrolment.path: return self.routePeer(request)
         case _ where HTTPCall.methods[request.path] != nil: return self.session(.http, RouteDecision.http)
         default: return self.routeMonitoring(request)
         }
@@ -97,15 +97,10 @@ struct APIRouter: Sendable {
     /// already checked that this cluster has issued the certificate.
     func routePeer(_ request: HTTPRequest) -> RouteDecision {
         if request.path == Enrolment.path {
-            guard self.admitsEmptyControllers else {
-                return .respond(
-                    HTTPResponse(
-                        .forbidden,
-                        "this controller admits no others: list them in its setting \"controllers\""
-                    )
-                )
-            }
-            return EnrolmentHandler(self.services).route(request, as: self.services.identity)
+            return EnrolmentHandler(self.services, canFoundAlone: self.canFoundAlone).route(
+                request,
+                as: self.services.identity
+            )
         }
         guard request.path == PeerLinks.path else {
             return .respond(HTTPResponse(.notFound, "this port is only for controllers"))

@@ -30,8 +30,8 @@ package struct APIServerOptions: Sendable {
     package var monitoredLeases: @Sendable () -> [MonitoredLease] = { [] }
     /// The file in which the server saves the accounts.
     package var accountsFile: String?
-    /// Whether a controller without data can join with the cluster's secret, and needs no join token.
-    package var admitsEmptyControllers = false
+    /// Returns whether this controller would found a second cluster after the loss of only its own data. May block.
+    package var canFoundAlone: @Sendable () -> Bool = { false }
     /// How long calls may take to finish when the server stops. After this time, their connections are closed.
     package var grace = Duration.seconds(2)
 

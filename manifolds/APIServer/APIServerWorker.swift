@@ -33,7 +33,7 @@ package struct APIServerWorker: Worker {
             peerAcceptor: peerAcceptor,
             limits: options.limits.sessions,
             servesMetrics: options.metricsListen == nil,
-            admitsEmptyControllers: options.admitsEmptyControllers
+            canFoundAlone: options.canFoundAlone
         )
         var servers: [HTTPServer] = []
         @discardableResult

@@ -1,21 +1,23 @@
 import DependencyEngine
 package import HoldfastClusterIdentity
-import HoldfastJSON
+package import HoldfastJSON
 package import HoldfastRPC
 package import HoldfastRPCServer
 import HoldfastResources
+import HoldfastUtilities
 import NIOCore
 import NIOHTTP1
+import NIOPosix
 
 /// Answers the calls of an empty controller; see `Enrolment`.
 package struct EnrolmentHandler: RPCHandler {
     private let describe: @Sendable () -> Enrolment.Answer
-    /// What a member needs to admit the caller. Nil if this controller has no data either.
-    private var services: APIServices?
+    /// Admits the caller. Nil if this controller has no data either.
+    private var admit: (@Sendable (Enrolment.Request) async throws -> [String: String])?
 
     package init(describe: @escaping @Sendable () -> Enrolment.Answer) { self.describe = describe }
 
-    init(_ services: APIServices) {
+    init(_ services: APIServices, canFoundAlone: @escaping @Sendable () -> Bool) {
         self.init {
             let (identity, raft) = (services.identity, services.raft.current?.status)
             return Enrolment.Answer(
@@ -24,11 +26,22 @@ package struct EnrolmentHandler: RPCHandler {
                 controllers: identity.controllers
             )
         }
-        self.services = services
+        self.admit = { request in
+            guard try await !NIOThreadPool.singleton.runIfActive(canFoundAlone) else {
+                throw RPCFailure.refused(
+                    "the leader's secret can still found a cluster of one controller: "
+                        + "replace that file with the output of 'holdfastd secret show'"
+                )
+            }
+            return try await services.admit(request)
+        }
     }
 
     package func route(_ request: HTTPRequest, as identity: ControllerIdentity) -> RouteDecision {
-        guard let certificate = request.peerCertificate, ClusterSecret.isProved(by: certificate, to: identity) else {
+        // An empty controller also answers the leader, whose certificate TLS has already verified.
+        guard let certificate = request.peerCertificate,
+            self.admit == nil || ClusterSecret.isProved(by: certificate, to: identity)
+        else {
             return .respond(HTTPResponse(.forbidden, "this path needs the cluster's secret"))
         }
         return .rpc { connection in
@@ -41,10 +54,10 @@ package struct EnrolmentHandler: RPCHandler {
     package func handle(_ request: RPCRequest, reply: RPCReply) {
         Task(executorPreference: Engine.threads) {
             do {
-                switch (Enrolment.Method(rawValue: request.method), self.services) {
+                switch (Enrolment.Method(rawValue: request.method), self.admit) {
                 case (.describe, _): reply.succeed(try JSONValue(encoding: self.describe()))
-                case (.admit, let services?):
-                    reply.succeed(try await JSONValue(encoding: services.admit(request.params.decoded())))
+                case (.admit, let admit?):
+                    reply.succeed(try await JSONValue(encoding: admit(request.params.decoded())))
                 default: throw RPCFailure.notLeader(nil)
                 }
             } catch { reply.fail(error as? RPCFailure ?? .notValid("\(error)")) }
@@ -52,4 +65,33 @@ package struct EnrolmentHandler: RPCHandler {
     }
 
     package func connectionClosed() {}
+}
+
+extension Enrolment.Method {
+    private static let timeout = Duration.seconds(4)
+
+    /// Calls this method of the controller at `address`, on a connection of its own.
+    package func call<Response: Decodable>(
+        _ parameters: JSONValue,
+        at address: String,
+        as identity: ControllerIdentity
+    ) async throws -> Response {
+        let address = try HostAndPort(address)
+        let client = try await RPCClient.connect(
+            host: address.host,
+            port: address.port,
+            path: Enrolment.path,
+            tls: identity.peerTLS,
+            group: MultiThreadedEventLoopGroup.singleton,
+            timeout: Self.timeout
+        )
+        return try await client.call(
+            facade: "Enrolment",
+            version: 1,
+            method: self.rawValue,
+            params: parameters,
+            // An admission needs a call to the new controller and two commits.
+            timeout: Self.timeout * (self == .admit ? 3 : 1)
+        ).decoded()
+    }
 }

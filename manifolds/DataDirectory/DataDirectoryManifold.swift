@@ -56,8 +56,8 @@ final class DirectoryLock: Sendable {
         if access("\(directory)/identity", F_OK) != 0, errno != EACCES {
             throw DataDirectoryError(
                 description:
-                    "\(directory) has no data of a controller: mount it, or create it with 'holdfastd bootstrap'. If the data "
-                    + "is lost, run 'holdfast cluster replace ID'"
+                    "\(directory) has no data of a controller: mount it. If the data is lost, set \"controllers\" "
+                    + "and \"cluster-secret\", and restart the controller; see 'Replace a lost disk' in maintenance.md"
             )
         }
         let path = "\(directory)/lock"

@@ -148,7 +148,7 @@ extension ClusterView {
                 detail: controller.linkFailure,
                 remedy: isConnected
                     ? "Check that it has the same version as this controller, and that its worker overview runs."
-                    : "On its host, run 'systemctl status holdfastd@\(controller.id)', or check its container. If it runs, check the network and the clock of the host.",
+                    : "On its host, run 'systemctl status holdfastd@*', or check its container. If it runs, check the network and the clock of the host.",
                 since: controller.lastHeard
             )
         ]
@@ -214,7 +214,7 @@ extension ClusterView {
                     text:
                         "The state of controller \(id) differs from that of another controller after log entry \(digest.index).",
                     remedy:
-                        "If the others agree, stop it and run 'holdfast cluster replace \(id)'. Keep its directory for a bug report."
+                        "If the others agree, stop it, and see 'Replace a lost disk' in maintenance.md. Keep a copy of its directory for a bug report."
                 )
             )
         }

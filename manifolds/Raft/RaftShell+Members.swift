@@ -128,7 +128,9 @@ struct RaftAdministrator: RaftAdministration {
         switch refusal {
         case nil: return
         case .onlyVoter:
-            throw .refused("the leader has no followers until three controllers run: see 'holdfast cluster add --help'")
+            throw .refused(
+                "the leader has no followers until three controllers run: see 'Add a controller' in maintenance.md"
+            )
         case .unknownTarget: throw .refused("no other controller has this id: choose a follower from 'holdfast status'")
         case .standby: throw .tryAgain("\(name) is a standby until it has received the log")
         case .unreachable: throw .tryAgain("the leader cannot reach \(name)")

@@ -24,7 +24,7 @@ package enum StopCheck: Equatable {
             self = .impossible("it is not a member: 'holdfast status' shows all")
         } else if members.count <= 2, voters.contains(id) {
             self = .impossible(
-                "a cluster needs three controllers to work without one: see 'holdfast cluster add --help'"
+                "a cluster needs three controllers to work without one: see 'Add a controller' in maintenance.md"
             )
         } else if statuses.leader != nil,
             Self.hasConnectedGroup(of: majority, in: others.filter { $0.isReady && $0.isStable })

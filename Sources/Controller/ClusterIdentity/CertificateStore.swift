@@ -69,17 +69,10 @@ package final class CertificateStore: Sendable {
     }
 
     /// Creates the identity of the new controller `cluster.controllerID`. Returns the contents of its files, by their paths in its data
-    /// directory. While the authority is being replaced, this works only if the controller `startsAtOnce`.
-    package func identityFiles(for cluster: ClusterDescription, startsAtOnce: Bool = false, now: Date) throws
-        -> [String: String]
-    {
+    /// directory.
+    package func identityFiles(for cluster: ClusterDescription, now: Date) throws -> [String: String] {
         try cluster.validate()
-        guard let files = self.files, startsAtOnce || self.current.authorities.count == 1 else {
-            throw IdentityError(
-                .invalidCluster,
-                "the authority is being replaced: finish 'holdfast cluster certificates rotate-authority' first"
-            )
-        }
+        guard let files = self.files else { throw IdentityError(.missing, "this controller has no data directory") }
         let (signer, new) = (try files.signer(of: self.cluster), IdentityFiles(directory: "identity"))
         var contents = try new.issue(to: cluster, by: signer, now: now)
         contents[new.authority] = self.current.authority

@@ -130,9 +130,13 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
         return String(decoding: try encoder.encode(self), as: UTF8.self) + "\n"
     }
 
-    /// Checks the controllers of a new cluster, whose ids begin with 1.
-    package static func validate(_ controllers: [ClusterController]) throws(IdentityError) {
-        try Self(clusterID: "", controllerID: 1, model: "", controllers: controllers, accounts: []).validate()
+    /// Checks a list of controllers, whose ids begin with 1.
+    ///
+    /// - Parameter isNew: whether they found a cluster. Otherwise, their number can be even.
+    package static func validate(_ controllers: [ClusterController], isNew: Bool = true) throws(IdentityError) {
+        var cluster = Self(clusterID: "", controllerID: 1, model: "", controllers: controllers, accounts: [])
+        cluster.lastID = isNew ? nil : UInt64(controllers.count)
+        try cluster.validate()
     }
 
     /// Checks the description. For example, a new cluster must have one, three or five controllers with different ids and

@@ -11,11 +11,13 @@ package struct ClusterSecret: Sendable, Codable {
     private let key: String
     /// The administrators of a new cluster.
     package var accounts: [Account]
+    /// The addresses of the only cluster that this secret can found. If nil, it can only join or restore a cluster.
+    package private(set) var founders: [String]?
 
     private enum CodingKeys: String, CodingKey {
         case certificate = "ca-certificate"
         case key = "ca-key"
-        case accounts
+        case accounts, founders
     }
 
     private init(authority: CertificateAndKey, accounts: [Account]) {
@@ -23,14 +25,15 @@ package struct ClusterSecret: Sendable, Codable {
     }
 
     /// Creates a secret with a new authority.
-    package init(administratorToken token: String, now: Date = Date()) throws {
+    package init(administratorToken token: String, founders: [String]? = nil, now: Date = Date()) throws {
         self.init(
             authority: try ClusterAuthority(clusterID: UUID().uuidString.lowercased(), now: now).pem,
             accounts: [Account(name: ClusterBootstrap.administrator, tokenHash: Account.hash(of: token))]
         )
+        self.founders = founders
     }
 
-    /// Reads the current secret from the files of a member.
+    /// Reads the current secret from the files of a member. It has no `founders`.
     package init(of files: IdentityFiles) throws {
         let cluster = try files.readDescription()
         self.init(authority: try files.signer(of: cluster).pem, accounts: cluster.accounts)
@@ -45,7 +48,7 @@ package struct ClusterSecret: Sendable, Codable {
         else {
             throw IdentityError(
                 .malformed,
-                "\(path) is not a cluster's secret: use secret.json from 'holdfastd secret create'"
+                "\(path) is not a cluster's secret: use the output of 'holdfastd secret show' on a member, or 'holdfastd secret create' for a new cluster"
             )
         }
         self = secret
@@ -56,6 +59,19 @@ package struct ClusterSecret: Sendable, Codable {
     /// Whether both secrets have the same authority. Their administrators can differ.
     package func hasSameAuthority(as other: Self) -> Bool {
         (try? Certificate(pem: self.certificate).belongs(to: PrivateKey(pem: other.key))) == true
+    }
+
+    /// Returns why this secret must not found a cluster of these controllers, and the remedy. Returns nil if it may.
+    package func objection(toFounding controllers: [ClusterController], fromBackup: Bool) -> String? {
+        guard let founders = self.founders else {
+            return fromBackup
+                ? nil
+                : "its secret never founds an empty cluster: start the members with their data, and list them in "
+                    + "\"controllers\". If all data is lost, see 'Restore a backup' in containers.md"
+        }
+        guard Set(founders) != Set(controllers.map(\.address)) else { return nil }
+        return "its secret founds only a cluster of \(founders.joined(separator: ", ")): "
+            + "list exactly these in \"controllers\""
     }
 
     package func text() throws -> String {

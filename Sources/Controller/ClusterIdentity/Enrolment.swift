@@ -1,6 +1,9 @@
+import HoldfastUtilities
+
 /// How a controller without data becomes a member of a cluster. It asks the others, and then founds, joins or waits.
 ///
 /// The calls use the port for controllers. Both sides prove with their certificates that they have the `ClusterSecret`.
+/// Release 0.8 sends none of the optional fields except `replacedID`.
 package enum Enrolment {
     package static let path = "/enrolment"
 
@@ -26,6 +29,11 @@ package enum Enrolment {
         package let state: State
         /// The members that a member knows, or else the list in the settings.
         package let controllers: [ClusterController]
+        /// A random text that identifies the process of an empty controller.
+        package var process: String?
+        /// Why an empty controller must not found a cluster; see `ClusterSecret.objection`.
+        package var objection: String?
+        package var protocols: ClosedRange<UInt16>? = FormatVersion.peerProtocols
 
         package init(address: String, state: State, controllers: [ClusterController]) {
             (self.address, self.state, self.controllers) = (address, state, controllers)
@@ -37,6 +45,8 @@ package enum Enrolment {
         package let controller: ClusterController
         /// The former member at this address. A delayed request thus cannot remove the member that a later one has added.
         package let replacedID: UInt64?
+        /// The caller's `Answer.process`. The leader must find it at the caller's address.
+        package let process: String?
     }
 
     package enum Step: Sendable, Hashable {
@@ -48,39 +58,60 @@ package enum Enrolment {
     /// Decides what an empty controller does next.
     ///
     /// - Parameters:
-    ///   - list: the controllers in the settings, including `own`.
-    ///   - answers: by the address that was asked.
+    ///   - own: what the controller says about itself.
+    ///   - hasBackup: whether it would found the cluster from a backup.
+    ///   - answers: by the address that was asked, including its own.
     ///   - problems: why other addresses have not answered.
     package static func step(
-        of own: ClusterController,
-        in list: [ClusterController],
+        of own: Answer,
+        hasBackup: Bool,
         answers: [String: Answer],
         problems: [String: String]
     ) -> Step {
         var clusters: Set<String> = []
         var leader: (term: UInt64, answer: Answer)?
         for (address, answer) in answers where answer.address == address {
-            guard case .member(let cluster, let term) = answer.state else { continue }
-            guard address != own.address else {
+            guard address != own.address || answer.process == own.process else {
                 return .wait(reason: "another controller runs at \(address): stop it, or correct \"address\"")
             }
+            guard FormatVersion.peerProtocols.overlaps(answer.protocols ?? 4...4) else {
+                return .wait(reason: "\(address) runs an incompatible release: upgrade the older of the two")
+            }
+            guard case .member(let cluster, let term) = answer.state else { continue }
             clusters.insert(cluster)
             if let term, term >= leader?.term ?? 0 { leader = (term, answer) }
         }
         guard clusters.count <= 1 else {
             return .wait(reason: "the other controllers belong to different clusters: delete the data of the old one")
         }
-        if let cluster = clusters.first {
-            guard let leader = leader?.answer else {
-                return .wait(
-                    reason:
-                        "the cluster has no leader: start a majority of its controllers. If their data is lost, see 'Restore a backup' in containers.md"
-                )
-            }
-            let former = leader.controllers.first { $0.address == own.address }
-            return .join(leader: leader.address, Request(cluster: cluster, controller: own, replacedID: former?.id))
+        guard let cluster = clusters.first else {
+            return Self.foundingStep(of: own, hasBackup: hasBackup, answers: answers, problems: problems)
         }
-        let obstacles = list.filter { $0 != own }.compactMap { other -> String? in
+        guard let leader = leader?.answer, let entry = own.controllers.first(where: { $0.address == own.address })
+        else {
+            return .wait(
+                reason: "the cluster has no leader: start a majority of its controllers. "
+                    + "If their data is lost, see 'Restore a backup' in containers.md"
+            )
+        }
+        let former = leader.controllers.first { $0.address == own.address }
+        let request = Request(cluster: cluster, controller: entry, replacedID: former?.id, process: own.process)
+        return .join(leader: leader.address, request)
+    }
+
+    /// Decides what an empty controller does if no member of a cluster answers.
+    private static func foundingStep(
+        of own: Answer,
+        hasBackup: Bool,
+        answers: [String: Answer],
+        problems: [String: String]
+    ) -> Step {
+        let list = own.controllers
+        if let objection = own.objection {
+            let causes = list.compactMap { problems[$0.address] }.map { " (\($0))" }.joined()
+            return .wait(reason: "no cluster answers\(causes), and \(objection)")
+        }
+        let obstacles = list.compactMap { other -> String? in
             guard let answer = answers[other.address] else {
                 return problems[other.address] ?? "\(other.address) is silent"
             }
@@ -90,6 +121,7 @@ package enum Enrolment {
             guard answer.controllers == list else {
                 return "\(other.address) has another list of \"controllers\": give all the same list, in the same order"
             }
+            if let objection = answer.objection, !hasBackup { return "\(other.address) refuses, because \(objection)" }
             return answer.state == .empty ? nil : "\(other.address) is founding or joining a cluster"
         }
         guard obstacles.isEmpty else {
@@ -98,6 +130,7 @@ package enum Enrolment {
                     "\(obstacles.joined(separator: "; ")) (no cluster answers, and a new one needs all controllers)"
             )
         }
-        return own == list[0] ? .found : .wait(reason: "\(list[0].address) has not founded the cluster yet")
+        return own.address == list[0].address
+            ? .found : .wait(reason: "\(list[0].address) has not founded the cluster yet")
     }
 }

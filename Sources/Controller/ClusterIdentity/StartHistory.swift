@@ -63,7 +63,7 @@ package final class StartHistory: Sendable {
             do { stored = try JSONDecoder().decode(Stored.self, from: Data(text.utf8)) } catch {
                 throw IdentityError(
                     .malformed,
-                    "\(path) is damaged: run 'holdfast cluster replace ID', or see 'After damage to a data directory' in backups.md",
+                    "\(path) is damaged: see 'After damage to a data directory' in backups.md",
                     cause: error
                 )
             }
@@ -155,7 +155,8 @@ package enum Refusal {
     package static func isRemoval(_ message: String) -> Bool { message.contains("must not run: it is not a member") }
 
     package static func outdated(_ id: UInt64) -> String {
-        "controller \(id) must not run: its disk is an old copy, which lacks votes and leases. Run 'holdfast cluster replace \(id)'. "
+        "controller \(id) must not run: its disk is an old copy, which lacks votes and leases. "
+            + "Empty its data directory, so that it joins again with the secret; see 'Replace a lost disk' in maintenance.md. "
             + "A damaged or missing starts.json has the same effect"
     }
 

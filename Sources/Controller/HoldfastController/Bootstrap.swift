@@ -142,7 +142,7 @@ package struct Bootstrap: Sendable {
             )
         }
         let token = Account.randomToken()
-        let secret = try ClusterSecret(administratorToken: token)
+        let secret = try ClusterSecret(administratorToken: token, founders: addresses)
         let client = ClientConfiguration(
             controllers: addresses,
             caCertificate: secret.authority.certificate,
@@ -182,7 +182,7 @@ package struct Bootstrap: Sendable {
         }
         // The administrator of the new cluster gets a new token.
         let restored = state.restored(tokensAbove: tokensAbove) {
-            $0 != ClusterBootstrap.administrator && !$0.hasPrefix(joinAccountPrefix)
+            $0 != ClusterBootstrap.administrator && !$0.hasPrefix(reservedAccountPrefix)
         }
         return (restored, header.model)
     }

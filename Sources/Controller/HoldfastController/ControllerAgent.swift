@@ -100,8 +100,7 @@ extension ControllerAgent {
         api.hasPublicMetrics = configuration.hasPublicMetrics
         api.monitoredLeases = { settings.current.monitoredLeases }
         api.accountsFile = "\(configuration.dataDirectory)/accounts.json"
-        // A controller that lists only itself would found another cluster after the loss of its data.
-        api.admitsEmptyControllers = configuration.controllers.count > 1
+        api.canFoundAlone = { configuration.controllers.count == 1 && configuration.secretCanFound }
         api.socket = PassedDescriptor.all.first?.descriptor
         var raft = RaftOptions(
             electionTimeout: .milliseconds(configuration.raft.electionTimeoutMilliseconds),

@@ -161,22 +161,23 @@ package struct ControllerConfiguration: AgentSettings {
         }
         let remedy = "add it, or use the same --config and variables as the controller"
         try require(!self.data.path.isEmpty, #""data-directory" is missing: \#(remedy)"#)
-        try require(
-            self.addresses.isEmpty == (self.clusterSecret == nil),
-            #"specify both "controllers" and "cluster-secret", or neither"#
-        )
         if self.addresses.isEmpty {
             try require(
-                self.address == nil && self.restoreFrom == nil,
-                #""address" and "restore-from" need "controllers": add it"#
+                self.address == nil && self.clusterSecret == nil,
+                #""address" and "cluster-secret" need "controllers": add it"#
             )
         } else {
-            try ClusterDescription.validate(self.controllers)
+            try ClusterDescription.validate(self.controllers, isNew: self.restoreFrom != nil)
+            try require(self.addresses.count <= 7, #""controllers" must have at most 7 addresses"#)
             try require(
                 self.ownEntry != nil,
                 #"cannot tell which of the "controllers" is \#(self.address ?? Self.hostName): set "address" to this controller's HOST:PORT in that list"#
             )
         }
+        try require(
+            self.restoreFrom == nil || self.clusterSecret != nil,
+            #""restore-from" needs "cluster-secret": add it"#
+        )
         try require(!self.listen.host.isEmpty, #""listen" is missing: \#(remedy)"#)
         let monitored = Set(self.monitoredLeases.map { [$0.lease, $0.namespace, $0.model] })
         try require(

@@ -1,3 +1,4 @@
+import EngineAgent
 import FoundationEssentials
 package import HoldfastClusterIdentity
 import HoldfastLeases
@@ -23,8 +24,46 @@ extension ControllerConfiguration {
         return secret
     }
 
+    /// Returns a warning for each setting that does not fit the data of this controller.
+    func membershipWarnings() -> [String] {
+        var warnings: [String] = []
+        if self.restoreFrom != nil {
+            warnings.append(
+                "ignoring \"restore-from\", because this controller has data: remove the setting, "
+                    + "or see 'Restore a backup' in containers.md"
+            )
+        }
+        if let own = self.ownEntry, let cluster = try? self.identityFiles.readDescription(),
+            let member = cluster.controllers.first(where: { $0.id == cluster.controllerID })
+        {
+            let pairs = [(own.address, member.address), (own.peerAddress, member.peerAddress ?? own.peerAddress)]
+            if case (let given?, let known?)? = pairs.first(where: { $0 != $1 }) {
+                warnings.append(
+                    "the settings give this controller the address \(given), but the cluster knows it as \(known): "
+                        + "correct the settings, or see 'Move a controller to another address' in maintenance.md"
+                )
+            }
+        }
+        if let problem = self.clusterSecret.flatMap({ self.problem(withSecretAt: $0.path) }) {
+            warnings.append("if this controller loses its data, it may be unable to join again: \(problem)")
+        }
+        if self.secretCanFound {
+            warnings.append(
+                "if all controllers lose their data, their secret founds a second cluster: "
+                    + "replace it with the output of 'holdfastd secret show'"
+            )
+        }
+        return warnings
+    }
+
+    /// Whether the file `cluster-secret` can found an empty cluster with these settings. Blocks the calling thread.
+    var secretCanFound: Bool {
+        guard let file = self.clusterSecret, let secret = try? ClusterSecret(path: file.path) else { return false }
+        return secret.objection(toFounding: self.controllers, fromBackup: false) == nil
+    }
+
     /// Returns the problem and its remedy if the file is not a secret with this controller's authority.
-    func problem(withSecretAt path: String) -> String? {
+    private func problem(withSecretAt path: String) -> String? {
         // If the data directory is damaged, there is nothing to compare. The workers report that damage when they start.
         guard let current = try? ClusterSecret(of: self.identityFiles) else { return nil }
         let remedy = "see 'Renew the secret' in containers.md"

@@ -17,32 +17,25 @@ import NIOPosix
 /// Carries out the steps of an `Enrolment` before the controller's workers start. Meanwhile, it answers other empty controllers and probes.
 struct EmptyController: Sendable {
     private static let pause = Duration.milliseconds(500)
-    private static let callTimeout = Duration.seconds(4)
 
     private let settings: ControllerConfiguration
     private let own: ClusterController
     private let secret: ClusterSecret
     private let identity: ControllerIdentity
     private let logger: Logger
+    private let process = UUID().uuidString
     private let notifier = ServiceNotifier()
     private let state = Locked(Enrolment.Answer.State.empty)
     private let reason = Locked("it is asking the other controllers")
 
     /// Returns when the data directory has data. Does nothing without a secret in the settings.
     static func enrolIfNeeded(_ settings: ControllerConfiguration, logger: Logger) async throws {
-        guard let file = settings.clusterSecret?.path, let own = settings.ownEntry else { return }
         let data = FirstData(directory: settings.dataDirectory)
         guard data.isMissing || data.isUnfinished else {
-            if settings.restoreFrom != nil {
-                logger.warning(
-                    "ignoring \"restore-from\", because this controller has data: remove the setting, or see 'Restore a backup' in containers.md"
-                )
-            }
-            if let problem = settings.problem(withSecretAt: file) {
-                logger.warning("if this controller loses its data, it may be unable to join again: \(problem)")
-            }
+            for warning in settings.membershipWarnings() { logger.warning("\(warning)") }
             return
         }
+        guard let file = settings.clusterSecret?.path, let own = settings.ownEntry else { return }
         if settings.restoreFrom == nil { try Self.rejectMisspeltRestore() }
         mkdir(data.directory, 0o700)
         guard access(data.directory, W_OK) == 0 else {
@@ -70,6 +63,16 @@ struct EmptyController: Sendable {
         where name != correct && name.prefixMatch(of: /HOLDFASTD?_(RESTOR|[A-Z]+_FROM$)/) != nil {
             throw ConfigurationError("the variable \(name) matches no setting: rename it to \(correct), or remove it")
         }
+    }
+
+    private var hasBackup: Bool { self.settings.restoreFrom != nil }
+
+    private var description: Enrolment.Answer {
+        let list = self.settings.controllers
+        var answer = Enrolment.Answer(address: self.own.address, state: self.state.withLock { $0 }, controllers: list)
+        answer.process = self.process
+        answer.objection = self.secret.objection(toFounding: list, fromBackup: self.hasBackup)
+        return answer
     }
 
     private func fill(_ data: FirstData) async throws {
@@ -100,7 +103,7 @@ struct EmptyController: Sendable {
         known = (list + answers.filter { $0 == $1.address }.values.flatMap(\.members)).filter {
             seen.insert($0.address).inserted
         }
-        switch Enrolment.step(of: self.own, in: list, answers: answers, problems: problems) {
+        switch Enrolment.step(of: self.description, hasBackup: self.hasBackup, answers: answers, problems: problems) {
         case .wait(let reason): return reason
         case .found:
             self.state.withLock { $0 = .enrolling }
@@ -170,30 +173,11 @@ struct EmptyController: Sendable {
         async throws -> Response
     {
         self.notifier.notify(.watchdog)
-        let address = try HostAndPort(controller.peerAddress ?? controller.address)
-        let client = try await RPCClient.connect(
-            host: address.host,
-            port: address.port,
-            path: Enrolment.path,
-            tls: self.identity.peerTLS,
-            group: MultiThreadedEventLoopGroup.singleton,
-            timeout: Self.callTimeout
-        )
-        // An admission needs two commits.
-        let timeout = Self.callTimeout * (method == .admit ? 3 : 1)
-        return try await client.call(
-            facade: "Enrolment",
-            version: 1,
-            method: method.rawValue,
-            params: parameters,
-            timeout: timeout
-        ).decoded()
+        return try await method.call(parameters, at: controller.peerAddress ?? controller.address, as: self.identity)
     }
 
     private func listen(on address: HostAndPort, socket: Int32? = nil) async throws -> HTTPServer {
-        let handler = EnrolmentHandler {
-            .init(address: self.own.address, state: self.state.withLock { $0 }, controllers: self.settings.controllers)
-        }
+        let handler = EnrolmentHandler { self.description }
         // Clients that trust only the operator's certificate must get an answer that sends them to another controller.
         _ = try? self.identity.certificates.apply(self.settings.tls, now: Date())
         return try await HTTPServer.bind(

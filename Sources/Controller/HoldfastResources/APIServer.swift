@@ -21,5 +21,5 @@ package protocol APIServer: Sendable {
     func acceptPeers(_ acceptor: PeerAcceptor?)
 }
 
-/// A join token is the token of an account whose name consists of this prefix and the id of the new controller.
-package let joinAccountPrefix = "user-join-"
+/// Accounts with this prefix can never log in. They record removed addresses, or are unused join tokens of release 0.8.
+package let reservedAccountPrefix = "user-join-"

@@ -26,7 +26,7 @@ enum LogFile {
         guard Self.exists(path) else {
             throw LogStoreError(
                 .missingFile,
-                "there is no log at \(path): correct data-directory, or run 'holdfast cluster replace ID' if the log is lost. Without a majority, restore a backup"
+                "there is no log at \(path): correct data-directory. If the log is lost, let the controller join again with the secret; see 'Replace a lost disk' in maintenance.md. Without a majority, restore a backup"
             )
         }
         guard access(path, R_OK | W_OK) == 0, access(Self.directory(of: path), R_OK | W_OK | X_OK) == 0 else {

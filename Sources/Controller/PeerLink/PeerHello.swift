@@ -1,14 +1,13 @@
 import HoldfastClusterIdentity
+import HoldfastUtilities
 import NIOCore
 
 /// The first message that a controller sends on a new connection to another controller. It contains the sender's
 /// cluster, id and supported versions. The other controller answers with its own hello if it uses the connection.
 struct PeerHello: Hashable, Sendable {
-    /// The versions of the protocol that this build supports.
-    static let supportedVersions: ClosedRange<UInt16> = 4...4
     private static let textLimit = 512
 
-    var versions = Self.supportedVersions
+    var versions = FormatVersion.peerProtocols
     var clusterID: String
     var sender: UInt64
     /// The id of the controller that the sender wants to reach. It is used to detect wrong addresses.
@@ -19,7 +18,7 @@ struct PeerHello: Hashable, Sendable {
     var acknowledged: UInt64 = 0
 
     /// The newest version that both controllers support, or `nil` if they have no version in common.
-    func commonVersion(with other: ClosedRange<UInt16> = Self.supportedVersions) -> UInt16? {
+    func commonVersion(with other: ClosedRange<UInt16> = FormatVersion.peerProtocols) -> UInt16? {
         self.versions.overlaps(other) ? min(self.versions.upperBound, other.upperBound) : nil
     }
 
@@ -69,7 +68,7 @@ extension PeerHello {
         guard let (oldest, newest) = buffer.readMultipleIntegers(as: (UInt16, UInt16).self), oldest <= newest else {
             throw .malformed
         }
-        guard Self.supportedVersions.overlaps(oldest...newest) else { throw .noCommonVersion(oldest...newest) }
+        guard FormatVersion.peerProtocols.overlaps(oldest...newest) else { throw .noCommonVersion(oldest...newest) }
         guard let (sender, receiver, length) = buffer.readMultipleIntegers(as: (UInt64, UInt64, UInt16).self),
             length <= Self.textLimit, let clusterID = try? buffer.readUTF8ValidatedString(length: Int(length))
         else { throw .malformed }
@@ -94,8 +93,8 @@ enum PeerHelloError: Error, Hashable, CustomStringConvertible {
         case .malformed: "a first message that is not a hello"
         case .noCommonVersion(let versions):
             "a hello with versions \(versions.lowerBound) to \(versions.upperBound) of the peer protocol, but this "
-                + "controller supports versions \(PeerHello.supportedVersions.lowerBound) to "
-                + "\(PeerHello.supportedVersions.upperBound): upgrade the older of the two"
+                + "controller supports versions \(FormatVersion.peerProtocols.lowerBound) to "
+                + "\(FormatVersion.peerProtocols.upperBound): upgrade the older of the two"
         }
     }
 }

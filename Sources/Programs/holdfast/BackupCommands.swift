@@ -14,7 +14,7 @@ struct BackupCommand: ClusterCommand {
         abstract: "Write the leases, pins and accounts of a running cluster to a file.",
         discussion: """
             This requires the role admin. 'holdfastd restore FILE' creates a new cluster from the file. If only one controller has \
-            lost its disk, use 'holdfast cluster replace' instead.
+            lost its disk, see 'Replace a lost disk' in maintenance.md instead.
             """
     )
 
@@ -57,7 +57,7 @@ struct RecoverCommand: ClusterCommand {
             let statuses = await client.controllerStatuses()
             if let leader = statuses.leader {
                 throw CommandError(
-                    "\(leader.address) is the leader, so nothing is lost: use 'holdfast cluster replace' for lost controllers"
+                    "\(leader.address) is the leader, so nothing is lost: see 'Replace a lost disk' in maintenance.md for lost controllers"
                 )
             }
             var backups: [RemoteBackup] = []

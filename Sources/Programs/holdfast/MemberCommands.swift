@@ -1,6 +1,5 @@
 import ArgumentParser
 import FoundationEssentials
-import Glibc
 import HoldfastAPIMessages
 import HoldfastClient
 import HoldfastCommandLineSupport
@@ -13,93 +12,12 @@ struct ClusterGroup: AsyncParsableCommand {
         commandName: "cluster",
         abstract: "Manage the controllers and their certificates.",
         discussion:
-            "All commands except join and can-stop require the role admin. maintenance.md describes each procedure step by step.",
+            "To add or replace a controller, start it with the cluster's secret; see maintenance.md. All commands except can-stop require the role admin.",
         subcommands: [
-            AddController.self, JoinCommand.self, RemoveController.self, ReplaceController.self, TransferCommand.self,
+            RemoveController.self, AllowController.self, TransferCommand.self,
             CanStop.self, RecoverCommand.self, CertificatesCommand.self,
         ]
     )
-}
-
-private let addressHelp = ArgumentHelp(
-    "The address of the new controller.",
-    discussion: "The other controllers connect to PORT + 100. For another address, append ,HOST:PORT.",
-    valueName: "HOST:PORT"
-)
-
-struct NewControllerOptions: ParsableArguments {
-    @Option(help: "Write the files of the new controller to this new directory, instead of printing a join token.")
-    var directory: String?
-
-    @OptionGroup var output: OutputOptions
-
-    /// Adds a controller, and prints its join token or writes its files.
-    func add(_ address: String, _ client: LeaseClient) async throws {
-        let answer = try await client.callLeader(API.addMember, NewMember(address: address))
-        var token = client.configuration
-        token.account = answer.account ?? ""
-        token.token = answer.token ?? ""
-        let statuses = await client.saveMembers()
-        if statuses.contains(where: \.isReachable) { token.controllers = statuses.filter(\.isReachable).map(\.address) }
-        if let directory = self.directory { return try await join(token, directory: directory, self.output) }
-        let text = try JSONEncoder().encode(token).base64EncodedString()
-        let id = answer.id ?? 0
-        Terminal.printError(
-            "added controller \(id). On its host, run 'holdfast cluster join - --directory /var/lib/holdfast/\(id)' and paste this "
-                + "token. Keep it secret: it works once, and gives full control of the cluster. "
-                + "An empty controller with a \"cluster-secret\" needs no token: it joins by itself, under another id"
-        )
-        try self.output.print(.members(["id": .number(id), "join-token": .string(text)]), text: text)
-    }
-}
-
-struct AddController: ClusterCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "add",
-        abstract: "Add a controller, and print its join token.",
-        discussion: """
-            The controller gets a new id. It is a standby until it runs and has received the log, and then becomes a follower by \
-            itself. A cluster of one controller waits until two more are running.
-            """
-    )
-
-    @Argument(help: addressHelp)
-    var address: String
-
-    @OptionGroup var options: NewControllerOptions
-
-    func execute() async throws -> Int32 {
-        try self.options.directory.map(checkNewDirectory)
-        try await withClient { try await self.options.add(self.address, $0) }
-        return ExitStatus.success
-    }
-}
-
-struct JoinCommand: ClusterCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "join",
-        abstract: "Exchange a join token for the files of a new controller.",
-        discussion: "This command does not need HOLDFAST_CONFIG."
-    )
-
-    @Argument(help: "The token from 'holdfast cluster add', or - to read it from standard input.")
-    var token: String
-
-    @Option(help: "The directory to create.")
-    var directory: String
-
-    @OptionGroup var output: OutputOptions
-
-    func execute() async throws -> Int32 {
-        guard let data = Data(base64Encoded: self.token == "-" ? readLine() ?? "" : self.token),
-            let token = try? JSONDecoder().decode(ClientConfiguration.self, from: data)
-        else {
-            throw CommandError("this is not a join token: copy the whole line that 'holdfast cluster add' has printed")
-        }
-        try checkNewDirectory(self.directory)
-        try await join(token, directory: self.directory, self.output)
-        return ExitStatus.success
-    }
 }
 
 struct RemoveController: ClusterCommand {
@@ -128,55 +46,28 @@ struct RemoveController: ClusterCommand {
     }
 }
 
-struct ReplaceController: ClusterCommand {
+struct AllowController: ClusterCommand {
     static let configuration = CommandConfiguration(
-        commandName: "replace",
-        abstract: "Replace a controller whose disk is lost, damaged or outdated.",
-        discussion: """
-            Removes the controller, and adds one with a new id, by default at the same address. Stop the old one first. To move a \
-            working controller, add the new one and then remove the old one.
-            """
+        commandName: "allow",
+        abstract: "Let an empty controller join at the address of a removed one.",
+        discussion: "Other addresses need no command: an empty controller with the cluster's secret joins by itself."
     )
 
-    @Argument(help: "The id of the old controller.")
-    var id: UInt64
+    @Argument(help: ArgumentHelp("The address of the removed controller.", valueName: "HOST:PORT"))
+    var address: String
 
-    @Option(help: addressHelp)
-    var address: String?
-
-    @OptionGroup var options: NewControllerOptions
+    @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        try await withClient { client in
-            let leader = try await client.controller(client.waitForLeader().address)
-            guard let old = try await leader.call(API.status, NoFields()).controllers.first(where: { $0.id == self.id })
-            else {
-                throw CommandError(
-                    "there is no controller \(self.id): 'holdfast status' shows all, and 'holdfast cluster add' adds one"
-                )
-            }
-            guard await !client.controllerStatuses().contains(where: { $0.id == self.id && $0.role != "unknown" })
-            else {
-                throw CommandError(
-                    "controller \(self.id) is running: stop it first, or add another one and then remove it"
-                )
-            }
-            let address =
-                self.address ?? [old.address, old.peerAddress].compactMap(\.self).joined(separator: ",")
-            // Remove the old controller only if the new one can be added.
-            try self.options.directory.map(checkNewDirectory)
-            try await client.callLeader(API.addMember, NewMember(address: address, check: true, id: self.id))
-            let removal = MemberRemoval(id: self.id)
-            do { try await client.callLeader(API.removeMember, removal) } catch let error as LeaseClientError
-                where error.protocolCode == "refused"
-            {
-                // If the controller has just stopped, the leader still counts it as working.
-                try await Task.sleep(for: .seconds(3))
-                try await client.callLeader(API.removeMember, removal)
-            }
-            Terminal.printError("removed controller \(self.id)")
-            try await self.options.add(address, client)
+        let answer = try await withClient {
+            try await $0.callLeader(API.allowMember, RemovedAddress(address: self.address))
         }
+        try self.output.print(
+            JSONValue(encoding: answer),
+            text: answer.changed == true
+                ? "a controller can join at \(self.address) again"
+                : "unchanged: the cluster has no record of a removal at \(self.address)"
+        )
         return ExitStatus.success
     }
 }
@@ -337,63 +228,18 @@ extension LeaseClient {
         }
     }
 
-    /// Writes the addresses of the current members to the file in `HOLDFAST_CONFIG`, and returns their statuses.
-    @discardableResult
-    fileprivate func saveMembers() async -> [ControllerStatus] {
+    /// Writes the addresses of the current members to the file in `HOLDFAST_CONFIG`.
+    fileprivate func saveMembers() async {
         let statuses = await self.controllerStatuses()
         let path = ClientConfiguration.defaultPath ?? ""
         var configuration = self.configuration
         guard statuses.first?.isBehindBalancer != true, Set(configuration.controllers) != Set(statuses.map(\.address))
-        else { return statuses }
+        else { return }
         configuration.controllers = statuses.map(\.address)
         let isSaved = (try? configuration.write(to: path)) != nil
         Terminal.printError(
             "\(isSaved ? "updated" : "cannot update") \(path). Set \"controllers\" in the files of all clients to "
                 + configuration.controllers.joined(separator: ", ")
         )
-        return statuses
     }
-}
-
-private func checkNewDirectory(_ path: String) throws {
-    guard let names = try? FileManager.default.contentsOfDirectory(atPath: path) else {
-        guard mkdir(path, 0o700) == 0 else { throw CommandError("cannot create \(path)", errno: errno) }
-        rmdir(path)
-        return
-    }
-    guard names.allSatisfy({ $0 == "lost+found" }) else {
-        throw CommandError("\(path) is not empty: choose a new directory")
-    }
-    try checkWritable(path + "/")
-}
-
-/// Uses a join token, and writes the files of the new controller.
-private func join(_ token: ClientConfiguration, directory: String, _ output: OutputOptions) async throws {
-    let remedy = "run 'holdfast cluster replace \(token.account.drop { !$0.isNumber })' for a new token"
-    let answer: MemberFiles
-    do {
-        answer = try await LeaseClient(token).call(API.join, NoFields(), timeout: .seconds(20))
-    } catch let error as LeaseClientError where error.code == .unauthorized {
-        throw CommandError(
-            "the token was already used, or its controller was removed. If you have joined with it, start that directory. If those files "
-                + "are lost and 'holdfast status' still lists the controller, \(remedy)"
-        )
-    }
-    umask(0o077)
-    do {
-        try FileManager.default.createDirectory(atPath: "\(directory)/data/identity", withIntermediateDirectories: true)
-        for file in answer.files where !file.key.contains("..") {
-            try writeDurably(Data(file.value.utf8), to: "\(directory)/\(file.key)")
-        }
-    } catch {
-        throw CommandError("cannot write to \(directory): check the free space, and \(remedy)")
-    }
-    let id = answer.id
-    let isForUnit = URL(filePath: directory).standardized.path == "/var/lib/holdfast/\(id)"
-    let start =
-        isForUnit ? "systemctl enable --now holdfastd@\(id)" : "holdfastd run --config \(directory)/holdfastd.json"
-    try output.print(
-        .members(["id": .number(id), "directory": .string(directory)]),
-        text: "wrote the files of controller \(id). Start it with: \(start)"
-    )
 }

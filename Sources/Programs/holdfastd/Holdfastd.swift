@@ -173,7 +173,7 @@ struct SalvageCommand: ParsableCommand {
         abstract: "Write a backup from what a damaged data directory still contains.",
         discussion: """
             Use this if no intact controller is left, and pass the backup to 'holdfastd restore'. The directory is not changed. If a \
-            majority is intact, use 'holdfast cluster replace' instead. If a minority is, use 'holdfast cluster recover'.
+            majority is intact, see 'Replace a lost disk' in maintenance.md instead. If a minority is, use 'holdfast cluster recover'.
             """
     )
 
@@ -198,7 +198,7 @@ struct AdoptCommand: ParsableCommand {
         abstract: "Accept a data directory that was moved while its controller was stopped.",
         discussion: """
             Use this only if the controller has not run since the directory was copied, and delete the original. With an older copy, \
-            such as a backup, a lease can get two holders: use 'holdfast cluster replace' instead.
+            such as a backup, a lease can get two holders: see 'Replace a lost disk' in maintenance.md instead.
             """
     )
 

@@ -16,13 +16,18 @@ struct SecretCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "create",
             abstract: "Write secret.json for all controllers, and client.json for the administrator.",
-            discussion: "Each of these files gives full control of the cluster. A repeated call changes nothing."
+            discussion: """
+                The secret can found only a cluster of exactly these addresses. When that cluster runs, replace the \
+                secret with the output of 'holdfastd secret show'.
+
+                Each of the two files gives full control of the cluster. A repeated call changes nothing.
+                """
         )
 
         @Option(help: "The directory to write to.")
         var directory: String
 
-        @Argument(help: ArgumentHelp("The addresses of the controllers, for client.json.", valueName: "HOST:PORT"))
+        @Argument(help: ArgumentHelp("The addresses of all first controllers.", valueName: "HOST:PORT"))
         var addresses: [String]
 
         func run() throws {
@@ -42,7 +47,10 @@ struct SecretCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "show",
             abstract: "Print the current secret from the data of a controller.",
-            discussion: "Use this after a rotation of the authority, or for a cluster from 'holdfastd bootstrap'."
+            discussion: """
+                With this secret, an empty controller can join the cluster or restore a backup. It never founds an \
+                empty cluster, so the controllers wait for you if they all lose their data.
+                """
         )
 
         @Option(help: configurationHelp)

@@ -1,35 +1,16 @@
 extension API {
-    package static let addMember = APIMethod<NewMember, AddedMember>("Members", "Add")
+    package static let allowMember = APIMethod<RemovedAddress, RemovedAddress>("Members", "Allow")
     package static let removeMember = APIMethod<MemberRemoval, NoFields>("Members", "Remove")
     package static let transferLeadership = APIMethod<LeadershipTransfer, NoFields>("Members", "Transfer")
-    package static let join = APIMethod<NoFields, MemberFiles>("Join", "Join")
 }
 
-package struct NewMember: Codable, Sendable, Hashable {
+/// The address of a controller that an administrator has removed.
+package struct RemovedAddress: Codable, Sendable, Hashable {
     package var address: String
-    /// If true, the leader only checks the address.
-    package var check: Bool?
-    /// A controller that is about to be removed, so that the check ignores its address.
-    package var id: UInt64?
+    /// In a response, whether the call has changed anything.
+    package var changed: Bool?
 
-    package init(address: String, check: Bool? = nil, id: UInt64? = nil) {
-        self.address = address
-        self.check = check
-        self.id = id
-    }
-}
-
-/// The id of a new controller, and the account with which its host joins. Empty after a check.
-package struct AddedMember: Codable, Sendable, Hashable {
-    package var id: UInt64?
-    package var account: String?
-    package var token: String?
-
-    package init(id: UInt64? = nil, account: String? = nil, token: String? = nil) {
-        self.id = id
-        self.account = account
-        self.token = token
-    }
+    package init(address: String) { self.address = address }
 }
 
 package struct MemberRemoval: Codable, Sendable, Hashable {
@@ -48,16 +29,5 @@ package struct LeadershipTransfer: Codable, Sendable, Hashable {
 
     package init(id: UInt64? = nil) {
         self.id = id
-    }
-}
-
-package struct MemberFiles: Codable, Sendable, Hashable {
-    package var id: UInt64
-    /// The contents of the new controller's files, by their paths in its directory.
-    package var files: [String: String]
-
-    package init(id: UInt64, files: [String: String]) {
-        self.id = id
-        self.files = files
     }
 }

@@ -3,6 +3,10 @@ package enum RemovedNames {
     private static let successors = [
         "--deadline-file": "use --address and --device for a floating address",
         "holdfast-address": "use the options --address and --device of 'lease run'",
+        "cluster add":
+            "start the new controller with the secret (see 'Add a controller' in maintenance.md), and use 'cluster allow' for a removed address",
+        "cluster join": "start the new controller with the secret (see 'Add a controller' in maintenance.md)",
+        "cluster replace": "start the empty controller with the secret (see 'Replace a lost disk' in maintenance.md)",
         "engine bounce": "use 'restart'",
         "engine park": "use 'stop'",
         "engine resume": "use 'start'",

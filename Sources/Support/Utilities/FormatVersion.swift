@@ -19,4 +19,6 @@ package enum FormatVersion {
     package static let leaseMessage: UInt8 = 4
     /// The controllers of a cluster, in the Raft log and in each snapshot.
     package static let clusterConfiguration: UInt8 = 2
+    /// The versions of the protocol between controllers that this release supports. Two controllers need one in common.
+    package static let peerProtocols: ClosedRange<UInt16> = 4...4
 }

@@ -1,5 +1,6 @@
 import HoldfastClusterIdentity
 import HoldfastPeerTesting
+import HoldfastUtilities
 import NIOCore
 import NIOEmbedded
 import Testing
@@ -29,7 +30,7 @@ import Testing
             cluster: String? = nil,
             sender: UInt64 = 2,
             receiver: UInt64 = 1,
-            versions: ClosedRange<UInt16> = PeerHello.supportedVersions
+            versions: ClosedRange<UInt16> = FormatVersion.peerProtocols
         ) -> [UInt8] {
             var buffer = ByteBuffer(integer: 1 as UInt8)
             PeerHello(

@@ -23,8 +23,6 @@ final class APIClient: Sendable {
     let hasNewWatcher = Locked(false)
     /// The backup that the client is reading.
     let backup = Locked<[UInt8]>([])
-    /// Whether the client has logged in with a join token.
-    let isJoining: Bool
     /// Whether the results of granted claims and extensions leave out the fields that repeat the request.
     let wantsBriefResults: Bool
     private let callerID = UInt64.random(in: .min ... .max)
@@ -41,7 +39,6 @@ final class APIClient: Sendable {
         self.tag = tag
         self.currentAccount = Locked(account)
         self.role = account?.role ?? .admin
-        self.isJoining = account?.joiningID != nil
         self.models = models
         self.quota = quota
         self.address = address

@@ -149,9 +149,8 @@ final class AccountDirectory: Sendable {
             state.accounts = accounts
             let removed = Set(old.modelsByName.values.lazy.filter { accounts.modelsByName[$0.uuid] != $0 }.map(\.uuid))
             state.quotas = state.quotas.filter { accounts.byName[$0.key]?.role == $0.value.role }
-            // A joining host needs the response of the call that removes its account. That call checks the account itself.
             return state.clients.values.filter { client, _ in
-                guard !client.isJoining, let account = client.account else { return false }
+                guard let account = client.account else { return false }
                 guard let new = accounts.byName[account.name], new.tokenHash == account.tokenHash,
                     new.role == account.role
                 else { return true }

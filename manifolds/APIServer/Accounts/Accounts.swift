@@ -12,11 +12,6 @@ struct APIAccount: Sendable, Hashable {
 
     var tag: String { String(self.name.prefix { $0 != ":" }) }
 
-    /// The id of the new controller, if this is the account of a join token.
-    var joiningID: UInt64? {
-        self.name.hasPrefix(joinAccountPrefix) ? UInt64(self.name.dropFirst(joinAccountPrefix.count)) : nil
-    }
-
     /// Whether a client with this account's token may log in as `tag`. Administrators can act for all of Juju's agents.
     func permitsLogin(as tag: EntityTag) -> Bool {
         tag.description == self.tag || tag.isAgent && self.role == .admin
@@ -59,6 +54,7 @@ struct Accounts: Sendable {
     }
 
     private mutating func read(_ name: String) {
+        guard !name.hasPrefix(reservedAccountPrefix) else { return }
         if let old = self.byName.removeValue(forKey: name) {
             let others = self.byHash[old.tokenHash]?.filter { $0 != old }
             self.byHash[old.tokenHash] = others == [] ? nil : others

@@ -10,14 +10,16 @@ import HoldfastResources
 // A record has no effect while a member has the address, so a failed removal can leave it behind.
 
 extension FacadeCall {
-    func recordRemoval(at address: String) async throws(RPCFailure) {
+    /// Adds or deletes the record of a removal at an address.
+    func setRemoved(_ isRemoved: Bool, at address: String) async throws(RPCFailure) -> RemovedAddress {
         let name = recordName(of: address)
-        _ = try await self.changeRecord(\AccountDescription.changed) { accounts in
-            let command = LeaseCommand.changeAccount(name, to: .removedAdministrator, version: accounts.table.version)
+        let record: StoredAccount? = isRemoved ? .removedAdministrator : nil
+        return try await self.changeRecord(\RemovedAddress.changed) { accounts in
+            let command = LeaseCommand.changeAccount(name, to: record, version: accounts.table.version)
             return RecordChange(
-                command: accounts.table.accounts[name] == nil ? command : nil,
-                action: "keep \(address) from joining again after its removal",
-                response: AccountDescription(account: name)
+                command: accounts.table.accounts[name] == record ? nil : command,
+                action: isRemoved ? "keep \(address) from joining again after its removal" : "allow \(address) again",
+                response: RemovedAddress(address: address)
             )
         }
     }
@@ -26,26 +28,21 @@ extension FacadeCall {
 extension APIServices {
     /// Throws if an administrator has removed this empty controller.
     ///
-    /// Before a replacement, deletes the old member's join token and any record of a removal at its address. That record
-    /// would keep the controller out if the leader crashed between removing the old member and adding the new one.
+    /// Before a replacement, deletes any record of a removal at its address. That record would keep the controller out if
+    /// the leader crashed between removing the old member and adding the new one.
     func prepareAdmission(_ request: Enrolment.Request) async throws(RPCFailure) {
-        func table() throws(RPCFailure) -> AccountTable {
-            guard let raft = self.raft.current else { throw .notLeader(nil) }
-            return raft.read { $0.accounts }
-        }
+        guard let table = self.raft.current?.read({ $0.accounts }) else { throw .notLeader(nil) }
         let address = request.controller.address
-        guard let id = request.replacedID else {
-            guard try table().accounts[recordName(of: address)] != nil else { return }
-            throw .refused("an administrator has removed it: stop it, or run 'holdfast cluster add \(address)'")
+        guard table.accounts[recordName(of: address)] != nil else { return }
+        guard request.replacedID != nil else {
+            throw .refused("an administrator has removed it: stop it, or run 'holdfast cluster allow \(address)'")
         }
-        for name in [recordName(of: address), "\(joinAccountPrefix)\(id)"] where try table().accounts[name] != nil {
-            let deletion = LeaseCommand.changeAccount(name, to: nil, version: try table().version)
-            guard case .applied(.accountChanged, _) = await self.apply(deletion) else {
-                throw .tryAgain("the leader is busy with another change", retryAfter: nil)
-            }
+        let deletion = LeaseCommand.changeAccount(recordName(of: address), to: nil, version: table.version)
+        guard case .applied(.accountChanged, _) = await self.apply(deletion) else {
+            throw .tryAgain("the leader is busy with another change", retryAfter: nil)
         }
     }
 }
 
 /// Uses a hash, because an address can be longer than the name of an account.
-private func recordName(of address: String) -> String { "\(joinAccountPrefix)at-\(Account.hash(of: address))" }
+private func recordName(of address: String) -> String { "\(reservedAccountPrefix)at-\(Account.hash(of: address))" }

@@ -26,8 +26,8 @@ extension Facade {
                 }
                 guard request.name.utf8.count <= 128 else { throw .notValid("\"name\" must have at most 128 bytes") }
                 let tag = try Accounts.tag(of: request.name, isAgent: role == .agent)
-                guard !tag.hasPrefix(joinAccountPrefix) else {
-                    throw .notValid("names such as \(tag) are reserved for join tokens")
+                guard !tag.hasPrefix(reservedAccountPrefix) else {
+                    throw .notValid("names such as \(tag) are reserved: choose another one")
                 }
                 let hash = try request.token.map(Accounts.hash)
                 return try await call.changeAccount("add") { accounts throws(RPCFailure) in

@@ -69,7 +69,7 @@ struct Login: Sendable {
         var answer = JSONObject()
         if let time = services.globalTime { answer["global-time-ms"] = .int(Int64(clamping: time.milliseconds)) }
         answer["servers"] = .array(identity.controllers.map { .array([Self.address(of: $0)]) })
-        if let id = identity.members.current.lastID, !client.isJoining { answer["last-id"] = .int(Int64(clamping: id)) }
+        if let id = identity.members.current.lastID { answer["last-id"] = .int(Int64(clamping: id)) }
         if case .model = route { answer["model-tag"] = .string("model-\(client.models.defaultUUID)") }
         answer["controller-tag"] = .string("controller-\(identity.clusterID)")
         if !caller.isAgent {

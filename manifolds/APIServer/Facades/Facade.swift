@@ -20,13 +20,11 @@ struct Facade: Sendable {
         case controllers
         /// The controllers of this cluster, identified by their certificates.
         case peers
-        /// Hosts that have logged in with a join token. They cannot use any other facade.
-        case joiningHosts
 
         func admits(_ caller: EntityTag) -> Bool {
             switch self {
             case .everyone: true
-            case .users, .joiningHosts: !caller.isAgent
+            case .users: !caller.isAgent
             case .agents: caller.isAgent
             case .controllers: caller.kind == .machine || caller.kind == .controller
             case .peers: caller.kind == .controller
@@ -75,7 +73,6 @@ struct Facade: Sendable {
 
     func admits(_ client: APIClient) -> Bool {
         self.audience.admits(client.tag) && client.role.includes(self.role)
-            && (self.audience == .joiningHosts) == client.isJoining
     }
 }
 
@@ -106,7 +103,7 @@ struct FacadeRegistry: Sendable {
     static let all = FacadeRegistry(
         [
             .admin, .pinger, .leadershipService, .leadershipPinning, .singular, .raftLease, .lease, .cluster, .engine,
-            .account, .model, .certificates, .members, .join, .backup, .overview,
+            .account, .model, .certificates, .members, .backup, .overview,
         ]
             + Facade.jujuModel
     )
@@ -137,9 +134,7 @@ struct FacadeRegistry: Sendable {
         if facade.audience == .users, client.tag.isAgent {
             throw .permissionDenied("agents can use only Juju's facades: use an account with the role user")
         }
-        guard facade.audience.admits(client.tag), (facade.audience == .joiningHosts) == client.isJoining else {
-            throw .permissionDenied
-        }
+        guard facade.audience.admits(client.tag) else { throw .permissionDenied }
         guard facade.admits(client) else { throw .permissionDenied("this requires the role \(facade.role.rawValue)") }
         return method
     }

@@ -170,7 +170,7 @@ package struct RaftCoreOptions: Hashable, Sendable {
 
 /// What an operator should do if a controller's data directory is damaged. Errors end with this text.
 package let damagedControllerRemedy =
-    "keep this controller stopped, and replace it with 'holdfast cluster replace ID'. If no majority is left, see 'holdfastd salvage --help'"
+    "let this controller join again with the secret; see 'Replace a lost disk' in maintenance.md. If no majority is left, see 'holdfastd salvage --help'"
 
 /// Why `RaftCore` rejected an event, or why it has stopped.
 package struct RaftCoreError: Error, Hashable, Sendable, CustomStringConvertible {
