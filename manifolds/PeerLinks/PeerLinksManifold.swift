@@ -32,11 +32,7 @@ struct PeerLinksWorker: ReportingWorker {
         try await context.untilStopped {
             async let _ = self.followAuthorities(context)
             for await apiServer in self.apiServer.changes() {
-                guard let apiServer else { continue }
-                apiServer.acceptPeers { self.links.accept($0, from: $1) }
-                // Other controllers could not connect while the API server was not running, and they try again only
-                // after a delay. `connect` contacts them, so that they connect immediately.
-                self.links.connect()
+                apiServer?.acceptPeers { self.links.accept($0, from: $1) }
             }
         }
         self.apiServer.current?.acceptPeers(nil)

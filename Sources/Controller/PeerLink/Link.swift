@@ -8,19 +8,23 @@ import NIOHTTP1
 /// The link to one other controller. It manages the connection, the queued messages and the attempts to connect.
 /// Thread-safe.
 ///
-/// Of two controllers, the one with the larger id opens the connection. For example, controller 2 connects to
-/// controller 1, and retries until it succeeds. Controller 1 connects to controller 2 only to show that controller 1
-/// can be reached now. Controller 2 closes that connection and immediately opens its own, instead of waiting for its
-/// next retry.
+/// Both controllers try to connect while they have no connection, because only one of them may know the other's current
+/// IP address. If both succeed at once, they keep the connection that the controller with the larger id has opened.
 final class Link: Sendable {
     private struct State {
         var sendQueue = SendQueue()
         /// The connection in use. It is set when both controllers have sent a correct first message (`PeerHello`).
         var channel: (any Channel)?
+        /// Whether the controller with the larger id has opened `channel`.
+        var isPreferred = false
+        /// The other controller's starts, from its hello on `channel`.
+        var peerStarts: Starts?
         /// Whether a write is in progress or scheduled. Messages that are queued in the meantime are sent by later
         /// writes.
         var isWriting = false
         var isConnecting = false
+        /// Whether this controller has sent its hello on a connection that it has opened, and waits for the answer.
+        var awaitsHello = false
         var retry: Scheduled<Void>?
         var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
         /// The last failure that was logged. If the same failure happens again, it is logged at a lower level.
@@ -31,6 +35,14 @@ final class Link: Sendable {
         var probes = 0
         /// The number of connections that were opened so far.
         var connections: UInt64 = 0
+
+        /// Whether to use a new connection that the controller with the smaller id has opened.
+        func needsConnection(after hello: PeerHello, isInitiator: Bool) -> Bool {
+            // If the other controller has restarted, the current connection is dead, even if it has not timed out yet.
+            if self.channel != nil { return !self.isPreferred || self.peerStarts != hello.starts }
+            // After this controller's hello, the other one may already use the preferred connection.
+            return isInitiator || !self.awaitsHello
+        }
     }
 
     /// The hello that this controller sends to the other one on a new connection.
@@ -61,8 +73,7 @@ final class Link: Sendable {
         self.logger = logger
     }
 
-    /// Whether this controller has the larger id. It must then open the connection.
-    var hasLargerID: Bool { self.hello.sender > self.controller.id }
+    private var hasLargerID: Bool { self.hello.sender > self.controller.id }
 
     /// The connection in use, or `nil` if the two controllers are not connected.
     var channel: (any Channel)? { self.state.withLock { $0.channel } }
@@ -110,30 +121,53 @@ final class Link: Sendable {
         }
     }
 
-    /// Sends all messages on `channel` from now on, and closes the older connection if there is one. If the link is
-    /// closed, closes `channel` instead. Call this on the channel's event loop.
-    func opened(_ channel: any Channel, version: UInt16) {
-        let (isClosed, older, dropped) = self.state.withLock { state in
-            guard !state.isClosed else { return (true, nil as (any Channel)?, [] as [OutgoingMessage]) }
+    /// Call this before the hello on a connection that this controller has opened. Returns false if the other controller
+    /// has connected in the meantime.
+    func beginHello() -> Bool {
+        self.state.withLock { state in
+            guard state.channel == nil else { return false }
+            state.isConnecting = true
+            state.awaitsHello = true
+            return true
+        }
+    }
+
+    /// Sends all messages on `channel` from now on, and closes the older connection if there is one. Returns false if the
+    /// link is closed or keeps another connection. Call this on the channel's event loop.
+    ///
+    /// - Parameters:
+    ///   - hello: the other controller's hello on this channel.
+    ///   - prepare: runs before the first message is written, if the link uses the channel.
+    func use(_ channel: any Channel, hello: PeerHello, isInitiator: Bool, prepare: () -> Void) -> Bool {
+        let isPreferred = isInitiator == self.hasLargerID
+        let (isUsed, older, dropped) = self.state.withLock { state in
+            guard !state.isClosed, isPreferred || state.needsConnection(after: hello, isInitiator: isInitiator) else {
+                return (false, nil as (any Channel)?, [] as [OutgoingMessage])
+            }
             let older = state.channel
             let dropped = older == nil ? [] : state.sendQueue.disconnect()
             state.channel = channel
+            state.isPreferred = isPreferred
+            state.peerStarts = hello.starts
             state.connections += 1
             state.probes = 0
             state.isWriting = true
             state.isConnecting = false
+            state.awaitsHello = false
             state.backoff.reset()
             state.loggedFailure = ""
-            return (false, older, dropped)
+            return (true, older, dropped)
         }
-        guard !isClosed else { return channel.close(promise: nil) }
+        guard isUsed else { return false }
+        prepare()
         older?.close(promise: nil)
         for message in dropped { message.completion?(false) }
         self.logger.info(
             "connected to another controller",
-            metadata: self.metadata.merging(["version": "\(version)"]) { $1 }
+            metadata: self.metadata.merging(["version": "\(hello.commonVersion() ?? 0)"]) { $1 }
         )
         self.write(to: channel)
+        return true
     }
 
     /// Handles the end of a connection, or a failed attempt to connect. `channel` can be `nil` after a failed attempt.
@@ -142,13 +176,15 @@ final class Link: Sendable {
         let (dropped, level) = self.state.withLock { state -> ([OutgoingMessage], Logger.Level?) in
             // Ignore this if the link already uses another connection, or if the same failure has been handled before.
             guard state.channel.map({ $0 === channel }) ?? state.isConnecting else { return ([], nil) }
+            // Only one of the two controllers warns about failed attempts.
             let isRelevant = state.channel != nil || self.hasLargerID || isRefused
             let isNew = reason != state.loggedFailure
             state.probes = state.channel != nil ? 3 : max(state.probes - 1, 0)
             state.channel = nil
             state.isConnecting = false
+            state.awaitsHello = false
             state.loggedFailure = reason
-            if self.hasLargerID || state.probes > 0, !state.isClosed {
+            if !state.isClosed {
                 let delay = state.probes > 0 ? .milliseconds(10) : state.backoff.next()
                 state.retry = self.eventLoop.scheduleTask(in: TimeAmount(delay)) { self.connect() }
             }

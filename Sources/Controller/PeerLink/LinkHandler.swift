@@ -28,6 +28,7 @@ final class LinkHandler: ChannelInboundHandler {
         var remaining: Int
     }
 
+    private static let unneeded = "the controllers keep another connection"
     private static let pingInterval = TimeAmount.seconds(1)
     /// The connection is closed if no frame arrives for this many ping intervals.
     private static let silentIntervals = 5
@@ -75,7 +76,8 @@ final class LinkHandler: ChannelInboundHandler {
             let (handler, context) = bound.value
             handler.ping(context)
         }
-        if self.isInitiator { self.sendHello(context) }
+        guard self.isInitiator else { return }
+        if self.link.beginHello() { self.sendHello(context) } else { self.end(Self.unneeded, context) }
     }
 
     private func ping(_ context: ChannelHandlerContext) {
@@ -206,22 +208,16 @@ final class LinkHandler: ChannelInboundHandler {
             return self.reject(Refusal.outdated(self.peer), context)
         }
         self.link.starts?.require(hello.acknowledged)
-        if !self.isInitiator {
-            guard !self.link.hasLargerID else {
-                // The other controller has the smaller id. It has opened this connection only to ask this controller to
-                // connect now; see `Link`.
-                self.end("", context)
-                return self.link.connect()
-            }
-            self.sendHello(context)
+        let isUsed = self.link.use(context.channel, hello: hello, isInitiator: self.isInitiator) {
+            self.state = .open
+            if !self.isInitiator { self.sendHello(context) }
         }
-        self.state = .open
+        guard isUsed else { return self.end(Self.unneeded, context) }
         // An accepted connection begins with the API server's limits for clients, which allow one small read in each turn of the
         // event loop. A busy leader would then leave a backlog in the socket, where urgent messages cannot overtake others.
         let options = context.channel.syncOptions
         try? options?.setOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Self.readLimit.bytes))
         try? options?.setOption(.maxMessagesPerRead, value: Self.readLimit.count)
-        self.link.opened(context.channel, version: hello.commonVersion() ?? 0)
     }
 
     /// Passes the collected messages to their receivers.

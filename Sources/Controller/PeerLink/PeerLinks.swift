@@ -111,8 +111,7 @@ package final class PeerLinks: Sendable {
         for (id, link) in new where old[id] !== link { link.connect() }
     }
 
-    /// Connects to all other controllers that are not connected yet. Call this again when this controller becomes
-    /// reachable. Controllers with a larger id then connect to this one immediately, instead of at their next retry.
+    /// Connects to all other controllers that are not connected yet.
     package func connect() { for link in self.links.values { link.connect() } }
 
     /// Uses a connection that the controller `peer` has opened. The caller must have checked that controller's
@@ -120,7 +119,7 @@ package final class PeerLinks: Sendable {
     package func accept(_ channel: any Channel, from peer: UInt64) -> EventLoopFuture<Void> {
         let link = self.openLinks.withLock { links in
             // This controller may not have received the entry that adds the other one, which can be the leader by now. The address
-            // is not needed yet, because the controller with the larger id opens the connection.
+            // is not needed yet, because the other controller connects again if necessary.
             if links?[peer] == nil, peer > self.local, !self.members.current.excludes(peer) {
                 links?[peer] = self.makeLink(ClusterController(id: peer, address: ""))
             }

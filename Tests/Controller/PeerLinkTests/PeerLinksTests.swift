@@ -148,35 +148,58 @@ private struct Inbox: Sendable {
         #expect(topics == nil)
     }
 
-    @Test("a starting controller is connected immediately, even if the other one waits before its next attempt")
-    func announcement() async throws {
+    @Test("two controllers are linked if only one of them can connect to the other", arguments: [0, 1])
+    func oneDirection(blocked: Int) async throws {
         let controllers = try await TestControllers(count: 3)
-        // Controller 2 must open the connection to controller 1. But time does not pass on its event loop, so after a
-        // failed attempt it never tries again by itself. It must try again when controller 1 contacts it.
-        let stopped = NIOAsyncTestingEventLoop()
-        let (failures, failed) = AsyncStream.makeStream(of: Void.self)
-        let identity = controllers.identities[1]
-        let second = PeerLinks(identity, eventLoop: stopped, logger: .silent) { controller, _, configure in
-            let attempt = identity.dialPeer(controller, Self.eventLoop, timeout: .seconds(300), configure)
-            attempt.whenFailure { _ in failed.yield() }
-            return attempt
+        // This controller's attempts do not end, as with an outdated IP address.
+        let attempt = Self.eventLoop.makePromise(of: (any Channel).self)
+        let waiting = PeerLinks(controllers.identities[blocked], eventLoop: Self.eventLoop, logger: .silent) {
+            _,
+            _,
+            _ in
+            attempt.futureResult
         }
-        controllers.servers[1].acceptPeers { second.accept($0, from: $1) }
-        second.connect()
-        for await _ in failures { break }
-        let firstIdentity = controllers.identities[0]
-        let first = PeerLinks(firstIdentity, eventLoop: Self.eventLoop, logger: .silent) {
-            controller,
-            eventLoop,
-            configure in
-            firstIdentity.dialPeer(controller, eventLoop, timeout: .seconds(300), configure)
-        }
-        controllers.servers[0].acceptPeers { first.accept($0, from: $1) }
-        first.connect()
-        await Self.connected(first, second)
-        await first.close()
-        await second.close()
+        controllers.servers[blocked].acceptPeers { waiting.accept($0, from: $1) }
+        waiting.connect()
+        let other = controllers.links(1 - blocked)
+        try await eventually { waiting.isConnected(to: other.local) && other.isConnected(to: waiting.local) }
+        await waiting.close()
+        await other.close()
+        attempt.fail(CancellationError())
         await controllers.close()
+    }
+
+    @Test(
+        "of two connections, both controllers keep the one from the larger id, unless the peer has restarted in between",
+        arguments: [1, 2] as [UInt64],
+        [([1, 2], false, 2), ([2, 1], false, 2), ([2, 1], true, 1)] as [([UInt64], Bool, UInt64)]
+    )
+    func twoConnections(own: UInt64, scene: (initiators: [UInt64], restarts: Bool, kept: UInt64)) throws {
+        let controllers = (1...3).map { ClusterController(id: $0, address: "127.0.0.1:\($0)") }
+        let identity = try ClusterBootstrap(controllers: controllers).identities()[Int(own) - 1]
+        let link = try #require(PeerLinks(identity, eventLoop: Self.eventLoop, logger: .silent).links[3 - own])
+        var hello = PeerHello(clusterID: identity.clusterID, sender: 3 - own, receiver: own)
+        var channels: [UInt64: EmbeddedChannel] = [:]
+        for initiator in scene.initiators {
+            let channel = EmbeddedChannel()
+            channels[initiator] = channel
+            _ = link.use(channel, hello: hello, isInitiator: initiator == own) {}
+            if scene.restarts { hello.starts = Starts(count: 1, ids: [7]) }
+        }
+        #expect(link.channel === channels[scene.kept])
+    }
+
+    @Test("if both controllers connect at once, the one with the larger id never begins to use both connections")
+    func simultaneous() throws {
+        let controllers = (1...3).map { ClusterController(id: $0, address: "127.0.0.1:\($0)") }
+        let identity = try ClusterBootstrap(controllers: controllers).identities()[2]
+        let links = PeerLinks(identity, eventLoop: Self.eventLoop, logger: .silent).links
+        func accept(from peer: UInt64) -> Bool? {
+            let hello = PeerHello(clusterID: identity.clusterID, sender: peer, receiver: 3)
+            return links[peer]?.use(EmbeddedChannel(), hello: hello, isInitiator: false) {}
+        }
+        #expect(links[1]?.beginHello() == true && accept(from: 1) == false)
+        #expect(accept(from: 2) == true && links[2]?.beginHello() == false)
     }
 
     @Test("another controller at the address of a peer is not used")

@@ -28,8 +28,11 @@ import Testing
                 holdfast cluster can-stop 3
                 await get 1 /ready -f
                 sed -i s/\(shell.cluster.controllers[1].peerAddress ?? "")/127.0.0.1:1/ 3/data/identity/cluster.json
+                sed -i s/\(shell.cluster.controllers[2].peerAddress ?? "")/127.0.0.1:2/ 2/data/identity/cluster.json
                 """
             )
+            _ = try await shell.cluster.terminate(2)
+            try shell.cluster.start(2)
             try shell.cluster.start(3)
             try await shell.expect(
                 """
